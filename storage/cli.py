@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from ottla.cli.common import BootstrapOption, JsonOption
-from ottla.cli.output import fail, flush, print_json, print_table, say, write
+from ottla.cli.options.common import BootstrapOption, JsonOption
+from ottla.cli.terminal.output import fail, flush, print_json, print_table, say, write
 from ottla.core.errors import ConfigError, OttlaError
 
 if TYPE_CHECKING:
@@ -283,7 +283,7 @@ def replay(
 
       ottla log replay .ottla/node-1/log/orders-0.*-diverged --to orders-recovered --partition 0
     """
-    from ottla.cli import common
+    from ottla.cli.options import common
     from ottla.client.producer import Producer
     from ottla.client.settings.target import find_target
     from storage.inspection.committed import committed_records

@@ -10,8 +10,8 @@ from typing import Any
 import typer
 
 from docs.generator.tables import NOTICE, table
-from ottla.cli.connection_options import PANEL as CONNECTION
 from ottla.cli.main import build_app
+from ottla.cli.options.connection_options import PANEL as CONNECTION
 
 COMMON = {"--help", "--bootstrap", "--cluster", "--json"}
 """Options that the introduction explains once."""

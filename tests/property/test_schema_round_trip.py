@@ -15,8 +15,8 @@ import pytest
 from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message_factory import GetMessageClass
 
-from ottla.cli.record_input import RecordReader
-from ottla.cli.record_output import RecordPrinter
+from ottla.cli.records.record_input import RecordReader
+from ottla.cli.records.record_output import RecordPrinter
 from ottla.schemas.encoder import Encoder
 from ottla.schemas.formats import parse
 from ottla.schemas.protobuf_files import Files

@@ -7,7 +7,7 @@ import re
 import pytest
 import yaml
 
-from ottla.cli.status_view import finding_json
+from ottla.cli.terminal.status_view import finding_json
 from ottla.core.health.problems import ProblemKind
 from ottla.tools.local import doctor, health, procedures
 from ottla.tools.local.checklist import with_checklist

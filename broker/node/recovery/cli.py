@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from ottla.cli.output import note, say
-from ottla.cli.safeguards import DryRunOption, ExecuteOption, is_executed
+from ottla.cli.options.safeguards import DryRunOption, ExecuteOption, is_executed
+from ottla.cli.terminal.output import note, say
 from ottla.core.errors import ConfigError, OttlaError
 
 if TYPE_CHECKING:

@@ -14,8 +14,8 @@ from broker.server.settings.loading import load_node_settings
 from controller.metadata.codec import scram_credential_from_message
 from controller.metadata.state import ScramCredentialChanged
 from controller.quorum.first_users import new_user
-from ottla.cli.folder import existing_cluster
-from ottla.cli.output import note
+from ottla.cli.options.folder import existing_cluster
+from ottla.cli.terminal.output import note
 from ottla.client.settings.cluster_settings import read_secret
 from ottla.core.errors import ConfigError
 from ottla.core.security.scram import ScramMechanism

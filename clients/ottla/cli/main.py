@@ -16,27 +16,46 @@ from typing import Annotated
 
 import typer
 
-from ottla.cli import connection_options
-from ottla.cli.output import fail, note, say, visible
+from ottla.cli.options import connection_options
 from ottla.cli.plugins import PluginGroup
+from ottla.cli.terminal.output import fail, note, say, visible
 from ottla.core.errors import OttlaError, ProtocolError
 from ottla.core.text.characters import invisible_warning
 
 FAILED = 1
 USAGE = 2
 
-_PANELS = {
-    **dict.fromkeys(("topic", "group", "txn", "produce", "consume", "dlt"), "Topics and records"),
-    **dict.fromkeys(("schema", "apply", "export"), "Topics and records"),
-    "run": "Applications",
-    "deploy": "Cluster administration",
-    **dict.fromkeys(("backup", "restore", "mirror"), "Backup and mirroring"),
-    **dict.fromkeys(("config", "quota", "user", "acl", "broker"), "Cluster administration"),
-    **dict.fromkeys(("scrub", "clock", "healing"), "Cluster administration"),
-    **dict.fromkeys(("reassign", "leader", "quorum", "upgrade", "certs"), "Cluster administration"),
+_COMMANDS = {
+    "topic": ("ottla.cli.resources.topic", "Topics and records"),
+    "group": ("ottla.cli.resources.group", "Topics and records"),
+    "txn": ("ottla.cli.resources.txn", "Topics and records"),
+    "produce": ("ottla.cli.records.produce", "Topics and records"),
+    "consume": ("ottla.cli.records.consume", "Topics and records"),
+    "dlt": ("ottla.cli.records.dlt", "Topics and records"),
+    "schema": ("ottla.cli.resources.schema", "Topics and records"),
+    "apply": ("ottla.cli.resources.apply", "Topics and records"),
+    "export": ("ottla.cli.resources.export", "Topics and records"),
+    "run": ("ottla.cli.run", "Applications"),
+    "deploy": ("ottla.cli.nodes.deploy", "Cluster administration"),
+    "backup": ("ottla.cli.recovery.backup", "Backup and mirroring"),
+    "restore": ("ottla.cli.recovery.restore", "Backup and mirroring"),
+    "mirror": ("ottla.cli.recovery.mirror", "Backup and mirroring"),
+    "config": ("ottla.cli.resources.config", "Cluster administration"),
+    "quota": ("ottla.cli.security.quota", "Cluster administration"),
+    "user": ("ottla.cli.security.user", "Cluster administration"),
+    "acl": ("ottla.cli.security.acl", "Cluster administration"),
+    "broker": ("ottla.cli.cluster.broker", "Cluster administration"),
+    "scrub": ("ottla.cli.cluster.scrub", "Cluster administration"),
+    "clock": ("ottla.cli.cluster.clock", "Cluster administration"),
+    "healing": ("ottla.cli.moves.healing", "Cluster administration"),
+    "reassign": ("ottla.cli.moves.reassign", "Cluster administration"),
+    "leader": ("ottla.cli.moves.leader", "Cluster administration"),
+    "quorum": ("ottla.cli.cluster.quorum", "Cluster administration"),
+    "upgrade": ("ottla.cli.cluster.upgrade", "Cluster administration"),
+    "certs": ("ottla.cli.security.certs", "Cluster administration"),
 }
-"""The panel of each command in the help. The command's module has the same name. It has a group
-`app`, or a function with that name and optionally its class `Command`."""
+"""The module of each command, and its panel in the help. The module has a group `app`, or a
+function with the command's name and optionally its class `Command`."""
 
 
 def main() -> None:
@@ -86,19 +105,20 @@ def build_app(only: str = "") -> typer.Typer:
         context_settings={"help_option_names": ["-h", "--help"]},
     )
     app.callback()(_options)
-    if only not in _PANELS:
-        from ottla.cli import local
+    if only not in _COMMANDS:
+        from ottla.cli.nodes import local
 
         local.register(app)
         if only in (one.callback.__name__ for one in app.registered_commands if one.callback):
             return app
-    for name in [only] if only in _PANELS else _PANELS:
-        module = import_module(f"ottla.cli.{name}")
+    for name in [only] if only in _COMMANDS else _COMMANDS:
+        module_name, panel = _COMMANDS[name]
+        module = import_module(module_name)
         if hasattr(module, "app"):
-            app.add_typer(module.app, name=name, rich_help_panel=_PANELS[name])
+            app.add_typer(module.app, name=name, rich_help_panel=panel)
         else:
             parser = getattr(module, "Command", None)
-            app.command(cls=parser, rich_help_panel=_PANELS[name])(getattr(module, name))
+            app.command(cls=parser, rich_help_panel=panel)(getattr(module, name))
     return app
 
 

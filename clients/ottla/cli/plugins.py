@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Any
 import typer
 from typer.core import TyperGroup
 
-from ottla.cli.connection_options import add_to_commands
-from ottla.cli.output import fail
+from ottla.cli.options.connection_options import add_to_commands
+from ottla.cli.terminal.output import fail
 
 if TYPE_CHECKING:
     from importlib.metadata import EntryPoint

@@ -15,9 +15,9 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from ottla.cli.common import BootstrapOption
-from ottla.cli.output import note
-from ottla.cli.units import seconds
+from ottla.cli.options.common import BootstrapOption
+from ottla.cli.options.units import seconds
+from ottla.cli.terminal.output import note
 from ottla.client.settings import target
 from ottla.core.errors import ConfigError, OttlaError
 from ottla.core.system.operating_system import IS_POSIX

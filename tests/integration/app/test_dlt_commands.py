@@ -11,7 +11,8 @@ from functools import partial
 
 import pytest
 
-from ottla.cli import common, dlt_view
+from ottla.cli.options import common
+from ottla.cli.records import dlt_view
 from ottla.client import Admin, ClientOptions, Producer, TransactionalProducer
 from ottla.dead_letters import headers as names
 from ottla.dead_letters import retry

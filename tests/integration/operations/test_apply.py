@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 import yaml
 
-from ottla.cli import apply as apply_command
 from ottla.cli.main import run
+from ottla.cli.resources import apply as apply_command
 from ottla.client import Admin
 from ottla.testing import Cluster
 from tests.support.cluster.local_user import user as user

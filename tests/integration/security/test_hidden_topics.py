@@ -2,8 +2,8 @@
 
 import pytest
 
-from ottla.cli import common
 from ottla.cli.main import run
+from ottla.cli.options import common
 from ottla.client import Admin, Producer, Security, TransactionalProducer
 from ottla.client.inspection.stopping import find_obstacles
 from ottla.client.model import NewTopic

@@ -10,7 +10,7 @@ from functools import partial
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from ottla.cli import common
+from ottla.cli.options import common
 from ottla.client import Admin, ClientOptions, Producer
 from ottla.testing import Cluster
 from tests.support.shares import queue_commands

@@ -10,8 +10,8 @@ from typing import Any, cast
 
 import pytest
 
-from ottla.cli import common
 from ottla.cli.main import run
+from ottla.cli.options import common
 from ottla.client.options import ClientOptions
 from ottla.client.security import Security
 from tests.support.client.fake_kafka import FakeKafka

@@ -20,7 +20,7 @@ from ottla_server.kubernetes.release import Release
 
 
 def _ask_for_brokers_with_replicas() -> set[int]:
-    from ottla.cli.common import admin
+    from ottla.cli.options.common import admin
 
     with admin(None, timeout=60) as client:
         topics = client.list_topics(internal=True)

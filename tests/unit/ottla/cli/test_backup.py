@@ -14,7 +14,7 @@ from broker.api.security.authorizer import AllowAll
 from broker.api.security.session import Session
 from controller.metadata.rules import RULES_FEATURE
 from controller.metadata.state import FeatureChanged
-from ottla.cli import restore
+from ottla.cli.recovery import restore
 from ottla.core.backup import TopicProgress
 from ottla.core.clock import ManualClock
 from ottla.protocol.api import ApiKey

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from ottla.cli import common, moving
+from ottla.cli.moves import moving
+from ottla.cli.options import common
 from tests.support.client.command_line import CommandLine
 from tests.support.client.moving_cluster import MovingCluster
 

@@ -5,7 +5,7 @@ from typing import Any, cast
 import pytest
 import typer
 
-from ottla.cli.cluster_layout import latest_sizes, layout_of, parse_ids, plan_for
+from ottla.cli.moves.cluster_layout import latest_sizes, layout_of, parse_ids, plan_for
 from ottla.core.errors import ConfigError
 from ottla.core.reassignment.planner import Wishes
 from tests.support.client.moving_cluster import MovingCluster

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from ottla.cli.record_output import RecordPrinter
+from ottla.cli.records.record_output import RecordPrinter
 from ottla.client.consuming.fetcher import ConsumerRecord
 from ottla.record.build import BatchBuilder, build_batch
 

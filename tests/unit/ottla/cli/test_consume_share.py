@@ -4,8 +4,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from ottla.cli import consume_groups
-from ottla.cli.output import ReaderGone
+from ottla.cli.records import consume_groups
+from ottla.cli.terminal.output import ReaderGone
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey
 from tests.support.client.command_line import CommandLine

@@ -6,7 +6,7 @@ from typing import Any, cast
 
 import pytest
 
-from ottla.cli.folder import chosen_cluster, existing_cluster, running_bootstrap
+from ottla.cli.options.folder import chosen_cluster, existing_cluster, running_bootstrap
 from ottla.core.errors import ConfigError, OttlaError
 from ottla.tools.local.cluster import LocalCluster
 from ottla.tools.local.plan import ClusterPlan, plan_ports

@@ -4,8 +4,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from ottla.cli import goals, move_progress
-from ottla.cli.move_progress import MoveError
+from ottla.cli.moves import goals, move_progress
+from ottla.cli.moves.move_progress import MoveError
 from ottla.core.healing import Obstacle
 from ottla.core.moves import Goal, GoalStatus, MoveStatus, Progress
 

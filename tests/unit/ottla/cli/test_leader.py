@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from ottla.cli import common
+from ottla.cli.options import common
 from ottla.client import Admin
 from ottla.client.model import PartitionDescription
 from ottla.core.errors import ErrorCode, ProtocolError

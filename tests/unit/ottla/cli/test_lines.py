@@ -5,8 +5,8 @@ import os
 
 import pytest
 
-from ottla.cli import line_input
-from ottla.cli.line_input import read_lines
+from ottla.cli.records import line_input
+from ottla.cli.records.line_input import read_lines
 from ottla.core.errors import OttlaError
 
 

@@ -127,6 +127,6 @@ def test_help_imports_neither_client_nor_tables() -> None:
 def test_a_command_does_not_load_the_others(command: str) -> None:
     code = (
         f"import sys, ottla.cli.main as main; assert main.run(['{command}', '--help']) == 0;"
-        f"assert '{existing_module('ottla.cli.acl')}' not in sys.modules"
+        f"assert '{existing_module('ottla.cli.security.acl')}' not in sys.modules"
     )
     subprocess.run([sys.executable, "-c", code], capture_output=True, check=True)

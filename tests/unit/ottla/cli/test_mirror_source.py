@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from ottla.cli.mirror_source import source_of
+from ottla.cli.recovery.mirror_source import source_of
 from ottla.core.errors import ConfigError
 from ottla.core.mirror import SourceSecurity
 

@@ -5,7 +5,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from ottla.cli import mirror_view
+from ottla.cli.recovery import mirror_view
 from ottla.client.errors import DeadlineError
 from ottla.core.mirror import MIRRORING, Link, LinkStatus, SourceClient, TopicStatus
 

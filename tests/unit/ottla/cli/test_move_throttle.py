@@ -6,7 +6,7 @@ from typing import Any, cast
 
 import pytest
 
-from ottla.cli.move_throttle import MoveThrottle
+from ottla.cli.moves.move_throttle import MoveThrottle
 from ottla.client.configs import ResourceKind
 from ottla.core.reassignment.progress import Copying
 from tests.support.client.moving_cluster import MovingCluster

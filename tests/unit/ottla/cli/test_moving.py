@@ -7,8 +7,8 @@ from typing import Any, cast
 
 import pytest
 
-from ottla.cli import moving
-from ottla.cli.moving import carry_out
+from ottla.cli.moves import moving
+from ottla.cli.moves.moving import carry_out
 from ottla.client.configs import ResourceKind
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.reassignment.plan_file import Targets

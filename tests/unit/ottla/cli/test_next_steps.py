@@ -2,7 +2,7 @@ from pathlib import Path
 
 import pytest
 
-from ottla.cli import next_steps
+from ottla.cli.terminal import next_steps
 from ottla.client.settings import target
 
 

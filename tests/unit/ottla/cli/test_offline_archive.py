@@ -4,7 +4,7 @@ from inspect import signature
 
 import pytest
 
-from ottla.cli.offline_archive import OfflineArchive, offline_archive
+from ottla.cli.recovery.offline_archive import OfflineArchive, offline_archive
 
 
 def test_the_server_has_the_functions_that_the_commands_expect():

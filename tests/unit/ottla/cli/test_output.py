@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from ottla.cli.output import RetryReporter, fail, note, print_json, print_table, say
+from ottla.cli.terminal.output import RetryReporter, fail, note, print_json, print_table, say
 
 
 def test_errors_are_one_line(capsys: pytest.CaptureFixture[str]) -> None:
@@ -36,7 +36,7 @@ def test_json(capsys: pytest.CaptureFixture[str]) -> None:
 def test_a_reader_that_leaves_ends_it_quietly(call: str) -> None:
     code = f"""
 import typer
-from ottla.cli import output
+from ottla.cli.terminal import output
 app = typer.Typer()
 @app.command()
 def go():
@@ -60,7 +60,7 @@ app()
 def test_retries_are_told_after_a_while_and_not_too_often(monkeypatch: pytest.MonkeyPatch) -> None:
     now = 100.0
     errors = io.StringIO()
-    monkeypatch.setattr("ottla.cli.output.time.monotonic", lambda: now)
+    monkeypatch.setattr("ottla.cli.terminal.output.time.monotonic", lambda: now)
     monkeypatch.setattr(sys, "stderr", errors)
     report = RetryReporter()
     for tenths in range(120):

@@ -312,7 +312,7 @@ def test_ctrl_c_fails_a_file_and_aborts_a_transaction(
         raise KeyboardInterrupt
 
     (partition,) = ottla.kafka.create("half")
-    monkeypatch.setattr("ottla.cli.record_input.RecordReader.decided", interrupted)
+    monkeypatch.setattr("ottla.cli.records.record_input.RecordReader.decided", interrupted)
     (tmp_path / "lines").write_text("a\nb\n")
     options = ["--file", str(tmp_path / "lines")] * is_file
     done = ottla("produce", "half", *options, *["--transactional-id", "x"] * is_transaction)

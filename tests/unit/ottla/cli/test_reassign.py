@@ -8,9 +8,10 @@ from typing import Any, cast
 
 import pytest
 
-from ottla.cli import common, moving
-from ottla.cli.move_throttle import MoveThrottle
-from ottla.cli.reassign import ids_text, plan_json, show_plan
+from ottla.cli.moves import moving
+from ottla.cli.moves.move_throttle import MoveThrottle
+from ottla.cli.moves.reassign import ids_text, plan_json, show_plan
+from ottla.cli.options import common
 from ottla.core.reassignment.planner import Change
 from ottla.core.reassignment.progress import Copying
 from tests.support.client.command_line import CommandLine

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from ottla.cli import scrub
+from ottla.cli.cluster import scrub
 from ottla.client import Admin
 from ottla.core.scrub import DamagedRange, DirectoryStatus, ScrubStatus
 

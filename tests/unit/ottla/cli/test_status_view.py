@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from ottla.cli.status_view import (
+from ottla.cli.terminal.status_view import (
     all_is_well,
     console,
     escape,

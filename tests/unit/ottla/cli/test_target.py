@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from ottla.cli.common import client_options
+from ottla.cli.options.common import client_options
 from ottla.client.settings import target
 from ottla.client.settings.cluster_settings import KEYS
 from ottla.client.settings.target import find_target

@@ -2,7 +2,7 @@ import pytest
 import typer
 
 from ottla.cli.main import run
-from ottla.cli.units import seconds, setting_value
+from ottla.cli.options.units import seconds, setting_value
 
 
 def test_seconds_may_have_a_unit():

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from ottla.cli import user
+from ottla.cli.security import user
 from ottla.core.security.accounts import Account
 from tests.support.client.access_kafka import AccessKafka
 from tests.support.client.command_line import CommandLine

@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from ottla.cli.output import fail
+from ottla.cli.terminal.output import fail
 from ottla.core.system.logs import JsonFormatter, TextFormatter
 from ottla.core.text.redaction import without_secrets
 

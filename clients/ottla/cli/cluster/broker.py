@@ -1,0 +1,259 @@
+"""`ottla broker list | describe | demote | promote`. broker_moves.py has the other commands."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+import typer
+
+from ottla.cli.cluster.ok_to_stop import ok_to_stop
+from ottla.cli.moves.broker_moves import BrokerArgument, drain, fill, remove, unregister
+from ottla.cli.options import common
+from ottla.cli.options.common import BootstrapOption, JsonOption
+from ottla.cli.options.safeguards import DryRunOption, ExecuteOption, is_executed
+from ottla.cli.terminal.output import print_json, print_table, say, suggest
+
+if TYPE_CHECKING:
+    from ottla.cli.moves.cluster_layout import ClusterLayout
+    from ottla.client.model import PartitionDescription
+
+app = typer.Typer(no_args_is_help=True)
+app.command(name="ok-to-stop")(ok_to_stop)
+for command in (drain, fill, remove, unregister):
+    app.command()(command)
+
+
+@app.callback()
+def broker() -> None:
+    """Show brokers, fill a new one, demote one, or empty and remove one."""
+
+
+@app.command(name="list")
+def list_brokers(bootstrap: BootstrapOption = None, json_output: JsonOption = False) -> None:
+    """List the brokers with their number of partitions, leaderships and bytes.
+
+    Example:
+
+      ottla broker list
+    """
+    from ottla.cli.moves.cluster_layout import layout_of
+    from ottla.client.connections.connection import Address
+    from ottla.client.inspection.demotion import demoted_brokers
+    from ottla.core.text.units import bytes_text
+
+    with common.admin(bootstrap) as admin:
+        layout = layout_of(admin)
+        demoted = demoted_brokers(admin, layout.live_ids)
+        controller_id = admin.describe_cluster().controller_id
+    rows = [
+        {
+            "broker": one.broker_id,
+            "address": str(Address(one.host, one.port)),
+            "rack": one.rack,
+            **_counts(layout, one.broker_id),
+            "demoted": one.broker_id in demoted,
+            "drained": one.broker_id in layout.drained,
+        }
+        for one in layout.brokers
+    ]
+    if json_output:
+        print_json(rows)
+        return
+    print_table(
+        ["#Broker", "Address", "Rack", "#Replicas", "#In sync", "#Leads", "#Bytes"],
+        [
+            [
+                str(row["broker"]),
+                row["address"],
+                row["rack"] or "",
+                str(row["replicas"]),
+                str(row["in_sync"]),
+                str(row["leads"]),
+                bytes_text(row["bytes"]),
+            ]
+            for row in rows
+        ],
+    )
+    for broker_id in sorted(demoted):
+        suggest(_demoted_note(broker_id))
+    for broker_id in sorted(layout.drained):
+        suggest(f"Broker {broker_id} is drained; 'ottla broker fill {broker_id}' ends that.")
+    if controller_id is not None:
+        say(f"Administration requests go to broker {controller_id}.")
+
+
+def _demoted_note(broker_id: int) -> str:
+    return f"Broker {broker_id} is demoted; 'ottla broker promote {broker_id}' ends that."
+
+
+def _counts(layout: ClusterLayout, broker_id: int) -> dict[str, Any]:
+    partitions = [partition for topic in layout.topics for partition in topic.partitions]
+    return {
+        "replicas": sum(broker_id in partition.replicas for partition in partitions),
+        "in_sync": sum(broker_id in partition.isr for partition in partitions),
+        "leads": sum(partition.leader_id == broker_id for partition in partitions),
+        "bytes": sum(layout.sizes.get(broker_id, {}).values()),
+    }
+
+
+@app.command()
+def describe(
+    broker_id: BrokerArgument, bootstrap: BootstrapOption = None, json_output: JsonOption = False
+) -> None:
+    """Show the log directories and partitions of a broker.
+
+    Example:
+
+      ottla broker describe 2
+    """
+    from ottla.cli.moves.cluster_layout import layout_of
+    from ottla.client.inspection.demotion import demoted_brokers
+    from ottla.core.text.units import bytes_text
+
+    with common.admin(bootstrap) as admin:
+        layout = layout_of(admin)
+        (one,) = layout.planned_for([broker_id])
+        directories = admin.describe_log_directories([broker_id])[broker_id]
+        is_demoted = bool(demoted_brokers(admin, [broker_id]))
+    partitions: list[dict[str, Any]] = [
+        {
+            "topic": topic.name,
+            "partition": partition.index,
+            "leads": partition.leader_id == broker_id,
+            "in_sync": broker_id in partition.isr,
+            "bytes": layout.sizes.get(broker_id, {}).get((topic.name, partition.index), 0),
+        }
+        for topic in layout.topics
+        for partition in topic.partitions
+        if broker_id in partition.replicas
+    ]
+    if json_output:
+        print_json(
+            {
+                "broker": broker_id,
+                "rack": one.rack,
+                "demoted": is_demoted,
+                "directories": [
+                    {
+                        "path": directory.path,
+                        "error": directory.error,
+                        "bytes": sum(directory.sizes.values()),
+                        "disk_bytes": directory.total_bytes,
+                        "free_bytes": directory.usable_bytes,
+                    }
+                    for directory in directories
+                ],
+                "partitions": partitions,
+            }
+        )
+        return
+    print_table(
+        ["Directory", "State", "#Bytes", "#Disk", "#Free"],
+        [
+            [
+                directory.path,
+                directory.error or "online",
+                bytes_text(sum(directory.sizes.values())),
+                *(
+                    "?" if size < 0 else bytes_text(size)
+                    for size in (directory.total_bytes, directory.usable_bytes)
+                ),
+            ]
+            for directory in directories
+        ],
+    )
+    print_table(
+        ["Topic", "#Partition", "Role", "In sync", "#Bytes"],
+        [
+            [
+                found["topic"],
+                str(found["partition"]),
+                "leader" if found["leads"] else "follower",
+                "yes" if found["in_sync"] else "no",
+                bytes_text(found["bytes"]),
+            ]
+            for found in partitions
+        ],
+    )
+    if is_demoted:
+        suggest(_demoted_note(broker_id))
+
+
+@app.command()
+def demote(
+    broker_id: BrokerArgument,
+    dry_run: DryRunOption = False,
+    execute: ExecuteOption = False,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Move all leaderships off a broker, and keep them off. No data moves.
+
+    The broker still replicates, and leads a partition only if no other in-sync replica can.
+
+    Example:
+
+      ottla broker demote 3
+    """
+    execute = is_executed(dry_run, execute, by_default=True)
+    _set_demoted(broker_id, bootstrap, demoted=True, execute=execute, json_output=json_output)
+
+
+@app.command()
+def promote(
+    broker_id: BrokerArgument,
+    dry_run: DryRunOption = False,
+    execute: ExecuteOption = False,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Let a demoted broker lead its partitions again.
+
+    Example:
+
+      ottla broker promote 3
+    """
+    execute = is_executed(dry_run, execute, by_default=True)
+    _set_demoted(broker_id, bootstrap, demoted=False, execute=execute, json_output=json_output)
+
+
+def _set_demoted(
+    broker_id: int, bootstrap: str | None, *, demoted: bool, execute: bool, json_output: bool
+) -> None:
+    """Demote or promote a broker, and show the partitions that it leads afterwards."""
+    from ottla.client.inspection.demotion import demoted_brokers, set_demoted
+
+    with common.admin(bootstrap) as admin:
+        set_demoted(admin, broker_id, demoted=demoted, validate_only=not execute)
+        hosted = {
+            (topic.name, one.index): one
+            for topic in admin.list_topics(internal=True)
+            for one in topic.partitions
+            if broker_id in one.isr
+        }
+        if execute:
+            leaders = {name: one.leader_id for name, one in hosted.items()}
+        else:
+            live = [one.broker_id for one in admin.describe_cluster().brokers if not one.fenced]
+            after = demoted_brokers(admin, live) - {broker_id} | ({broker_id} if demoted else set())
+            leaders = {name: _next_leader(one, after) for name, one in hosted.items()}
+    led = sorted(name for name, leader_id in leaders.items() if leader_id == broker_id)
+    action = "demoted" if demoted else "promoted"
+    if json_output:
+        leads = [{"topic": topic, "partition": index} for topic, index in led]
+        print_json({"broker": broker_id, action: execute, "leads": leads})
+        return
+    state = f"is {action} and leads" if execute else f"would be {action} and lead"
+    say(f"Broker {broker_id} {state} {len(led)} partition{'' if len(led) == 1 else 's'}.")
+    if demoted and led:
+        say("These have no other in-sync replica on a broker that is not demoted:")
+        print_table(["Topic", "#Partition"], [[topic, str(index)] for topic, index in led])
+
+
+def _next_leader(partition: PartitionDescription, demoted: set[int]) -> int | None:
+    """The leader that the controller elects if these brokers are demoted."""
+    able = [one for one in partition.replicas if one not in demoted and one in partition.isr]
+    preferred = next((one for one in partition.replicas if one not in demoted), None)
+    if able and (partition.leader_id in demoted or able[0] == preferred):
+        return able[0]
+    return partition.leader_id

@@ -1,0 +1,116 @@
+"""`ottla clock`: the time by which a cluster deletes."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator
+from dataclasses import asdict
+from time import sleep
+from typing import TYPE_CHECKING, Final
+
+import typer
+
+from ottla.cli.options import common, safeguards
+from ottla.cli.options.common import BootstrapOption, JsonOption
+from ottla.cli.options.safeguards import (
+    DryRunOption,
+    ExecuteOption,
+    YesOption,
+    is_executed,
+    must_ask,
+)
+from ottla.cli.terminal.backup_view import counted
+from ottla.cli.terminal.output import ReaderGone, print_json, say
+from ottla.core.clock import TOLERANCE_MS, ClusterTime
+from ottla.core.errors import OttlaError
+from ottla.core.health.problems import named
+from ottla.core.text.positions import time_text
+from ottla.core.text.units import offset_text
+
+if TYPE_CHECKING:
+    from ottla.client.admin import Admin
+    from ottla.client.inspection.expiry import Expiry
+
+_TOPICS_SHOWN_MAX: Final = 20
+_POLLS_MAX: Final = 75
+_POLL_SECONDS: Final = 0.2
+
+app = typer.Typer(no_args_is_help=True, help="Confirm the time by which the cluster deletes.")
+
+
+@app.command()
+def confirm(
+    dry_run: DryRunOption = False,
+    execute: ExecuteOption = False,
+    yes: YesOption = False,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Accept a jump of the controller's clock, so that retention and expiry follow it at once.
+
+    If that clock is wrong, this deletes records too early. The command first lists what expires.
+    '--dry-run' shows only that list and the clock's time.
+    """
+    from ottla.client.inspection.expiry import Expiry, expiry_at
+
+    executed = is_executed(dry_run, execute, by_default=True)
+    with common.admin(bootstrap) as admin:
+        time, expiry = admin.confirm_clock(validate_only=True), Expiry()
+        if time.jump_ms > 0:
+            expiry = expiry_at(admin, time.timestamp_ms + time.jump_ms)
+        if time.jump_ms:
+            lines = [f"The clock shows {_text(time)}.", *_effects(time, expiry)]
+            if executed and must_ask(yes):
+                safeguards.confirm(lines, "Delete by this time")
+            elif not json_output:
+                with contextlib.suppress(ReaderGone):  # `| head` must not skip the confirmation
+                    say("\n".join(lines))
+            if executed:
+                time = _confirm(admin, time)
+    if json_output:
+        print_json({**time._asdict(), "executed": executed, "expires": asdict(expiry)})
+    elif time.jump_ms:
+        say(f"{'Confirmed' if executed else 'Would confirm'} {_text(time)}.")
+    else:
+        say(f"Nothing needs a confirmation. The cluster's time is {_text(time)}.")
+
+
+def _effects(time: ClusterTime, expiry: Expiry) -> Iterator[str]:
+    if time.jump_ms < 0:
+        yield "An earlier time expires nothing."
+        return
+    yield "At that time, these expire:"
+    for name, count in [*expiry.records.items()][:_TOPICS_SHOWN_MAX]:
+        yield f"- about {counted(count, 'record')} of topic {name}"
+    if (more := len(expiry.records) - _TOPICS_SHOWN_MAX) > 0:
+        yield f"- records of {counted(more, 'more topic')}, which --dry-run --json lists"
+    if expiry.deleted_topics:
+        yield f"- {named('deleted topic', expiry.deleted_topics)}, which cannot be undeleted then"
+    if not expiry.is_complete:
+        yield "- possibly records of topics that are offline, or that you may not describe"
+    yield (
+        "- any offsets of idle groups, tombstones, transactional ids, delegation tokens and "
+        "restore points that are past their retention"
+    )
+
+
+def _confirm(admin: Admin, shown: ClusterTime) -> ClusterTime:
+    """Confirm only the jump that the user has seen, and wait until the cluster has accepted it."""
+    time = admin.confirm_clock(validate_only=True)
+    if not time.jump_ms:
+        return time
+    if abs(time.jump_ms - shown.jump_ms) > TOLERANCE_MS:
+        raise OttlaError(f"nothing was confirmed: the clock has jumped again, to {_text(time)}")
+    time = admin.confirm_clock()
+    for _ in range(_POLLS_MAX):
+        if not admin.confirm_clock(validate_only=True).jump_ms:
+            return time
+        sleep(_POLL_SECONDS)
+    raise OttlaError("the cluster still reports an unconfirmed time; check it with 'ottla doctor'")
+
+
+def _text(time: ClusterTime) -> str:
+    shown = time_text((time.timestamp_ms + time.jump_ms) // 1000 * 1000)
+    return (
+        f"{shown}, {offset_text(time.jump_ms)} the last confirmed time" if time.jump_ms else shown
+    )

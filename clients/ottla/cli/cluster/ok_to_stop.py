@@ -1,0 +1,94 @@
+"""`ottla broker ok-to-stop`."""
+
+from __future__ import annotations
+
+import time
+from dataclasses import asdict
+from typing import TYPE_CHECKING, Annotated, Final
+
+import typer
+
+from ottla.cli.options import common
+from ottla.cli.options.common import BootstrapOption, JsonOption
+from ottla.cli.options.units import seconds
+from ottla.cli.terminal.output import note, print_json, say
+
+if TYPE_CHECKING:
+    from ottla.client.admin import Admin
+    from ottla.core.health.ok_to_stop import Obstacle
+
+_REQUEST_SECONDS_MAX: Final = 10.0
+
+
+def ok_to_stop(
+    node_id: Annotated[
+        int, typer.Argument(metavar="NODE", min=0, help="Id of a broker or a controller.")
+    ],
+    wait: Annotated[
+        float,
+        typer.Option(
+            "--wait",
+            parser=seconds,
+            metavar="DURATION",
+            help="How long to wait until the node may stop, for example 90s or 10m.",
+        ),
+    ] = 0.0,
+    ignore_permanent: Annotated[
+        bool,
+        typer.Option(
+            "--ignore-permanent",
+            help="Accept outages that waiting cannot prevent, as of a topic with one replica.",
+        ),
+    ] = False,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Check that the stop of a node would block no write and keep the quorum. Stops nothing.
+
+    The exit code is 0 if the node may stop. It is 1 if it may not, or if that is not known. If the
+    node's machine runs several brokers with --brokers, the check covers the stop of all of them.
+
+    Example:
+
+      ottla broker ok-to-stop 2 --wait 10m
+    """
+    from ottla.core.health.ok_to_stop import VOTER_SILENT_MS_MAX
+
+    deadline_s = time.monotonic() + wait
+    is_ok, shown = False, ""
+    with common.admin(bootstrap, _REQUEST_SECONDS_MAX) as admin:
+        while True:
+            obstacles = _obstacles(admin, node_id)
+            blocking = [one for one in obstacles if not (ignore_permanent and one.is_permanent)]
+            was_ok, is_ok = is_ok, not blocking
+            if was_ok and is_ok:  # twice, since a voter that has just stopped still looks current
+                break
+            if blocking:
+                if time.monotonic() >= deadline_s or any(one.is_permanent for one in blocking):
+                    break
+                if blocking[0].reason != shown:
+                    shown = blocking[0].reason
+                    note(f"Waiting: {blocking[0]}.")
+            time.sleep(VOTER_SILENT_MS_MAX / 1000)
+    if json_output:
+        print_json({"node": node_id, "ok": is_ok, "obstacles": [*map(asdict, obstacles)]})
+    else:
+        say(f"Node {node_id} may stop." if is_ok else f"Do not stop node {node_id}.")
+        for one in obstacles:
+            say(f"- {one}{' (permanent)' if one.is_permanent else ''}.")
+        if any(one.is_permanent for one in blocking):
+            say("--ignore-permanent accepts the outages that waiting cannot prevent.")
+    if not is_ok:
+        raise typer.Exit(1)
+
+
+def _obstacles(admin: Admin, node_id: int) -> list[Obstacle]:
+    """An error that may end by itself, as during an election, is an obstacle too."""
+    from ottla.client.errors import DeadlineError, NoClusterError
+    from ottla.client.inspection.stopping import find_obstacles
+    from ottla.core.health.ok_to_stop import Obstacle
+
+    try:
+        return find_obstacles(admin, node_id)
+    except (DeadlineError, NoClusterError) as error:
+        return [Obstacle(f"the state of the cluster is not known: {error}")]

@@ -1,0 +1,241 @@
+"""`ottla quorum describe | add-voter | remove-voter`."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from ottla.cli.options import common
+from ottla.cli.options.common import BootstrapOption, JsonOption
+from ottla.cli.options.safeguards import DryRunOption, ExecuteOption, is_executed
+from ottla.cli.options.units import seconds
+from ottla.cli.terminal.output import print_json, print_table, say
+from ottla.core.errors import OttlaError
+
+if TYPE_CHECKING:
+    from ottla.client.model import QuorumDescription, QuorumReplica
+
+app = typer.Typer(no_args_is_help=True)
+
+NodeArgument = Annotated[
+    int, typer.Argument(metavar="NODE_ID", min=0, help="Id of the controller.")
+]
+TimeoutOption = Annotated[
+    float,
+    typer.Option("--timeout", parser=seconds, metavar="SECONDS", help="How long to wait."),
+]
+
+
+@app.callback()
+def quorum() -> None:
+    """Show the controller quorum, and add or remove voters."""
+
+
+@app.command()
+def describe(bootstrap: BootstrapOption = None, json_output: JsonOption = False) -> None:
+    """Show the leader, voters and observers of the quorum, and the lag of each.
+
+    Examples:
+
+      ottla quorum describe
+
+      ottla quorum describe --json
+    """
+    with common.admin(bootstrap) as admin:
+        found = admin.describe_quorum()
+    if json_output:
+        print_json(_json(found))
+        return
+    say(
+        f"Node {found.leader_id} leads in epoch {found.leader_epoch}; entries below offset "
+        f"{found.high_watermark} are committed."
+    )
+    rows = [
+        [
+            str(one.node_id),
+            _role(one, found),
+            *_state(one),
+            *(found.listeners.get(one.node_id, {}).get(name, "") for name in ("RAFT", "INTERNAL")),
+        ]
+        for one in (*found.voters, *found.observers)
+    ]
+    print_table(
+        ["#Node", "Role", "#Log end", "#Lag", "Directory", "Raft listener", "Internal listener"],
+        rows,
+    )
+
+
+@app.command()
+def add_voter(
+    node_id: NodeArgument,
+    directory_id: Annotated[
+        str,
+        typer.Option(
+            "--directory-id",
+            metavar="ID",
+            help="Directory id of its metadata folder. The node prints it.",
+        ),
+    ],
+    raft: Annotated[
+        str,
+        typer.Option(
+            "--raft", metavar="HOST:PORT", help="Its raft.listener, as other nodes reach it."
+        ),
+    ],
+    internal: Annotated[
+        str | None,
+        typer.Option(
+            "--internal",
+            metavar="HOST:PORT",
+            help="Its internal.listener, as brokers reach it.",
+        ),
+    ] = None,
+    timeout: TimeoutOption = 60.0,
+    dry_run: DryRunOption = False,
+    execute: ExecuteOption = False,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Make a controller a voter, after it has caught up.
+
+    Start the controller with 'ottla-server --join' first. It prints this command with its own
+    values.
+
+    Example:
+
+      ottla quorum add-voter 4 --directory-id 9gUX…Q --raft n4:29092 --internal n4:19092
+    """
+    directory = _directory(directory_id)
+    raft_address = _address(raft, "--raft")
+    internal_address = None if internal is None else _address(internal, "--internal")
+    execute = is_executed(dry_run, execute, by_default=True)
+    with common.admin(bootstrap, timeout) as admin:
+        voters = "" if execute else _check_addition(admin.describe_quorum(), node_id)
+        if execute:
+            admin.add_voter(node_id, directory, raft_address, internal_address)
+    if json_output:
+        print_json({"node": node_id, "directory_id": directory_id, "added": execute})
+    elif execute:
+        say(f"Node {node_id} is a voter now.")
+    else:
+        say(f"Node {node_id} would be added to the voters {voters}.")
+
+
+@app.command()
+def remove_voter(
+    node_id: NodeArgument,
+    directory_id: Annotated[
+        str | None,
+        typer.Option(
+            "--directory-id", metavar="ID", help="Remove it only if it has this directory id."
+        ),
+    ] = None,
+    timeout: TimeoutOption = 60.0,
+    dry_run: DryRunOption = False,
+    execute: ExecuteOption = False,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Remove a voter from the quorum. The voter may be dead.
+
+    If a voter lost its disk, remove it, start it with 'ottla-server --join', and add it again.
+
+    Example:
+
+      ottla quorum remove-voter 3
+    """
+    directory = None if directory_id is None else _directory(directory_id)
+    execute = is_executed(dry_run, execute, by_default=True)
+    with common.admin(bootstrap, timeout) as admin:
+        voters = "" if execute else _check_removal(admin.describe_quorum(), node_id, directory)
+        if execute:
+            admin.remove_voter(node_id, directory)
+    if json_output:
+        print_json({"node": node_id, "removed": execute})
+    elif execute:
+        say(f"Node {node_id} is no longer a voter.")
+    else:
+        say(f"Node {node_id} would be removed from the voters {voters}.")
+
+
+def _check_addition(found: QuorumDescription, node_id: int) -> str:
+    """The dry run, which Kafka's request lacks. Returns the voters as text."""
+    if any(one.node_id == node_id for one in found.voters):
+        raise OttlaError(f"node {node_id} is already a voter")
+    return _voters(found)
+
+
+def _check_removal(found: QuorumDescription, node_id: int, directory_id: bytes | None) -> str:
+    """Like `_check_addition`."""
+    voter = next((one for one in found.voters if one.node_id == node_id), None)
+    if voter is None:
+        raise OttlaError(f"node {node_id} is not among the voters {_voters(found)}")
+    if directory_id is not None and voter.directory_id not in (None, directory_id):
+        raise OttlaError(f"voter {node_id} has another directory id; see 'ottla quorum describe'")
+    if len(found.voters) == 1:
+        raise OttlaError(f"node {node_id} is the last voter: add another one first")
+    return _voters(found)
+
+
+def _voters(found: QuorumDescription) -> str:
+    return ", ".join(str(one.node_id) for one in found.voters)
+
+
+def _directory(text: str) -> bytes:
+    from ottla.core.identifiers import uuid_from_text
+
+    try:
+        return uuid_from_text(text)
+    except ValueError:
+        raise typer.BadParameter(
+            f"a directory id has 22 characters of URL-safe base64, not '{text}'",
+            param_hint="--directory-id",
+        ) from None
+
+
+def _address(text: str, option: str) -> tuple[str, int]:
+    host, separator, port = text.rpartition(":")
+    if not separator or not host or not port.isdigit() or not 1 <= int(port) <= 65535:
+        raise typer.BadParameter(f"expected HOST:PORT, not '{text}'", param_hint=option)
+    return host.strip("[]"), int(port)
+
+
+def _role(one: QuorumReplica, found: QuorumDescription) -> str:
+    if one in found.observers:
+        return "observer"
+    return "leader" if one.node_id == found.leader_id else "voter"
+
+
+def _state(one: QuorumReplica) -> tuple[str, str, str]:
+    from ottla.core.identifiers import uuid_text
+
+    return (
+        "?" if one.log_end_offset is None else str(one.log_end_offset),
+        "?" if one.lag is None else str(one.lag),
+        "" if one.directory_id is None else uuid_text(one.directory_id),
+    )
+
+
+def _json(found: QuorumDescription) -> dict[str, Any]:
+    return {
+        "leader": found.leader_id,
+        "leader_epoch": found.leader_epoch,
+        "high_watermark": found.high_watermark,
+        "voters": [_replica_json(one, found) for one in found.voters],
+        "observers": [_replica_json(one, found) for one in found.observers],
+    }
+
+
+def _replica_json(one: QuorumReplica, found: QuorumDescription) -> dict[str, Any]:
+    from ottla.core.identifiers import uuid_text
+
+    return {
+        "node": one.node_id,
+        "directory_id": None if one.directory_id is None else uuid_text(one.directory_id),
+        "log_end_offset": one.log_end_offset,
+        "lag": one.lag,
+        "last_fetch_timestamp_ms": one.last_fetch_timestamp_ms,
+        "last_caught_up_timestamp_ms": one.last_caught_up_timestamp_ms,
+        "listeners": dict(found.listeners.get(one.node_id, {})),
+    }

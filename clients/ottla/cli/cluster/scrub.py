@@ -1,0 +1,276 @@
+"""`ottla scrub`: check the disks of a running cluster, and give up what cannot be repaired."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import asdict
+from enum import StrEnum
+from functools import partial
+from typing import Annotated, Any, Final
+
+import typer
+from typer.core import TyperGroup
+
+from ottla.cli.options import common
+from ottla.cli.options.common import BootstrapOption, JsonOption, TopicArgument
+from ottla.cli.options.safeguards import (
+    DryRunOption,
+    ExecuteOption,
+    YesOption,
+    confirm,
+    is_executed,
+    must_ask,
+)
+from ottla.cli.terminal.backup_view import counted
+from ottla.cli.terminal.output import fail, note, print_json, print_table, say, suggest, visible
+from ottla.cli.terminal.progress import ProgressLine, bytes_bar
+from ottla.core.scrub import ScrubStatus
+from ottla.core.text.units import bytes_text, time_text
+
+POLL_SECONDS: Final = 0.25
+PATIENCE_SECONDS: Final = {"no_copy": 2.0, "waiting": 15.0, "repairing": 120.0, "absent": 30.0}
+"""How long the command waits without any change: for a range in that state, or for a broker that
+has left during the scrub."""
+
+
+class _StartByDefault(TyperGroup):
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        is_start = not args or (args[0].startswith("-") and args[0] not in ("-h", "--help"))
+        if is_start and not ctx.resilient_parsing:
+            args = ["start", *args]
+        return super().parse_args(ctx, args)
+
+
+class Marker(StrEnum):
+    COMMIT = "commit"
+    ABORT = "abort"
+
+
+app = typer.Typer(
+    cls=_StartByDefault,
+    help="Find and repair damage on the brokers' disks. Without a command: start.",
+)
+
+TopicOption = Annotated[
+    str | None, typer.Option("--topic", metavar="TOPIC", help="Only the replicas of this topic.")
+]
+BrokerOption = Annotated[
+    int | None, typer.Option("--broker", metavar="ID", min=0, help="Only this broker.")
+]
+
+
+@app.command()
+def start(
+    topic: TopicOption = None,
+    broker_id: BrokerOption = None,
+    detach: Annotated[bool, typer.Option("--detach", help="Do not wait for the end.")] = False,
+    dry_run: DryRunOption = False,
+    execute: ExecuteOption = False,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Read every replica from its disk, and wait until all damage is repaired.
+
+    'ottla scrub' alone does the same. The scrub continues if this command ends, and the same
+    command joins it again. The exit code is 1 if damage remains, or if something was not checked.
+
+    Examples:
+
+      ottla scrub
+
+      ottla scrub --topic orders --broker 2
+    """
+    executed = is_executed(dry_run, execute, by_default=True)
+    with common.admin(bootstrap) as admin:
+        before = admin.start_scrub(topic, broker_id, validate_only=not executed)
+        if detach or not executed:
+            done = "Started a scrub on" if executed else "Would start a scrub on"
+            _report_change(before, done, json_output, executed)
+            return
+        after = _follow(before, lambda: admin.scrub_status(topic, broker_id))
+    is_stopped = any(part.was_stopped for one in after for part in one.directories)
+    _report(after, json_output, ["the scrub was stopped"] if is_stopped else [])
+    if not json_output:
+        count = _damage_count(after) - _damage_count(before)
+        repaired = f"Repaired {counted(count, 'damaged place')}. " if count > 0 else ""
+        say(f"{repaired}All that was checked is intact.")
+
+
+@app.command()
+def status(
+    topic: TopicOption = None,
+    broker_id: BrokerOption = None,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Show the progress in each log directory, and the ranges that are not repaired.
+
+    The exit code is 1 if there is such a range, or if something cannot be checked.
+    """
+    with common.admin(bootstrap) as admin:
+        _report(admin.scrub_status(topic, broker_id), json_output)
+
+
+@app.command()
+def stop(
+    broker_id: BrokerOption = None,
+    dry_run: DryRunOption = False,
+    execute: ExecuteOption = False,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """End the scrubs that were started by hand, and pause the scheduled one for a day."""
+    executed = is_executed(dry_run, execute, by_default=True)
+    with common.admin(bootstrap) as admin:
+        found = admin.stop_scrub(broker_id, validate_only=not executed)
+    done = "Stopped scrubbing on" if executed else "Would stop scrubbing on"
+    _report_change(found, done, json_output, executed)
+
+
+@app.command("give-up")
+def give_up(
+    topic: TopicArgument,
+    partition: Annotated[int, typer.Argument(metavar="PARTITION", min=0, help="Its partition.")],
+    offset: Annotated[
+        int, typer.Argument(metavar="OFFSET", min=0, help="Any offset of the damaged range.")
+    ],
+    force: Annotated[
+        bool, typer.Option("--force", help="Do not wait for a replica or archive that is absent.")
+    ] = False,
+    marker: Annotated[
+        Marker | None,
+        typer.Option(
+            "--marker", help="The outcome of a transaction whose marker is lost. Default: abort."
+        ),
+    ] = None,
+    dry_run: DryRunOption = False,
+    execute: ExecuteOption = False,
+    yes: YesOption = False,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Accept the loss of a damaged range that has no intact copy. Consumers then skip it.
+
+    The brokers try a last repair first, and keep the damaged bytes in the log's folder.
+
+    Examples:
+
+      ottla scrub give-up orders 0 4200
+    """
+    executed = is_executed(dry_run, execute, by_default=True)
+    with common.admin(bootstrap) as admin:
+        call = partial(admin.give_up_damage, topic, partition, offset, force=force, marker=marker)
+        lost = call(validate_only=True)
+        if lost and executed:
+            if must_ask(yes):
+                confirm([f"No consumer will receive {one}." for one in lost], "Give them up")
+            lost = call()
+    if json_output:
+        print_json({"ranges": [asdict(one) for one in lost], "executed": executed})
+    elif lost:
+        say(f"{'Gave up' if executed else 'Would give up'} {', '.join(map(str, lost))}.")
+    else:
+        say("Nothing is lost: an intact copy was found, and the range is repaired.")
+
+
+@app.command("reset-count")
+def reset_count(
+    broker_id: BrokerOption = None,
+    dry_run: DryRunOption = False,
+    execute: ExecuteOption = False,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Forget how often the disks have damaged data, after the cause is mended."""
+    executed = is_executed(dry_run, execute, by_default=True)
+    with common.admin(bootstrap) as admin:
+        found = admin.reset_damage_count(broker_id, validate_only=not executed)
+    done = "Reset the count of" if executed else "Would reset the count of"
+    _report_change(found, done, json_output, executed)
+
+
+def _follow(started: list[ScrubStatus], read: Callable[[], list[ScrubStatus]]) -> list[ScrubStatus]:
+    """Wait for the passes and the repairs. A broker that has missed the start keeps its error."""
+    missed = {one.broker_id: one for one in started if not one.directories}
+    sizes: dict[tuple[int, str], int] = {}
+    line = ProgressLine()
+    last, changed_at = None, time.monotonic()
+    try:
+        while True:
+            time.sleep(POLL_SECONDS)
+            found = [missed.get(one.broker_id, one) for one in read()]
+            damage = [part for one in found for part in one.damage]
+            if any(one.is_running for one in found):
+                left = 0
+                for one in found:
+                    for part in (part for part in one.directories if part.state == "requested"):
+                        sizes[one.broker_id, part.path] = part.total_bytes
+                        left += part.total_bytes - part.checked_bytes
+                line(f"Checking {bytes_bar(sum(sizes.values()) - left, sum(sizes.values()))}")
+                last = None
+                continue
+            line(f"Repairing {counted(len(damage), 'range')}" if damage else "Checking has ended.")
+            if (ranges := [*map(str, damage)]) != last:
+                last, changed_at = ranges, time.monotonic()
+            states = [part.state for part in damage]
+            states += ["absent" for o in found if not o.directories and o.broker_id not in missed]
+            patience = max((PATIENCE_SECONDS.get(state, 0) for state in states), default=0)
+            if time.monotonic() - changed_at >= patience:
+                return found
+    except KeyboardInterrupt:
+        line.end()
+        note("The scrub continues. 'ottla scrub stop' ends it.")
+        raise
+    finally:
+        line.end()
+
+
+def _damage_count(found: Sequence[ScrubStatus]) -> int:
+    return sum(part.damage_count for one in found for part in one.directories)
+
+
+def _report_change(
+    found: Sequence[ScrubStatus], done: str, json_output: bool, executed: bool
+) -> None:
+    if json_output:
+        print_json({"brokers": [asdict(one) for one in found], "executed": executed})
+    else:
+        say(f"{done} {counted(sum(bool(one.directories) for one in found), 'broker')}.")
+    _fail_with([f"broker {one.broker_id}: {one.error}" for one in found if not one.directories])
+
+
+def _report(found: Sequence[ScrubStatus], json_output: bool, errors: Sequence[str] = ()) -> None:
+    if json_output:
+        print_json({"brokers": [asdict(one) for one in found]})
+    else:
+        columns = ["#broker", "directory", "scrub", "last finished", "#damage in 30 days"]
+        print_table(columns, [*_rows(found)])
+        for one in found:
+            for part in one.damage:
+                suggest(visible(f"broker {one.broker_id}: {part.problem()}"))
+    errors = [*errors] + [
+        f"broker {one.broker_id} is not fully checked: {error}"
+        for one in found
+        for error in (one.error, *(part.error for part in one.directories))
+        if error
+    ]
+    if ranges := {str(part) for one in found for part in one.damage}:
+        errors.append(f"damage remains in {counted(len(ranges), 'range')}")
+    _fail_with(errors)
+
+
+def _rows(found: Sequence[ScrubStatus]) -> Iterator[list[str]]:
+    for one in found:
+        for part in one.directories:
+            state = part.state
+            if part.total_bytes:
+                state += f", {bytes_text(part.checked_bytes)} of {bytes_text(part.total_bytes)}"
+            last = "never" if part.age_ms is None else f"{time_text(part.age_ms / 1000)} ago"
+            yield [str(one.broker_id), part.path, state, last, str(part.damage_count)]
+
+
+def _fail_with(errors: Sequence[str]) -> None:
+    if errors:
+        fail(visible("; ".join(errors)))
+        raise typer.Exit(1)

@@ -1,0 +1,190 @@
+"""`ottla upgrade status | finalize`."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+import typer
+
+from ottla.cli.options import common
+from ottla.cli.options.common import BootstrapOption, JsonOption
+from ottla.cli.options.folder import DEFAULT_DATA, DataOption, chosen_cluster
+from ottla.cli.options.safeguards import DryRunOption, ExecuteOption, is_executed
+from ottla.cli.terminal.output import print_json, print_table, say, suggest
+from ottla.core.errors import ErrorCode, ProtocolError
+
+if TYPE_CHECKING:
+    from ottla.client.admin import Admin
+    from ottla.client.administration.features import BrokerLevels, NodeLevels
+    from ottla.client.model import QuorumReplica
+
+app = typer.Typer(no_args_is_help=True)
+
+NO_WAY_BACK = "This cannot be undone: no node can run an older release afterwards."
+
+
+@app.callback()
+def upgrade() -> None:
+    """Show which release each node runs, and finalize an upgrade.
+
+    First install the new release on one node after the other. Until you finalize the upgrade, each
+    node can go back to the previous release.
+    """
+
+
+SILENT_MS_MAX = 5_000
+"""A voter that has not responded to the leader for longer is shown as stopped."""
+
+
+@dataclass(frozen=True, slots=True)
+class Levels:
+    """`latest` is the highest level that any node supports. `obstacle` says why it cannot be
+    finalized. `absent` has a word for each node that reports nothing: "stopped" or "unknown"."""
+
+    nodes: Mapping[int, BrokerLevels | NodeLevels]
+    absent: Mapping[int, str]
+    finalized: int
+    latest: int
+    obstacle: str | None
+
+
+def _levels(admin: Admin) -> Levels:
+    brokers = admin.describe_levels()
+    voters = admin.describe_quorum().voters
+    registered = admin.describe_cluster(include_fenced=True).brokers
+    ids = {one.node_id for one in voters}
+    stopped = {one.broker_id for one in registered if one.fenced} - ids | _silent(voters)
+    others = ids - brokers.keys() - stopped
+    controllers = admin.describe_controller_levels(sorted(others)) if others else {}
+    nodes: dict[int, BrokerLevels | NodeLevels] = {**brokers, **controllers}
+    finalized = max(one.finalized for one in brokers.values())
+    latest = max(one.level_max for one in nodes.values())
+    return Levels(
+        dict(sorted(nodes.items())),
+        {
+            one: "stopped" if one in stopped else "unknown"
+            for one in sorted((stopped | others) - nodes.keys())
+        },
+        finalized,
+        latest,
+        _obstacle(admin, nodes, latest) if latest > finalized else None,
+    )
+
+
+def _silent(voters: Sequence[QuorumReplica]) -> set[int]:
+    """The voters that do not respond to the leader. The leader's own time is always the newest."""
+    fetched_at = {one.node_id: one.last_fetch_timestamp_ms or 0 for one in voters}
+    newest = max(fetched_at.values(), default=0)
+    return {one for one, at in fetched_at.items() if newest - at > SILENT_MS_MAX}
+
+
+def _obstacle(
+    admin: Admin, nodes: Mapping[int, BrokerLevels | NodeLevels], level: int
+) -> str | None:
+    """Why `level` cannot be finalized, or None. The active controller reports this. But an active
+    controller of the first release does not know later levels, so the nodes are checked first."""
+    behind = [node for node, one in nodes.items() if one.level_max < level]
+    if behind:
+        return f"nodes {behind} run a release that does not support level {level}: upgrade them"
+    try:
+        admin.finalize_level(level, validate_only=True)
+    except ProtocolError as error:
+        if error.code != ErrorCode.INVALID_UPDATE_VERSION:
+            raise
+        return error.message or str(error)
+    return None
+
+
+@app.command()
+def status(
+    context: typer.Context,
+    data: DataOption = DEFAULT_DATA,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Show the version and levels of each node, and what keeps the cluster from the next level.
+
+    Example:
+
+      ottla upgrade status
+    """
+    _, target = chosen_cluster(context, data, bootstrap)
+    with common.admin(target) as admin:
+        found = _levels(admin)
+    if json_output:
+        print_json(
+            {
+                "finalized_level": found.finalized,
+                "latest_level": found.latest,
+                "obstacle": found.obstacle,
+                "nodes": [
+                    {
+                        "node": node,
+                        "state": "running",
+                        "version": one.version,
+                        "level_min": one.level_min,
+                        "level_max": one.level_max,
+                    }
+                    for node, one in found.nodes.items()
+                ]
+                + [
+                    {
+                        "node": node,
+                        "state": state,
+                        "version": None,
+                        "level_min": None,
+                        "level_max": None,
+                    }
+                    for node, state in found.absent.items()
+                ],
+            }
+        )
+        return
+    rows = [
+        [str(node), one.version or "0.1.0", f"{one.level_min} to {one.level_max}"]
+        for node, one in found.nodes.items()
+    ]
+    rows += [[str(node), state, ""] for node, state in found.absent.items()]
+    print_table(["#Node", "Version", "Levels"], rows)
+    say(f"The cluster has finalized level {found.finalized}.")
+    if found.obstacle is not None:
+        say(f"Level {found.latest} cannot be finalized yet: {found.obstacle}.")
+    elif found.latest > found.finalized:
+        suggest(f"Every node supports level {found.latest}: 'ottla upgrade finalize' raises it.")
+
+
+@app.command()
+def finalize(
+    context: typer.Context,
+    dry_run: DryRunOption = False,
+    execute: ExecuteOption = False,
+    data: DataOption = DEFAULT_DATA,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Raise the cluster to the latest level. After that, no node can run an older release.
+
+    Examples:
+
+      ottla upgrade finalize --dry-run
+
+      ottla upgrade finalize
+    """
+    is_real = is_executed(dry_run, execute, by_default=True)
+    _, target = chosen_cluster(context, data, bootstrap)
+    with common.admin(target) as admin:
+        found = _levels(admin)
+        if found.obstacle is not None:
+            raise ProtocolError(ErrorCode.INVALID_UPDATE_VERSION, found.obstacle)
+        if is_real and found.latest > found.finalized:
+            admin.finalize_level(found.latest)
+    if json_output:
+        print_json({"from": found.finalized, "to": found.latest, "executed": is_real})
+    elif found.latest == found.finalized:
+        say(f"The cluster has finalized level {found.latest} already.")
+    elif is_real:
+        say(f"The cluster has finalized level {found.latest}. No node can run an older release.")
+    else:
+        say(f"This would raise the level from {found.finalized} to {found.latest}. {NO_WAY_BACK}")

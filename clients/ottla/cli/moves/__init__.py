@@ -1,0 +1,1 @@
+"""The commands that move replicas and leaders between brokers."""

@@ -1,0 +1,222 @@
+"""`ottla broker drain | fill | remove | unregister`."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from ottla.cli.moves.reassign import DetachOption, ThrottleOption, parse_throttle
+from ottla.cli.options import common
+from ottla.cli.options.common import BootstrapOption, JsonOption
+from ottla.cli.options.safeguards import DryRunOption, ExecuteOption, is_executed
+from ottla.cli.terminal.output import note, print_json, say
+from ottla.core.errors import ConfigError
+
+if TYPE_CHECKING:
+    from ottla.client.admin import Admin
+    from ottla.core.moves import Holdings
+
+BrokerArgument = Annotated[int, typer.Argument(metavar="BROKER", min=0, help="Id of the broker.")]
+
+
+def drain(
+    broker_id: BrokerArgument,
+    throttle: ThrottleOption = None,
+    dry_run: DryRunOption = False,
+    execute: ExecuteOption = False,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+    detach: DetachOption = False,
+) -> None:
+    """Move all partitions off a broker.
+
+    The broker then receives no new replicas until 'ottla broker fill'. If you stop the command,
+    the cluster continues.
+
+    Example:
+
+      ottla broker drain 3 --throttle 50MB/s
+    """
+    dry_run = not is_executed(dry_run, execute, by_default=True)
+    rate = parse_throttle(throttle)
+    with common.admin(bootstrap) as admin:
+        _move(
+            admin, "drain", broker_id, rate, dry_run=dry_run, detach=detach, json_output=json_output
+        )
+
+
+def fill(
+    broker_id: BrokerArgument,
+    throttle: ThrottleOption = None,
+    dry_run: DryRunOption = False,
+    execute: ExecuteOption = False,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+    detach: DetachOption = False,
+) -> None:
+    """Move a fair share of each topic and its leaders to a new or drained broker.
+
+    Example:
+
+      ottla broker fill 4
+    """
+    dry_run = not is_executed(dry_run, execute, by_default=True)
+    rate = parse_throttle(throttle)
+    with common.admin(bootstrap) as admin:
+        _move(
+            admin, "fill", broker_id, rate, dry_run=dry_run, detach=detach, json_output=json_output
+        )
+
+
+def remove(
+    broker_id: BrokerArgument,
+    throttle: ThrottleOption = None,
+    dry_run: DryRunOption = False,
+    execute: ExecuteOption = False,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+    detach: DetachOption = False,
+) -> None:
+    """Drain a broker, and unregister it once it is empty and has stopped.
+
+    The command reports when to stop the broker. It also works for a broker that is dead. If you
+    stop the command, the cluster continues.
+
+    Example:
+
+      ottla broker remove 4 --throttle 50MB/s
+    """
+    from ottla.cli.moves.goals import require_goals
+
+    dry_run = not is_executed(dry_run, execute, by_default=True)
+    rate = parse_throttle(throttle)
+    with common.admin(bootstrap) as admin:
+        require_goals(admin, "use 'ottla broker drain' and 'ottla broker unregister'")
+        if any(voter.node_id == broker_id for voter in admin.describe_quorum().voters):
+            note(
+                f"Node {broker_id} is also a controller. If it is to stop for good, also run "
+                f"'ottla quorum remove-voter {broker_id}'."
+            )
+        _move(
+            admin,
+            "remove",
+            broker_id,
+            rate,
+            dry_run=dry_run,
+            detach=detach,
+            json_output=json_output,
+        )
+    if not (dry_run or detach or json_output):
+        say(f"Broker {broker_id} has no replicas, and is not registered.")
+
+
+def unregister(
+    broker_id: BrokerArgument,
+    dry_run: DryRunOption = False,
+    execute: ExecuteOption = False,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Remove a stopped broker from the metadata, and name the replicas that it still has.
+
+    This moves nothing. 'ottla broker remove' drains the broker first.
+
+    Example:
+
+      ottla broker unregister 3
+    """
+    from ottla.cli.moves.cluster_layout import holdings_of
+    from ottla.core.health.problems import named
+
+    execute = is_executed(dry_run, execute, by_default=True)
+    with common.admin(bootstrap) as admin:
+        held = holdings_of(admin, broker_id)
+        if execute:
+            admin.unregister_broker(broker_id)
+        elif held.is_registered and held.refusal is not None:
+            raise ConfigError(held.refusal)
+    if json_output:
+        print_json({"broker": broker_id, "unregistered": execute, "partitions": held.partitions})
+    elif execute:
+        say(f"Broker {broker_id} is no longer registered.")
+    elif held.is_registered:
+        say(f"Broker {broker_id} would be removed.")
+    else:
+        say(f"Broker {broker_id} is not registered.")
+    if held.partitions:
+        names = named("partition", held.partitions)
+        note(
+            f"warning: broker {broker_id} still has replicas of {names}. Keep its disks until "
+            f"'ottla broker drain {broker_id}' has succeeded."
+        )
+    _warn_of_deleted_topics(broker_id, held)
+
+
+def _move(
+    admin: Admin,
+    kind: str,
+    broker_id: int,
+    rate: int | None,
+    *,
+    dry_run: bool,
+    detach: bool,
+    json_output: bool,
+) -> None:
+    from ottla.cli.moves.goals import pursue, require_goals
+    from ottla.core.moves import Goal
+
+    if detach:
+        require_goals(admin, "leave --detach out")
+    if not admin.has_goals():
+        is_drain = kind == "drain"
+        _move_without_goal(
+            admin, broker_id, rate, is_drain=is_drain, dry_run=dry_run, json_output=json_output
+        )
+        return
+    if kind != "fill":
+        _warn_of_deleted_topics(broker_id, admin.broker_holdings(broker_id))
+    pursue(
+        admin, Goal(kind, broker_id), rate, dry_run=dry_run, detach=detach, json_output=json_output
+    )
+
+
+def _move_without_goal(
+    admin: Admin,
+    broker_id: int,
+    rate: int | None,
+    *,
+    is_drain: bool,
+    dry_run: bool,
+    json_output: bool,
+) -> None:
+    from ottla.cli.moves.cluster_layout import holdings_of
+    from ottla.cli.moves.move_progress import MoveError
+    from ottla.cli.moves.moving import carry_out
+    from ottla.cli.moves.own_mover import targets_for_broker
+    from ottla.cli.moves.plan_output import show_done
+    from ottla.core.health.problems import named
+
+    targets = targets_for_broker(
+        admin, broker_id, is_drain=is_drain, dry_run=dry_run, json_output=json_output
+    )
+    if dry_run:
+        return
+    moved = carry_out(admin, targets, rate) if targets else 0
+    if is_drain and (left := holdings_of(admin, broker_id).partitions):
+        raise MoveError(
+            f"broker {broker_id} still has replicas of {named('partition', left)}: drain it again"
+        )
+    if targets or json_output:
+        show_done(len(targets), moved, json_output=json_output)
+
+
+def _warn_of_deleted_topics(broker_id: int, held: Holdings) -> None:
+    from ottla.core.health.problems import named
+
+    if held.deleted_topics:
+        names = named("deleted topic", held.deleted_topics)
+        note(
+            f"warning: broker {broker_id} keeps the logs of {names}. "
+            "These do not move, so an undeletion may need this broker."
+        )

@@ -1,0 +1,213 @@
+"""Collects what the planner needs to know about the partitions of a cluster."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Final
+
+import typer
+
+from ottla.cli.terminal.output import note
+from ottla.core.errors import ConfigError, ErrorCode, OttlaError, ProtocolError
+
+if TYPE_CHECKING:
+    from ottla.client.admin import Admin
+    from ottla.client.model import BrokerDescription, TopicDescription
+    from ottla.client.reassignments import LogDirectoryDescription, OngoingReassignment
+    from ottla.core.moves import Holdings
+    from ottla.core.reassignment.planner import Broker, Change, PartitionPlace, Wishes
+    from ottla.core.reassignment.progress import Sizes
+
+
+ANSWER_MS_MAX: Final = 2_000
+"""Time-out of a request to a broker that is asked repeatedly."""
+FREE_SHARE_MAX: Final = 0.9
+"""A plan may use this much of a broker's free space. Producers need the rest meanwhile."""
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterLayout:
+    """The current state of a cluster: live brokers, topics, sizes of logs."""
+
+    brokers: tuple[BrokerDescription, ...]
+    topics: tuple[TopicDescription, ...]
+    sizes: Sizes
+    free_bytes: Mapping[int, int] = field(default_factory=dict)
+    """By broker, if it is known."""
+    drained: frozenset[int] = frozenset()
+    ongoing: Mapping[tuple[str, int], OngoingReassignment] = field(default_factory=dict)
+
+    def partitions(self, topics: Collection[str] = ()) -> list[PartitionPlace]:
+        """The partitions of these topics, or of all topics, internal ones included. A partition
+        that is moving has its target replicas."""
+        from ottla.core.reassignment.planner import PartitionPlace
+        from ottla.core.reassignment.progress import bytes_of
+
+        unknown = set(topics).difference(topic.name for topic in self.topics)
+        if unknown:
+            raise ConfigError(f"there is no topic '{min(unknown)}'")
+        return [
+            PartitionPlace(
+                topic.name,
+                partition.index,
+                moving.target
+                if (moving := self.ongoing.get((topic.name, partition.index)))
+                else partition.replicas,
+                bytes_of(self.sizes, topic.name, partition.index, partition.replicas),
+            )
+            for topic in self.topics
+            if not topics or topic.name in topics
+            for partition in topic.partitions
+        ]
+
+    def planned_for(self, ids: Collection[int]) -> list[Broker]:
+        """The live brokers with these ids. ConfigError: one of them is not live."""
+        from ottla.core.reassignment.planner import Broker
+
+        live = {broker.broker_id: broker for broker in self.brokers}
+        missing = [broker_id for broker_id in ids if broker_id not in live]
+        if missing:
+            raise ConfigError(f"broker {missing[0]} is not live: start it first, or leave it out")
+        return [Broker(b, live[b].rack, self._space_of(b), b in self.drained) for b in sorted(ids)]
+
+    def _space_of(self, broker_id: int) -> int | None:
+        from ottla.core.reassignment.progress import bytes_of
+
+        if broker_id not in self.free_bytes:
+            return None
+        expected = sum(
+            bytes_of(self.sizes, *key, one.replicas) - bytes_of(self.sizes, *key, (broker_id,))
+            for key, one in self.ongoing.items()
+            if broker_id in one.adding
+        )
+        return int(FREE_SHARE_MAX * self.free_bytes[broker_id]) - expected
+
+    @property
+    def hidden_topics(self) -> set[str]:
+        """The topics that have logs on live brokers, and that the user may not describe."""
+        with_logs = {topic for sizes in self.sizes.values() for topic, _ in sizes}
+        return with_logs.difference(topic.name for topic in self.topics)
+
+    @property
+    def live_ids(self) -> tuple[int, ...]:
+        return tuple(broker.broker_id for broker in self.brokers)
+
+
+def layout_of(admin: Admin) -> ClusterLayout:
+    """Request the current state from the cluster."""
+    from ottla.client.inspection.demotion import brokers_with_flag
+    from ottla.core.configs.broker_configs import DRAINED
+
+    described = admin.describe_cluster()
+    live = tuple(broker for broker in described.brokers if not broker.fenced)
+    live_ids = [broker.broker_id for broker in live]
+    ongoing = admin.list_reassignments()
+    topics = tuple(admin.list_topics(internal=True))
+    ongoing += admin.list_reassignments()  # a move may have begun or ended meanwhile
+    directories = admin.describe_log_directories(live_ids)
+    free_bytes = {
+        broker_id: sum(one.usable_bytes for one in found if not one.error)
+        for broker_id, found in directories.items()
+        if all(one.error or one.usable_bytes >= 0 for one in found)
+    }
+    return ClusterLayout(
+        live,
+        topics,
+        _sizes(directories),
+        free_bytes,
+        frozenset(brokers_with_flag(admin, live_ids, DRAINED)),
+        {(one.topic, one.index): one for one in ongoing},
+    )
+
+
+def holdings_of(admin: Admin, broker_id: int) -> Holdings:
+    """What a broker has. Before release 0.5.0, that is only what the user may see."""
+    from ottla.client.errors import UnsupportedApiError
+    from ottla.core.moves import Holdings
+
+    try:
+        return admin.broker_holdings(broker_id)
+    except UnsupportedApiError:
+        pass
+    except ProtocolError as error:  # an older broker takes the call for a change of settings
+        if error.code is not ErrorCode.CLUSTER_AUTHORIZATION_FAILED:
+            raise
+    partitions = [
+        f"{topic.name}-{one.index}"
+        for topic in admin.list_topics(internal=True)
+        for one in topic.partitions
+        if broker_id in one.replicas
+    ]
+    registered = {broker.broker_id for broker in admin.describe_cluster().brokers}
+    return Holdings(broker_id in registered, tuple(partitions))
+
+
+def check_nothing_is_hidden(
+    admin: Admin, layout: ClusterLayout, broker_ids: Collection[int]
+) -> None:
+    """Raise ConfigError if these brokers may have replicas that the layout lacks."""
+    visible = {topic.name for topic in layout.topics}
+    for broker_id in broker_ids:
+        if broker_id in layout.sizes:
+            topics = {topic for topic, _ in layout.sizes[broker_id]}
+        else:
+            held = holdings_of(admin, broker_id).partitions
+            topics = layout.hidden_topics | {name.rpartition("-")[0] for name in held}
+        if not topics <= visible:
+            raise ConfigError(
+                f"broker {broker_id} may have replicas of topics that you may not describe, or "
+                "that have just been created: try again as a user who may describe all topics"
+            )
+
+
+def sizes_of(admin: Admin, broker_ids: Sequence[int]) -> dict[int, dict[tuple[str, int], int]]:
+    """The size of each log, by broker."""
+    return _sizes(admin.describe_log_directories(broker_ids))
+
+
+def _sizes(
+    found: Mapping[int, Sequence[LogDirectoryDescription]],
+) -> dict[int, dict[tuple[str, int], int]]:
+    return {
+        broker_id: {key: size for one in directories for key, size in one.sizes.items()}
+        for broker_id, directories in found.items()
+    }
+
+
+def latest_sizes(
+    admin: Admin, broker_ids: Sequence[int], sizes: dict[int, dict[tuple[str, int], int]]
+) -> set[int]:
+    """Update `sizes`, and return the brokers that responded. If a broker does not respond in time,
+    its previous sizes are kept: it most likely still has its logs."""
+    responded = set()
+    for broker_id in broker_ids:
+        with contextlib.suppress(OttlaError):
+            (directories,) = admin.describe_log_directories(
+                [broker_id], timeout_ms=ANSWER_MS_MAX
+            ).values()
+            sizes[broker_id] = {key: size for one in directories for key, size in one.sizes.items()}
+            responded.add(broker_id)
+    return responded
+
+
+def plan_for(
+    places: ClusterLayout, topics: Collection[str], ids: Collection[int], wishes: Wishes
+) -> list[Change]:
+    """The plan that puts the partitions of these topics (or all) on these brokers."""
+    from ottla.core.reassignment.planner import plan
+
+    for broker_id in sorted(places.drained.intersection(ids)):
+        note(f"Broker {broker_id} receives nothing until 'ottla broker fill {broker_id}'.")
+    return plan(places.partitions(topics), places.planned_for(ids), wishes)
+
+
+def parse_ids(text: str, option: str) -> frozenset[int]:
+    """Broker ids as in '2,3,4'."""
+    words = [word.strip() for word in text.split(",") if word.strip()]
+    if not words or not all(word.isascii() and word.isdecimal() for word in words):
+        raise typer.BadParameter(
+            f"expected broker ids, as in 2,3,4, not '{text}'", param_hint=option
+        )
+    return frozenset(int(word) for word in words)

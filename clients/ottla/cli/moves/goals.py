@@ -1,0 +1,86 @@
+"""States a goal, and waits until the active controller has reached it."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Final
+
+from ottla.cli.moves.move_progress import MoveError, move_progress
+from ottla.cli.moves.plan_output import plan_json, show_done, show_plan
+from ottla.cli.terminal.output import print_json, suggest
+from ottla.core.moves import LEVEL, Goal, GoalStatus
+
+if TYPE_CHECKING:
+    from ottla.client.admin import Admin
+    from ottla.core.reassignment.planner import Change
+
+POLL_SECONDS: Final = 0.5
+
+
+def require_goals(admin: Admin, instead: str) -> None:
+    if not admin.has_goals():
+        raise MoveError(
+            f"this needs Ottla 0.5.0 and metadata.version {LEVEL} ('ottla upgrade status'); until "
+            f"then, {instead}"
+        )
+
+
+def pursue(
+    admin: Admin, goal: Goal, rate: int | None, *, dry_run: bool, detach: bool, json_output: bool
+) -> None:
+    """State the goal, show its plan and its progress, and print the result."""
+    changes = admin.set_goals([goal], rate=rate, validate_only=dry_run)
+    if json_output:
+        if dry_run or detach:
+            print_json(plan_json(changes))
+    elif changes:
+        show_plan(changes)
+    elif dry_run:
+        suggest(
+            "No further move would begin at once. 'ottla reassign status' shows those that run."
+        )
+    if dry_run:
+        return
+    if not detach:
+        show_done(*wait_for(admin, [goal], changes), json_output=json_output)
+    elif not json_output:
+        suggest(f"The cluster has the goal to {goal}: 'ottla reassign status' shows the progress.")
+
+
+def wait_for(
+    admin: Admin, goals: Sequence[Goal], changes: Sequence[Change] = ()
+) -> tuple[int, int]:
+    """Return how many partitions and bytes have moved, once the metadata has all goals as reached.
+
+    Raises MoveError if one is withdrawn, replaced or stays blocked.
+    """
+    total_count, total_bytes = len(changes), sum(change.bytes_to_move for change in changes)
+    with move_progress() as shown:
+        while active := _active(admin, goals):
+            known = [one.progress for one in active if one.progress is not None]
+            if len(known) == len(active):
+                count = sum(one.partitions_left for one in known)
+                size = sum(one.bytes_left for one in known)
+                total_count, total_bytes = max(total_count, count), max(total_bytes, size)
+                shown.show(total_bytes - size, total_bytes, total_count - count, total_count)
+                shown.explain(known)
+            time.sleep(POLL_SECONDS)
+        if total_count:
+            shown.show(total_bytes, total_bytes, total_count, total_count)
+    return total_count, total_bytes
+
+
+def _active(admin: Admin, goals: Sequence[Goal]) -> list[GoalStatus]:
+    found = {one.goal: one for one in admin.move_status().goals}
+    for goal in goals:
+        if goal not in found:
+            why = "another goal has replaced it" + (
+                ", or the topic is deleted" if goal.topic else ""
+            )
+        elif found[goal].state == "withdrawn":
+            why = "somebody has cancelled it, or has reassigned one of its partitions"
+        else:
+            continue
+        raise MoveError(f"the goal to {goal} is not reached: {why}")
+    return [found[goal] for goal in goals if found[goal].state != "reached"]

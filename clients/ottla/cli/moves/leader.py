@@ -1,0 +1,243 @@
+"""`ottla leader elect`."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from ottla.cli.moves.cluster_layout import sizes_of
+from ottla.cli.moves.reassign import TopicsOption
+from ottla.cli.options import common
+from ottla.cli.options.common import BootstrapOption, JsonOption
+from ottla.cli.options.safeguards import DryRunOption, ExecuteOption, is_executed
+from ottla.cli.terminal.output import print_json, print_table, say
+from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
+from ottla.core.health.problems import named
+
+if TYPE_CHECKING:
+    from ottla.client import Admin
+    from ottla.client.model import PartitionDescription
+
+app = typer.Typer(no_args_is_help=True)
+
+_FROM_ARCHIVE = (
+    "Records that are in the archive return with their offsets, before their partition serves. "
+    "If the elected log has other records at those offsets, a restore point keeps the archive's."
+)
+
+
+@app.callback()
+def leader() -> None:
+    """Elect leaders."""
+
+
+@app.command()
+def elect(
+    topics: TopicsOption = None,
+    partition: Annotated[
+        list[int] | None,
+        typer.Option(
+            "--partition", min=0, help="Only this partition. Requires one --topic. Repeatable."
+        ),
+    ] = None,
+    unclean: Annotated[
+        bool,
+        typer.Option(
+            "--unclean",
+            help=(
+                "If a partition has no leader, elect any live replica, even if it lacks "
+                "acknowledged records."
+            ),
+        ),
+    ] = False,
+    dry_run: DryRunOption = False,
+    execute: ExecuteOption = False,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Elect the preferred leader of each partition.
+
+    The exit code is 1 if a partition does not get its leader. The other elections still apply.
+
+    Examples:
+
+      ottla leader elect
+
+      ottla leader elect --topic orders
+
+      ottla leader elect --topic orders --partition 2 --unclean
+    """
+    if partition and len(topics or ()) != 1:
+        raise typer.BadParameter("name the one topic with --topic", param_hint="--partition")
+    if not is_executed(dry_run, execute, by_default=True):
+        _dry_run(bootstrap, topics, partition, unclean=unclean, json_output=json_output)
+        return
+    with common.admin(bootstrap) as admin:
+        wanted = None
+        if topics:
+            wanted = [
+                (found.name, index)
+                for found in admin.describe_topics(topics)
+                for index in (partition or [p.index for p in found.partitions])
+            ]
+        results = admin.elect_leaders(wanted, unclean=unclean)
+        elected = {topic for (topic, _), error in results.items() if error is None}
+        note = _archived(admin, elected)[1] if unclean and elected and not json_output else ""
+    _show_results(results, json_output=json_output)
+    if note:
+        say(note)
+    if failed := [
+        f"{topic}-{index}"
+        for (topic, index), error in results.items()
+        if error is not None and error.code is not ErrorCode.ELECTION_NOT_NEEDED
+    ]:
+        raise OttlaError(f"the election failed for {named('partition', sorted(failed))}")
+
+
+def _show_results(
+    results: dict[tuple[str, int], ProtocolError | None], *, json_output: bool
+) -> None:
+    if json_output:
+        print_json(
+            [
+                {
+                    "topic": topic,
+                    "partition": index,
+                    "elected": error is None,
+                    "error": None if error is None else error.code.name,
+                }
+                for (topic, index), error in sorted(results.items(), key=lambda one: one[0])
+            ]
+        )
+        return
+    if not results:
+        say("Every partition has its leader already.")
+        return
+    print_table(
+        ["Topic", "#Partition", "Outcome"],
+        [
+            [
+                topic,
+                str(index),
+                "elected" if error is None else f"{error.message} ({error.code.name})",
+            ]
+            for (topic, index), error in sorted(results.items(), key=lambda one: one[0])
+        ],
+    )
+
+
+def _dry_run(
+    bootstrap: str | None,
+    topics: list[str] | None,
+    indexes: list[int] | None,
+    *,
+    unclean: bool,
+    json_output: bool,
+) -> None:
+    """Show the partitions that need an election. Kafka's request has no dry run of its own."""
+    from ottla.client.administration.hidden import has_hidden_topics
+    from ottla.client.inspection.demotion import demoted_brokers
+
+    with common.admin(bootstrap) as admin:
+        if not topics and has_hidden_topics(admin.cluster):
+            raise OttlaError(
+                "the election would include topics that you may not describe; ask for that "
+                "right, or name your topics with --topic"
+            )
+        found = admin.describe_topics(topics) if topics else admin.list_topics(internal=True)
+        live = [one.broker_id for one in admin.describe_cluster().brokers if not one.fenced]
+        demoted = demoted_brokers(admin, live)
+    if indexes and max(indexes) >= len(found[0].partitions):
+        raise OttlaError(f"topic '{found[0].name}' has no partition {max(indexes)}")
+
+    def preferred(one: PartitionDescription) -> int:
+        return min(one.replicas, key=demoted.__contains__)
+
+    waiting = [
+        (topic.name, one, preferred(one))
+        for topic in found
+        for one in topic.partitions
+        if (not indexes or one.index in indexes)
+        and (one.leader_id is None if unclean else one.leader_id != preferred(one))
+    ]
+    if unclean and waiting and not json_output:
+        _show_loss(bootstrap, waiting)
+    else:
+        _show(waiting, json_output=json_output)
+    if failing := [
+        f"{topic}-{one.index}"
+        for topic, one, first in waiting
+        if set(live).isdisjoint(one.replicas if unclean else {first}.intersection(one.isr))
+    ]:
+        cause = "no replica is live" if unclean else "the preferred leader is not in sync"
+        raise OttlaError(f"the election would fail for {named('partition', failing)}: {cause}")
+
+
+def _show_loss(bootstrap: str | None, found: list[tuple[str, PartitionDescription, int]]) -> None:
+    """Show what the live replicas have, of partitions without a leader."""
+    with common.admin(bootstrap) as admin:
+        live = [one.broker_id for one in admin.describe_cluster().brokers if not one.fenced]
+        by_broker = sizes_of(admin, live)
+        archived, note = _archived(admin, {topic for topic, _, _ in found})
+    rows = []
+    for topic, one, _ in found:
+        sizes = {r: by_broker[r].get((topic, one.index), 0) for r in one.replicas if r in by_broker}
+        logs = ", ".join(f"{broker_id}: {size:,}" for broker_id, size in sizes.items())
+        outcome = "continues with one of these logs" if any(sizes.values()) else "begins EMPTY"
+        if topic in archived:
+            outcome = (
+                f"{outcome} and the archive"
+                if any(sizes.values())
+                else "continues from the archive"
+            )
+        rows.append([topic, str(one.index), logs, outcome if sizes else "no live replica"])
+    print_table(["Topic", "#Partition", "Bytes by broker", "After the election"], rows)
+    if note:
+        say(note)
+    lost = "Other records" if note else "Records"
+    say(f"{lost} that these logs lack are lost, unless their disk returns. Nothing was changed.")
+
+
+def _archived(admin: Admin, topics: set[str]) -> tuple[set[str], str]:
+    """Those of the topics that continue from the archive, and a note about the archive."""
+    from ottla.client.configs import ConfigResource, ResourceKind
+
+    def is_archived(topic: str) -> bool:
+        if topic in ("__consumer_offsets", "__share_group_state", "_schemas"):
+            return True
+        names = ("remote.storage.enable", "ottla.backup.enable")
+        found = admin.describe_configs(ConfigResource(ResourceKind.TOPIC, topic), names)
+        return any(one.value == "true" for one in found)
+
+    try:
+        refusal = admin.backup_status().refusal
+        archived = set(filter(is_archived, topics - {"__transaction_state"}))
+    except ProtocolError:  # the cluster has no archive, or this user may not ask
+        return set(), ""
+    if refusal:
+        return set(), (
+            f"The election does not bring back the archive's newer records, since {refusal}. "
+            "'ottla backup status' shows what to do."
+        )
+    return archived, _FROM_ARCHIVE if archived else ""
+
+
+def _show(found: list[tuple[str, PartitionDescription, int]], *, json_output: bool) -> None:
+    if json_output:
+        print_json([{"topic": t, "partition": one.index, "elected": False} for t, one, _ in found])
+    elif not found:
+        say("Every partition has its leader already.")
+    else:
+        print_table(
+            ["Topic", "#Partition", "#Leader now", "#Preferred"],
+            [
+                [
+                    topic,
+                    str(one.index),
+                    "none" if one.leader_id is None else str(one.leader_id),
+                    str(preferred),
+                ]
+                for topic, one, preferred in found
+            ],
+        )

@@ -1,0 +1,84 @@
+"""Shows the progress of moves, and what they wait for, on standard error."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from ottla.cli.terminal.output import note, say, visible
+from ottla.cli.terminal.progress import ProgressLine, bar
+from ottla.core.errors import OttlaError
+from ottla.core.moves import Progress
+from ottla.core.reassignment.progress import Pace
+from ottla.core.text.units import bytes_text, time_text
+
+DELAY_SECONDS: Final = 2.0
+"""A shorter delay is not worth a line."""
+BLOCKED_SECONDS_MAX: Final = 60.0
+"""The command fails if only obstacles are left for so long. A broker can restart in this time."""
+CONTINUES: Final = (
+    "The cluster continues by itself; run the same command again to see the progress."
+)
+
+
+class MoveError(OttlaError):
+    """The replicas are not where a command has asked for them."""
+
+
+class MoveProgress:
+    def __init__(self, line: ProgressLine) -> None:
+        self._line = line
+        self._pace = Pace()
+        self._unblocked_at = time.monotonic()
+        self._delayed_since: dict[str, float] = {}
+        self._shown: set[str] = set()
+
+    def show(self, done_bytes: int, total_bytes: int, done_count: int, total_count: int) -> None:
+        now = time.monotonic()
+        self._pace.note(done_bytes, int(now * 1_000))
+        is_done = done_count == total_count
+        share = done_bytes / total_bytes if total_bytes else float(is_done)
+        parts = [bar(share), f"{bytes_text(done_bytes)} of {bytes_text(total_bytes)}"]
+        if rate := self._pace.bytes_per_second:
+            parts.append(f"{bytes_text(rate)}/s")
+        if not is_done:
+            parts.append(f"{time_text(self._pace.seconds_left(total_bytes - done_bytes))} left")
+        self._line("  ".join([*parts, f"{done_count} of {total_count} partitions done"]))
+
+    def explain(self, progresses: Sequence[Progress]) -> None:
+        """Print each lasting delay once. Raises MoveError if the moves stay blocked."""
+        now = time.monotonic()
+        texts = delay_lines(progresses)
+        self._delayed_since = {text: self._delayed_since.get(text, now) for text in texts}
+        self._shown.intersection_update(texts)
+        for text, since in self._delayed_since.items():
+            if text not in self._shown and now - since >= DELAY_SECONDS:
+                self._shown.add(text)
+                self._line.end()
+                note(text)
+        if not all(one.is_blocked for one in progresses):
+            self._unblocked_at = now
+        elif now - self._unblocked_at >= BLOCKED_SECONDS_MAX:
+            obstacle = progresses[0].obstacles[0]
+            raise MoveError(visible(f"the moves are blocked: {obstacle}. {CONTINUES}"))
+
+
+def delay_lines(progresses: Sequence[Progress]) -> list[str]:
+    lines = [f"Waiting: {one}." for progress in progresses for one in progress.waiting]
+    lines += [f"Blocked: {one}." for progress in progresses for one in progress.obstacles]
+    return [visible(line) for line in dict.fromkeys(lines)]
+
+
+@contextlib.contextmanager
+def move_progress() -> Iterator[MoveProgress]:
+    line = ProgressLine()
+    try:
+        yield MoveProgress(line)
+    except KeyboardInterrupt:
+        line.end()
+        say(CONTINUES)
+        raise
+    finally:
+        line.end()

@@ -1,0 +1,99 @@
+"""Applies a plan: begin the moves, show the progress, and read the replicas back.
+
+The command can be stopped at any time and run again. The cluster continues the moves meanwhile, and
+the next run recognises those that are done.
+"""
+
+from __future__ import annotations
+
+import time
+from typing import TYPE_CHECKING, Final
+
+from ottla.cli.moves import own_mover
+from ottla.cli.moves.cluster_layout import latest_sizes
+from ottla.cli.moves.move_progress import MoveError, move_progress
+from ottla.cli.terminal.progress import LINE_EVERY_SECONDS as LINE_EVERY_SECONDS
+from ottla.core.health.problems import named
+from ottla.core.reassignment.progress import Copying, Measure
+
+if TYPE_CHECKING:
+    from ottla.client.admin import Admin
+    from ottla.core.reassignment.plan_file import Targets
+
+POLL_SECONDS: Final = 0.5
+LAST_LOOKS_MAX: Final = 10
+"""How often a broker is asked after all moves have ended, if its response may be outdated."""
+
+
+def carry_out(admin: Admin, targets: Targets, rate: int | None) -> int:
+    """Move partitions to their targets and wait for the end. Return the number of copied bytes. The
+    progress goes to standard error. Raises MoveError if a partition ends up elsewhere."""
+    copying = _copying(admin, targets)
+    if admin.has_goals():
+        admin.reassign(targets, rate=rate)
+        moved = _watch(admin, copying, explains=True)
+    else:
+        with own_mover.moves(admin, targets, copying, rate):
+            moved = _watch(admin, copying, explains=False)
+    _check_replicas(admin, targets)
+    return moved
+
+
+def _copying(admin: Admin, targets: Targets) -> list[Copying]:
+    """The partitions that are moving, or are not at their targets."""
+    ongoing = {(one.topic, one.index): one for one in admin.list_reassignments()}
+    copying = []
+    for key, original in _replicas(admin, targets).items():
+        if (one := ongoing.get(key)) is not None:
+            original = tuple(b for b in one.replicas if b not in one.adding)
+        elif original == targets[key]:
+            continue
+        adding = tuple(b for b in targets[key] if b not in original)
+        copying.append(Copying(*key, adding, original))
+    return copying
+
+
+def _replicas(admin: Admin, targets: Targets) -> Targets:
+    """The current replicas of each partition. ProtocolError: a topic does not exist."""
+    topics = admin.describe_topics(sorted({topic for topic, _ in targets}))
+    found = {(t.name, p.index): p.replicas for t in topics for p in t.partitions}
+    return {key: found.get(key, ()) for key in targets}
+
+
+def _check_replicas(admin: Admin, targets: Targets) -> None:
+    """A move also ends if somebody cancels or replaces it (SAFETY.md, rule 51)."""
+    for _ in range(LAST_LOOKS_MAX):
+        replicas = _replicas(admin, targets)
+        wrong = [f"{key[0]}-{key[1]}" for key in sorted(targets) if replicas[key] != targets[key]]
+        if not wrong:
+            return
+        time.sleep(POLL_SECONDS)
+    raise MoveError(
+        f"the replicas of {named('partition', wrong)} differ from the plan: somebody has "
+        "cancelled or replaced these moves"
+    )
+
+
+def _watch(admin: Admin, copying: list[Copying], *, explains: bool) -> int:
+    """Show the progress until all moves have ended. Return the number of copied bytes."""
+    measures = [Measure(one) for one in copying]
+    keys = {one.key for one in copying}
+    sizes: dict[int, dict[tuple[str, int], int]] = {}
+    looks_left = LAST_LOOKS_MAX
+    with move_progress() as shown:
+        while True:
+            open_keys = keys & {(one.topic, one.index) for one in admin.list_reassignments()}
+            live = [b.broker_id for b in admin.describe_cluster().brokers if not b.fenced]
+            responded = latest_sizes(admin, live, sizes)
+            for measure in measures:
+                measure.note(sizes, responded, is_open=measure.copying.key in open_keys)
+            there = sum(measure.there for measure in measures)
+            whole = sum(measure.whole for measure in measures)
+            shown.show(there, whole, len(keys) - len(open_keys), len(keys))
+            if not open_keys:
+                looks_left -= 1
+                if looks_left == 0 or all(measure.is_measured for measure in measures):
+                    return there
+            elif explains:
+                shown.explain([admin.move_status().moves])
+            time.sleep(POLL_SECONDS)

@@ -1,0 +1,122 @@
+"""The command line's own mover, for Apache Kafka and for clusters below metadata.version 29.
+
+These clusters have no goals, and their moves have no rate. So the command plans with what its user
+may see, and throttles with Kafka's settings (move_throttle.py).
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from ottla.cli.moves.cluster_layout import (
+    ClusterLayout,
+    check_nothing_is_hidden,
+    layout_of,
+    plan_for,
+)
+from ottla.cli.moves.move_throttle import MoveThrottle
+from ottla.cli.moves.plan_output import plan_json, show_plan
+from ottla.cli.terminal.output import note, print_json, say
+from ottla.client.inspection.demotion import set_flag
+from ottla.core.configs.broker_configs import DRAINED
+from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
+from ottla.core.reassignment.planner import Change, Wishes, changes_to
+
+if TYPE_CHECKING:
+    from ottla.client.admin import Admin
+    from ottla.core.reassignment.plan_file import Targets
+    from ottla.core.reassignment.progress import Copying
+
+
+def check_targets(admin: Admin, targets: Targets) -> None:
+    """Raise ConfigError for what the cluster would refuse after it has begun the other moves."""
+    topics = admin.describe_topics(sorted({topic for topic, _ in targets}))
+    partitions = {(topic.name, one.index): one for topic in topics for one in topic.partitions}
+    # Older releases of Kafka do not list brokers that are down.
+    known = {broker.broker_id for broker in admin.describe_cluster().brokers}
+    for (topic, index), target in sorted(targets.items()):
+        if (topic, index) not in partitions:
+            raise ConfigError(f"there is no partition {topic}-{index}")
+        if unknown := set(target).difference(known, partitions[topic, index].replicas):
+            raise ConfigError(f"{topic}-{index}: broker {min(unknown)} is not registered")
+
+
+def changes_of(admin: Admin, targets: Targets) -> list[Change]:
+    changes = changes_to(layout_of(admin).partitions({topic for topic, _ in targets}), targets)
+    check_targets(admin, targets)
+    return changes
+
+
+@contextlib.contextmanager
+def moves(
+    admin: Admin, targets: Targets, copying: Sequence[Copying], rate: int | None
+) -> Iterator[None]:
+    """Set the throttle and begin the moves. Remove the throttle once the caller has waited."""
+    check_targets(admin, targets)
+    ongoing = {(one.topic, one.index): one.target for one in admin.list_reassignments()}
+    wanted = {
+        one.key: targets[one.key] for one in copying if ongoing.get(one.key) != targets[one.key]
+    }
+    throttle = MoveThrottle(admin, targets)
+    if rate is not None:
+        throttle.begin(copying, rate)
+    try:
+        if wanted:
+            admin.alter_reassignments(wanted)
+    except ProtocolError:
+        throttle.end()
+        raise
+    try:
+        yield
+    except KeyboardInterrupt:
+        if rate is not None:
+            note("The throttle stays in the settings. If the moves end first, run 'ottla doctor'.")
+        raise
+    throttle.end()
+
+
+def targets_for_broker(
+    admin: Admin, broker_id: int, *, is_drain: bool, dry_run: bool, json_output: bool
+) -> Targets:
+    """Plan a drain or a fill, and show the plan. The result includes the moves that have begun."""
+    layout = layout_of(admin)
+    check_nothing_is_hidden(admin, layout, [broker_id] if is_drain else layout.live_ids)
+    changes = _plan(layout, broker_id, is_drain=is_drain)
+    if not dry_run and is_drain != (broker_id in layout.drained):
+        _set_drained(admin, broker_id, drained=is_drain)
+        before, layout = layout, layout_of(admin)
+        if (layout.topics, layout.ongoing) != (before.topics, before.ongoing):
+            changes = _plan(layout, broker_id, is_drain=is_drain)
+    targets = {
+        key: one.target
+        for key, one in layout.ongoing.items()
+        if broker_id in (one.removing if is_drain else one.adding)
+    }
+    if json_output and dry_run:
+        print_json(plan_json(changes))
+    if not json_output and targets:
+        say(f"{len(targets)} partitions are moving already.")
+    if not json_output and (changes or not targets):
+        show_plan(changes)
+    return targets | {(change.topic, change.index): change.after for change in changes}
+
+
+def _plan(layout: ClusterLayout, broker_id: int, *, is_drain: bool) -> list[Change]:
+    live, own = frozenset(layout.live_ids), frozenset({broker_id})
+    if is_drain:
+        return plan_for(layout, (), live - own, Wishes(keep=True))
+    return plan_for(replace(layout, drained=layout.drained - own), (), live | own, Wishes(fill=own))
+
+
+def _set_drained(admin: Admin, broker_id: int, *, drained: bool) -> None:
+    """The moves also work without the flag: in an older cluster, or without AlterConfigs."""
+    try:
+        set_flag(admin, broker_id, DRAINED, is_set=drained)
+    except ProtocolError as error:
+        if error.code in (ErrorCode.INVALID_REQUEST, ErrorCode.CLUSTER_AUTHORIZATION_FAILED):
+            note(f"The setting {DRAINED.name} of broker {broker_id} is not changed: {error}")
+        elif error.code is not ErrorCode.BROKER_ID_NOT_REGISTERED:
+            raise

@@ -1,0 +1,442 @@
+"""`ottla reassign rebalance | plan | apply | status | cancel | give-up`."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import asdict, replace
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from ottla.cli.moves.plan_output import ids_text as ids_text
+from ottla.cli.moves.plan_output import plan_json, show_done, show_plan
+from ottla.cli.options import common
+from ottla.cli.options.common import BootstrapOption, JsonOption
+from ottla.cli.options.safeguards import (
+    DryRunOption,
+    ExecuteOption,
+    YesOption,
+    confirm,
+    is_executed,
+    must_ask,
+)
+from ottla.cli.terminal.output import note, print_json, print_table, say, suggest, visible
+from ottla.core.errors import ConfigError
+from ottla.core.text.units import bytes_text
+
+if TYPE_CHECKING:
+    from ottla.client.admin import Admin
+    from ottla.core.moves import MoveStatus
+
+app = typer.Typer(no_args_is_help=True)
+
+TopicsOption = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--topic", "-t", metavar="TOPIC", help="Only this topic. Repeatable. Default: all."
+    ),
+]
+ThrottleOption = Annotated[
+    str | None,
+    typer.Option(
+        "--throttle",
+        metavar="RATE",
+        help=(
+            "Bytes per second that each broker may send and receive for the move, for "
+            "example 50MB/s. The limit is removed when the move ends."
+        ),
+    ),
+]
+DetachOption = Annotated[
+    bool, typer.Option("--detach", help="State the goal, but do not wait for it.")
+]
+
+
+@app.callback()
+def reassign() -> None:
+    """Move partitions to other brokers."""
+
+
+@app.command()
+def rebalance(
+    throttle: ThrottleOption = None,
+    detach: DetachOption = False,
+    dry_run: DryRunOption = False,
+    execute: ExecuteOption = False,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Spread all replicas and preferred leaders evenly over the brokers and racks.
+
+    If you stop the command, the cluster continues.
+
+    Example:
+
+      ottla reassign rebalance --throttle 50MB/s
+    """
+    from ottla.cli.moves.goals import pursue, require_goals
+    from ottla.core.moves import Goal
+
+    dry_run = not is_executed(dry_run, execute, by_default=True)
+    rate = parse_throttle(throttle)
+    with common.admin(bootstrap) as admin:
+        require_goals(admin, "use 'ottla reassign plan' and 'ottla reassign apply'")
+        pursue(
+            admin, Goal("rebalance"), rate, dry_run=dry_run, detach=detach, json_output=json_output
+        )
+
+
+@app.command()
+def plan(
+    brokers: Annotated[
+        str | None,
+        typer.Option(
+            "--brokers",
+            metavar="ID,…",
+            help="Brokers that may have replicas. Default: all live brokers.",
+        ),
+    ] = None,
+    topics: TopicsOption = None,
+    drain: Annotated[
+        list[int] | None,
+        typer.Option(
+            "--drain",
+            metavar="BROKER",
+            min=0,
+            help="Only move partitions off this broker. Repeatable.",
+        ),
+    ] = None,
+    replication_factor: Annotated[
+        int | None,
+        typer.Option(
+            "--replication-factor", "-r", min=1, help="Default: each partition keeps its own."
+        ),
+    ] = None,
+    out: Annotated[
+        Path | None,
+        typer.Option(
+            "--out",
+            "-o",
+            metavar="FILE",
+            help="Write the plan to a file, in the format of Kafka's kafka-reassign-partitions.",
+        ),
+    ] = None,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Plan a balanced assignment of replicas and leaders that moves few bytes.
+
+    Each topic is spread over the brokers that have space, and each partition over the racks.
+    The command changes nothing.
+
+    Examples:
+
+      ottla reassign plan --out plan.json
+
+      ottla reassign plan --topic orders --brokers 2,3,4
+
+      ottla reassign plan --drain 3 --out plan.json
+    """
+    from ottla.cli.moves.cluster_layout import (
+        check_nothing_is_hidden,
+        layout_of,
+        parse_ids,
+        plan_for,
+    )
+    from ottla.core.reassignment.plan_file import plan_text
+    from ottla.core.reassignment.planner import Wishes
+
+    named = None if brokers is None else parse_ids(brokers, "--brokers")
+    with common.admin(bootstrap) as admin:
+        layout = layout_of(admin)
+        if not topics:
+            left_out = () if named is None else {*layout.live_ids} - named
+            check_nothing_is_hidden(admin, layout, [*(drain or ()), *left_out])
+    if layout.hidden_topics and not topics:
+        note("warning: the plan leaves out the topics that you may not describe.")
+    if named is not None:
+        layout = replace(layout, drained=frozenset())
+    ids = (frozenset(layout.live_ids) if named is None else named) - {*(drain or ())}
+    wishes = Wishes(replication_factor, keep=bool(drain))
+    changes = plan_for(layout, topics or (), ids, wishes)
+    if out is not None:
+        targets = {(change.topic, change.index): change.after for change in changes}
+        out.write_text(plan_text(targets), encoding="utf-8")
+    if json_output:
+        print_json(plan_json(changes))
+        return
+    show_plan(changes)
+    if out is not None and changes:
+        suggest(f"The plan is in {out}: 'ottla reassign apply {out}' applies it.")
+
+
+@app.command()
+def apply(
+    file: Annotated[Path, typer.Argument(metavar="PLAN", help="A file of 'ottla reassign plan'.")],
+    throttle: ThrottleOption = None,
+    dry_run: DryRunOption = False,
+    execute: ExecuteOption = False,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+    yes: YesOption = False,
+) -> None:
+    """Apply a plan and show its progress in bytes.
+
+    The whole plan is checked before anything moves.
+    You can stop the command at any time: the cluster continues the move. Run the same command
+    again to see the progress. Plans of Kafka's kafka-reassign-partitions work too.
+
+    Examples:
+
+      ottla reassign apply plan.json
+
+      ottla reassign apply plan.json --throttle 50MB/s
+    """
+    from ottla.cli.moves.own_mover import changes_of
+    from ottla.core.health.problems import named
+    from ottla.core.reassignment.plan_file import parse_plan
+    from ottla.core.text.text_files import read_text_file
+
+    execute = is_executed(dry_run, execute, by_default=True)
+    targets = parse_plan(read_text_file(file))
+    rate = parse_throttle(throttle)
+    with common.admin(bootstrap) as admin:
+        if admin.has_goals():
+            changes = admin.reassign(targets, rate=rate, validate_only=True)
+        else:
+            changes = changes_of(admin, targets)
+    if fewer := [f"{one.topic}-{one.index}" for one in changes if len(one.after) < len(one.before)]:
+        warning = f"warning: the plan lowers the replication factor of {named('partition', fewer)}."
+        if execute and must_ask(yes):
+            confirm([warning], "Apply it")
+        else:
+            note(warning)
+    if execute:
+        run_plan(targets, throttle, bootstrap, json_output=json_output)
+    elif json_output:
+        print_json(plan_json(changes))
+    else:
+        show_plan(changes)
+
+
+def run_plan(
+    targets: dict[tuple[str, int], tuple[int, ...]],
+    throttle: str | None,
+    bootstrap: str | None,
+    *,
+    json_output: bool,
+) -> None:
+    """Apply a plan and print the result."""
+    from ottla.cli.moves.moving import carry_out
+
+    rate = parse_throttle(throttle)
+    with common.admin(bootstrap) as admin:
+        moved = carry_out(admin, targets, rate) if targets else 0
+    show_done(len(targets), moved, json_output=json_output)
+
+
+def parse_throttle(text: str | None) -> int | None:
+    from ottla.core.text.units import parse_rate
+
+    if text is None:
+        return None
+    rate = parse_rate(text)
+    if rate is None:
+        raise typer.BadParameter(
+            f"expected bytes a second, as in 50MB/s, not '{text}'", param_hint="--throttle"
+        )
+    return rate
+
+
+@app.command()
+def status(bootstrap: BootstrapOption = None, json_output: JsonOption = False) -> None:
+    """Show the goals, the running reassignments, and what they wait for.
+
+    Example:
+
+      ottla reassign status
+    """
+    from ottla.cli.moves.cluster_layout import sizes_of
+    from ottla.core.reassignment.progress import Copying, copied
+
+    with common.admin(bootstrap) as admin:
+        ongoing = admin.list_reassignments()
+        live = [b.broker_id for b in admin.describe_cluster().brokers if not b.fenced]
+        sizes = sizes_of(admin, live) if ongoing else {}
+        pursued = admin.move_status() if not json_output and admin.has_goals() else None
+    found = []
+    for one in ongoing:
+        others = tuple(broker for broker in one.replicas if broker not in one.adding)
+        found.append((one, *copied(sizes, Copying(one.topic, one.index, one.adding, others))))
+    if json_output:
+        print_json(
+            [
+                {
+                    "topic": one.topic,
+                    "partition": one.index,
+                    "replicas": [*one.target],
+                    "adding": [*one.adding],
+                    "removing": [*one.removing],
+                    "bytes_copied": there,
+                    "bytes_in_all": whole,
+                }
+                for one, there, whole in found
+            ]
+        )
+        return
+    if pursued is not None:
+        _show_goals(pursued)
+    if not found:
+        say("No partition is being reassigned.")
+        return
+    print_table(
+        ["Topic", "#Partition", "Replicas then", "Adding", "Removing", "#Copied", "#Of"],
+        [
+            [
+                one.topic,
+                str(one.index),
+                ids_text(one.target),
+                ids_text(one.adding),
+                ids_text(one.removing),
+                bytes_text(there),
+                bytes_text(whole),
+            ]
+            for one, there, whole in found
+        ],
+    )
+
+
+def _show_goals(found: MoveStatus) -> None:
+    from ottla.cli.moves.move_progress import delay_lines
+
+    progresses = [found.moves]
+    for one in found.goals:
+        if one.state != "active":
+            continue
+        line = f"Goal: {one.goal}" + (f" at {bytes_text(one.rate)}/s" if one.rate else "")
+        if (left := one.progress) is not None:
+            progresses.append(left)
+            line += (
+                f", with {left.partitions_left} partitions and {bytes_text(left.bytes_left)} left"
+            )
+        say(f"{line}.")
+    for line in delay_lines(progresses):
+        suggest(line)
+
+
+@app.command()
+def cancel(
+    topics: TopicsOption = None,
+    dry_run: DryRunOption = False,
+    execute: ExecuteOption = False,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Withdraw the goals, and cancel running reassignments.
+
+    The partitions keep their previous replicas. With --topic, only the goals that move these topics
+    are withdrawn.
+
+    Examples:
+
+      ottla reassign cancel
+
+      ottla reassign cancel --topic orders
+    """
+    from ottla.cli.moves.move_throttle import MoveThrottle
+
+    execute = is_executed(dry_run, execute, by_default=True)
+    with common.admin(bootstrap) as admin:
+        has_goals = admin.has_goals()
+        if idle := set(topics or ()) - {topic for topic, _ in _moving(admin, topics)}:
+            admin.describe_topics(sorted(idle))  # fails for a mistyped name
+        goals = admin.withdraw_goals(topics or (), validate_only=not execute) if has_goals else []
+        ongoing = _moving(admin, topics)
+        if ongoing and execute:
+            _cancel_moves(admin, ongoing)
+            if not has_goals:
+                MoveThrottle(admin, ongoing).end()
+    if json_output:
+        print_json([{"topic": topic, "partition": index} for topic, index in ongoing])
+        return
+    for goal in goals:
+        say(f"{'Withdrew' if execute else 'Would withdraw'} the goal to {goal}.")
+        if goal.kind in ("drain", "remove"):
+            suggest(f"It receives no new replicas until 'ottla broker fill {goal.broker_id}'.")
+    if ongoing:
+        say(f"{'Cancelled' if execute else 'Would cancel'} the moves of {len(ongoing)} partitions.")
+    elif topics:
+        say(f"No partition of {visible(', '.join(topics))} is being reassigned.")
+    else:
+        say("No partition is being reassigned.")
+
+
+def _moving(admin: Admin, topics: Sequence[str] | None) -> list[tuple[str, int]]:
+    ongoing = admin.list_reassignments()
+    return [(one.topic, one.index) for one in ongoing if not topics or one.topic in topics]
+
+
+def _cancel_moves(admin: Admin, partitions: Sequence[tuple[str, int]]) -> None:
+    """A move that ends just before its cancellation is an error, since its replicas have moved."""
+    from ottla.core.health.problems import named
+
+    admin.alter_reassignments(dict.fromkeys(partitions))
+    cancelled = set(partitions)
+    left = [one for one in admin.list_reassignments() if (one.topic, one.index) in cancelled]
+    if again := [f"{one.topic}-{one.index}" for one in left if one.adding]:
+        raise ConfigError(
+            f"the moves of {named('partition', again)} have begun again; if healing makes them, "
+            "run 'ottla healing pause' first"
+        )
+    if left:
+        note(
+            f"The unfinished copies of {len(left)} partitions are removed once another replica is "
+            "checked: 'ottla reassign status' shows them."
+        )
+
+
+@app.command(name="give-up")
+def give_up(
+    broker_id: Annotated[int, typer.Argument(metavar="BROKER", min=0, help="Id of the broker.")],
+    topics: TopicsOption = None,
+    dry_run: DryRunOption = False,
+    execute: ExecuteOption = False,
+    yes: YesOption = False,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Let blocked moves end, although a broker may have the only copy of some records.
+
+    Use this only if the broker's disks are lost for good. The command only shows what may be lost,
+    unless you add --execute.
+
+    Example:
+
+      ottla reassign give-up 3 --topic orders
+    """
+    from ottla.cli.moves.goals import require_goals
+
+    execute = is_executed(dry_run, execute, by_default=False)
+    with common.admin(bootstrap) as admin:
+        require_goals(admin, "no move waits for a proof")
+        losses = [one for one in admin.move_losses(broker_id) if not topics or one.topic in topics]
+        lines = [f"{one.topic}-{one.partition} may lose {one.records}." for one in losses]
+        if execute and must_ask(yes):
+            confirm(lines, f"Give up these replicas of broker {broker_id}")
+        partitions = [(one.topic, one.partition) for one in losses]
+        admin.give_up_replicas(broker_id, partitions, validate_only=not execute)
+        held = set(admin.broker_holdings(broker_id).partitions)
+    if execute and any(f"{topic}-{index}" in held for topic, index in partitions):
+        raise ConfigError("a partition has changed meanwhile, and keeps its replica: try again")
+    if json_output:
+        print_json({"broker": broker_id, "losses": [*map(asdict, losses)], "executed": execute})
+    elif not losses:
+        say(f"No move waits for the records of broker {broker_id}.")
+    else:
+        result = "These replicas are given up." if execute else "Add --execute to accept that."
+        say("\n".join([*lines, result]))
+        if execute:
+            suggest(
+                "Consumers still wait at damaged offsets: 'ottla doctor' shows how to skip them."
+            )

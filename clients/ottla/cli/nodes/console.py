@@ -1,0 +1,83 @@
+"""`ottla console`: finds a broker that serves the console, and opens it in a browser."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+from typing import Annotated
+
+import typer
+
+from ottla.cli.options import common
+from ottla.cli.options.common import BootstrapOption, JsonOption
+from ottla.cli.options.folder import DEFAULT_DATA, DataOption, chosen_cluster, running_bootstrap
+from ottla.cli.terminal.output import say
+from ottla.core.addresses import Address
+from ottla.core.errors import OttlaError
+
+_RESPONSE_SECONDS_MAX = 30.0
+"""The first request makes the broker load the console, which is slow on a busy machine."""
+
+
+def console(
+    context: typer.Context,
+    data: DataOption = DEFAULT_DATA,
+    bootstrap: BootstrapOption = None,
+    open_browser: Annotated[
+        bool, typer.Option("--open/--no-open", help="Open a browser, or only print the address.")
+    ] = True,
+    json_output: JsonOption = False,
+) -> None:
+    """Open the cluster's web console in a browser.
+
+    Examples:
+
+      ottla console
+
+      ottla console --no-open
+    """
+    import webbrowser
+
+    from ottla.tools.local.health import http_address_of
+
+    cluster, target = chosen_cluster(context, data, bootstrap)
+    if cluster is not None:
+        running_bootstrap(cluster)
+        addresses = [cluster.plan.http_address(node.node_id) for node in cluster.plan.nodes]
+    else:
+        with common.admin(target) as admin:
+            addresses = [
+                http_address_of(admin, one.broker_id, str(Address(one.host, one.port)))
+                for one in admin.describe_cluster().brokers
+            ]
+    reason = "no broker reports an http.listener; set it, or ask for the right to see settings"
+    for address in filter(None, addresses):
+        if (fault := _why_closed(address)) is None:
+            url = f"http://{address}/console/"
+            say(json.dumps({"url": url}) if json_output else url)
+            if open_browser and not json_output:
+                webbrowser.open(url)
+            return
+        reason = f"{address}: {fault}"
+    raise OttlaError(f"the console is not available: {reason}")
+
+
+def _why_closed(address: str) -> str | None:
+    """None if the broker serves the console. A proxy is not asked, as for /health/ready."""
+    import http.client
+
+    host, _, port = address.rpartition(":")
+    try:
+        connection = http.client.HTTPConnection(host.strip("[]"), int(port), _RESPONSE_SECONDS_MAX)
+        with contextlib.closing(connection):
+            connection.request("GET", "/console")
+            response = connection.getresponse()
+            body = response.read(4096)
+    except (OSError, ValueError, http.client.HTTPException):
+        return "it does not respond"
+    if response.status == http.client.TEMPORARY_REDIRECT:
+        return None
+    try:
+        return str(json.loads(body)["detail"])
+    except (ValueError, KeyError, TypeError):
+        return f"it responds with status {response.status}"

@@ -1,0 +1,112 @@
+"""`ottla test-cluster`: the cluster of `ottla.testing`, for tests in other languages."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import signal
+import sys
+import threading
+import time
+from typing import Annotated, Final
+
+import typer
+
+from ottla.cli.nodes.up import parse_setting
+from ottla.cli.options.common import JsonOption, SettingsOption
+from ottla.cli.resources.apply import ApplyOption
+from ottla.core.system.operating_system import require_posix
+
+_PARENT_POLL_SECONDS: Final = 0.1
+
+
+def run_test_cluster(
+    brokers: Annotated[
+        int, typer.Option("--brokers", "-n", min=1, max=99, help="Number of brokers.")
+    ] = 3,
+    settings: SettingsOption = None,
+    secure: Annotated[
+        bool, typer.Option("--secure", help="Demand TLS, a user with a password, and rights.")
+    ] = False,
+    json_output: JsonOption = False,
+    apply: ApplyOption = None,
+) -> None:
+    """Run a temporary cluster for tests, with faults and time on command.
+
+    It prints one line when it is ready, and reads commands as JSON lines.
+
+    The cluster is deleted when the input closes, or when the parent process ends.
+
+    Examples:
+
+      ottla test-cluster --json
+
+      echo '{"command": "advance", "days": 8}' | ottla test-cluster --json -n 1
+    """
+    require_posix()
+    parent_pid = os.getppid()
+    chosen = dict(map(parse_setting, settings or []))
+
+    from ottla.tools.local.launcher import shared_launcher
+
+    shared_launcher()  # it imports the server while this process imports the client
+
+    from ottla.testing import Cluster
+    from ottla.testing.json_commands import JsonCommands
+
+    cluster = Cluster(brokers, settings=chosen, secure=secure, apply=apply)
+    try:
+        with contextlib.suppress(KeyboardInterrupt, BrokenPipeError):
+            _interrupt_at_end(parent_pid)
+            with cluster:
+                commands = JsonCommands(cluster)
+                ready = f"The cluster is ready at {cluster.bootstrap}. Ctrl-D deletes it."
+                _print(json.dumps(commands.description()) if json_output else ready)
+                if not _has_input():
+                    threading.Event().wait()
+                for response in commands.responses(sys.stdin.buffer):
+                    _print(json.dumps(response))
+            _ignore_signals()
+    finally:
+        _ignore_signals()
+        cluster.close()  # a signal may have interrupted the first attempt
+
+
+def _has_input() -> bool:
+    """Go and shells give a child /dev/null by default. Its end must not end the cluster."""
+    return not os.path.samestat(os.fstat(sys.stdin.fileno()), os.stat(os.devnull))
+
+
+def _print(line: str) -> None:
+    """Write without a buffer, which could not be flushed once the parent has ended."""
+    data = f"{line}\n".encode()
+    while data:
+        data = data[os.write(sys.stdout.fileno(), data) :]
+
+
+def _interrupt_at_end(parent_pid: int) -> None:
+    """Raise KeyboardInterrupt in this thread, once: at a signal, or when the parent has ended."""
+    thread_id = threading.get_ident()
+
+    def interrupt(*_: object) -> None:
+        _ignore_signals()
+        raise KeyboardInterrupt
+
+    def watch_parent() -> None:
+        while os.getppid() == parent_pid:
+            time.sleep(_PARENT_POLL_SECONDS)
+        signal.pthread_kill(thread_id, signal.SIGTERM)
+
+    for number in _ending_signals():
+        signal.signal(number, interrupt)
+    threading.Thread(target=watch_parent, name="parent", daemon=True).start()
+
+
+def _ignore_signals() -> None:
+    for number in _ending_signals():
+        signal.signal(number, lambda *_: None)
+
+
+def _ending_signals() -> tuple[signal.Signals, ...]:
+    return signal.SIGINT, signal.SIGTERM, signal.SIGHUP

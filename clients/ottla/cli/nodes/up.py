@@ -1,0 +1,419 @@
+"""`ottla up`: start a cluster on this machine and, in the foreground, watch it."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import random
+import shlex
+import signal
+import sys
+import time
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any, NoReturn
+
+import typer
+
+from ottla.cli.nodes.watch import REFRESH_SECONDS as REFRESH_SECONDS
+from ottla.cli.nodes.watch import watch_until_interrupted
+from ottla.cli.options.common import JsonOption, SettingsOption
+from ottla.cli.options.folder import DEFAULT_DATA, DataOption
+from ottla.cli.options.units import setting_value
+from ottla.cli.resources.apply import ApplyOption, apply_at_start, read_file
+from ottla.cli.terminal.next_steps import shell_setup
+from ottla.cli.terminal.output import note, say
+from ottla.cli.terminal.status_view import console, print_json_line, spinner
+from ottla.client.settings.target import Target
+from ottla.core.errors import OttlaError
+from ottla.core.system.operating_system import require_posix
+from ottla.tools.local import failover_settings
+from ottla.tools.local.archive import (
+    LAG_SETTING,
+    URL_SETTING,
+    archive_url,
+    change_archive,
+    create_archive,
+)
+
+if TYPE_CHECKING:
+    from ottla.client.security import Security
+    from ottla.tools.local.cluster import LocalCluster
+    from ottla.tools.local.plan import ClusterPlan
+
+DEFAULT_PORT = 9092
+DEFAULT_BROKERS = 3
+READY_SECONDS_MAX = 60.0
+ARCHIVE_SECONDS_MAX = 5.0
+
+
+def up(
+    brokers: Annotated[
+        int | None,
+        typer.Option(
+            "--brokers", "-n", min=1, max=99, help="Number of brokers. A new cluster has 3."
+        ),
+    ] = None,
+    data: DataOption = DEFAULT_DATA,
+    port: Annotated[
+        int | None,
+        typer.Option(
+            "--port",
+            "-p",
+            min=1,
+            max=65535,
+            help="Port of the first broker (a new cluster: 9092); health and metrics are 1,000 "
+            "above, the ports 10,000 and 20,000 above are used between the brokers.",
+        ),
+    ] = None,
+    detach: Annotated[
+        bool,
+        typer.Option("--detach", help="Return when the cluster is ready, and leave it running."),
+    ] = False,
+    settings: SettingsOption = None,
+    secure: Annotated[
+        bool,
+        typer.Option(
+            "--secure",
+            help="Encrypt all connections, and admit only users with rights. Settings for clients "
+            "are in the folder 'clients' of the cluster.",
+        ),
+    ] = False,
+    json_output: JsonOption = False,
+    archive: Annotated[
+        str | None,
+        typer.Option(
+            "--archive",
+            metavar="DIR-OR-URL",
+            help="Back up all topics to a folder, or to s3://, gs:// or az://BUCKET/PREFIX. "
+            "Tiered topics use it too.",
+        ),
+    ] = None,
+    archive_lag: Annotated[
+        str | None,
+        typer.Option(
+            "--archive-lag",
+            metavar="TIME",
+            help="How soon an acknowledged record is in the archive, such as 5s. A new cluster "
+            "has one minute.",
+        ),
+    ] = None,
+    apply: ApplyOption = None,
+) -> None:
+    """Start a cluster on this machine, and keep its data in a folder.
+
+    In the foreground, a table shows brokers, leaders and rates. Ctrl-C stops the cluster.
+
+    Examples:
+
+      ottla up                       three brokers on ports 9092 to 9094
+
+      ottla up --detach              the same, in the background
+
+      ottla up --brokers 1 --port 19092 --data /tmp/one
+
+      ottla up --archive ~/backup    with continuous backup to a folder
+
+      ottla up --apply ottla.yaml    with the topics, users and schemas of a file
+    """
+    wanted = None if apply is None else read_file(apply, needs_passwords=False)
+    chosen = dict(parse_setting(text) for text in settings or [])
+    of_archive = _archive_settings(archive, archive_lag)
+    with started_cluster(
+        data, brokers, port, chosen, of_archive, detach=detach, secure=secure, quiet=json_output
+    ) as (cluster, seconds):
+        if wanted is not None:
+            target = Target(cluster.plan.bootstrap, cluster.security)
+            if not apply_at_start(wanted, target, quiet=json_output) and detach:
+                raise typer.Exit(1)
+        if json_output:
+            print_json_line(up_json(cluster, seconds))
+        else:
+            _say_ready(cluster, seconds, detach=detach)
+            if archive:
+                _warn_of_archive(cluster)
+        if not detach:
+            watch_until_interrupted(cluster, quiet=json_output)
+
+
+@contextlib.contextmanager
+def started_cluster(
+    data: Path,
+    brokers: int | None,
+    port: int | None,
+    chosen: dict[str, str],
+    of_archive: dict[str, str],
+    *,
+    detach: bool,
+    secure: bool,
+    quiet: bool,
+) -> Iterator[tuple[LocalCluster, float]]:
+    """Yield the ready cluster and the seconds of its start. With `detach`, it outlives the
+    block."""
+    from ottla.tools.local.launcher import shared_launcher
+
+    require_posix()
+    shared_launcher()  # it imports the server while this process imports the client
+
+    from ottla.tools.local import parent_pipe
+    from ottla.tools.local.cluster import locked
+    from ottla.tools.local.first_start import left_as_found, missing_folders
+
+    signal.signal(signal.SIGTERM, _interrupt)
+    missing = missing_folders(data)
+    with contextlib.ExitStack() as watched:
+        with locked(data), left_as_found(data, missing):
+            cluster = _cluster_to_start(
+                data, brokers, port, chosen, of_archive, detach=detach, secure=secure
+            )
+            before = set(cluster.running())
+            started = time.monotonic()
+            try:
+                _start(cluster, tied=not detach, quiet=quiet)
+            except BaseException:
+                _undo_start(cluster, before)
+                raise
+            if not detach:
+                watched.enter_context(parent_pipe.held(data))
+        yield cluster, time.monotonic() - started
+
+
+def _interrupt(*_: object) -> NoReturn:
+    """Treat SIGTERM like Ctrl-C, so that no node is left half started."""
+    raise KeyboardInterrupt
+
+
+def _archive_settings(archive: str | None, lag: str | None) -> dict[str, str]:
+    from ottla.core.text.units import parse_duration_ms
+
+    found = {} if archive is None else {URL_SETTING: archive_url(archive)}
+    if lag is not None:
+        lag_ms = parse_duration_ms(lag)
+        if lag_ms is None:
+            raise typer.BadParameter(
+                f"expected a time such as 5s, not '{lag}'", param_hint="--archive-lag"
+            )
+        found[LAG_SETTING] = str(lag_ms)
+    return found
+
+
+def _cluster_to_start(
+    data: Path,
+    brokers: int | None,
+    port: int | None,
+    chosen: dict[str, str],
+    of_archive: dict[str, str],
+    *,
+    detach: bool,
+    secure: bool,
+) -> LocalCluster:
+    """The cluster in the folder, or a new one. OttlaError: the options do not fit the existing
+    one."""
+    from ottla.core.identifiers import random_uuid, uuid_text
+    from ottla.tools.local.cluster import LocalCluster
+    from ottla.tools.local.plan import ClusterPlan, grown, moved, plan_ports
+
+    cluster = LocalCluster.load(data)
+    before = {} if cluster is None else cluster.plan.settings
+    options = ["--set"] if chosen else []
+    if changed := {name: value for name, value in of_archive.items() if before.get(name) != value}:
+        options.append("--archive" if URL_SETTING in changed else "--archive-lag")
+        chosen = chosen | changed
+    if cluster is None:
+        nodes = plan_ports(brokers or DEFAULT_BROKERS, port or DEFAULT_PORT)
+        cluster_id = uuid_text(random_uuid(random.SystemRandom()))
+        plan = ClusterPlan(cluster_id, nodes, chosen, secure)
+        LocalCluster(data, plan).check_ports_free()
+        _check_settings(plan, data, options)
+        create_archive(changed.get(URL_SETTING, ""))
+        return LocalCluster.create(data, plan)
+    plan = cluster.plan
+    asked = (brokers or len(plan.nodes), port or plan.nodes[0].client_port)
+    becomes_secure = secure and not plan.secure
+    is_as_asked = asked == (len(plan.nodes), plan.nodes[0].client_port) and not chosen
+    if cluster.running() and (len(cluster.running()) == len(plan.nodes)):
+        if detach and is_as_asked and not becomes_secure:
+            return cluster  # it already runs as requested
+        raise OttlaError(
+            f"the cluster in {data} already runs at {plan.bootstrap}; stop it with 'ottla down', "
+            "or choose another folder with --data and other ports with --port"
+        )
+    if asked[1] != plan.nodes[0].client_port:
+        if cluster.running():
+            raise OttlaError("some nodes of the cluster run; stop them before you change the ports")
+        plan = moved(plan, asked[1])
+    plan = grown(plan, asked[0], plan.nodes[0].client_port)
+    plan = replace(plan, settings={**plan.settings, **chosen})
+    _check_settings(plan, data, options)
+    if URL_SETTING in changed:
+        if cluster.running():
+            raise OttlaError(
+                "some nodes of the cluster run; stop them before you change the archive"
+            )
+        change_archive(str(before.get(URL_SETTING, "")), changed[URL_SETTING], plan.cluster_id)
+    if becomes_secure:
+        _create_administrator(cluster)
+        plan = replace(plan, secure=True)
+    cluster.plan = plan
+    cluster.save()
+    return cluster
+
+
+def _create_administrator(cluster: LocalCluster) -> None:
+    """Start an open cluster once more, and give it the user that a secure one needs first."""
+    from ottla.client.admin import Admin
+    from ottla.tools.local.plan import ADMINISTRATOR
+    from ottla.tools.local.secure_files import administrator_password
+
+    if cluster.running():
+        raise OttlaError("some nodes of the cluster run; stop them before you make it secure")
+    try:
+        _start(cluster, tied=True, quiet=True)
+        with Admin(cluster.plan.bootstrap, timeout_seconds=READY_SECONDS_MAX) as admin:
+            admin.set_password(ADMINISTRATOR, administrator_password(cluster.directory))
+        cluster.stop_all()
+    except BaseException:
+        _undo_start(cluster, set())
+        raise
+
+
+def _check_settings(plan: ClusterPlan, data: Path, options: list[str]) -> None:
+    """Reject wrong settings before they are stored. `options` are those that changed some."""
+    from ottla.tools.local.cluster import why_refused
+
+    if options and (reason := why_refused(plan, data)):
+        raise typer.BadParameter(reason, param_hint=" or ".join(options))
+
+
+def parse_setting(text: str) -> tuple[str, str]:
+    """The name and the value in an argument of --set."""
+    name, separator, value = text.partition("=")
+    if not separator or not name.strip():
+        raise typer.BadParameter(f"expected KEY=VALUE, not '{text}'", param_hint="--set")
+    return name.strip(), setting_value(name.strip(), value.strip())
+
+
+def _undo_start(cluster: LocalCluster, before: set[int]) -> None:
+    """Stop the nodes that a failed start has started. Nodes that ran before keep running."""
+    signal.signal(signal.SIGINT, signal.SIG_IGN)
+    for node_id in set(cluster.running()) - before:
+        cluster.kill(node_id)
+
+
+def _start(cluster: LocalCluster, *, tied: bool, quiet: bool) -> None:
+    """Start all nodes and wait until every node is a member of the cluster."""
+    from ottla.tools.local.health import brokers_seen
+    from ottla.tools.local.lost_voters import add_lost_voters, start_lost_voters
+
+    everyone = {node.node_id for node in cluster.plan.nodes}
+    waiting = set(everyone)
+    security: Security | None = None
+
+    def is_ready() -> bool:
+        for node in cluster.plan.nodes:
+            if node.node_id in waiting:
+                if brokers_seen(cluster.plan.address(node.node_id), security=security) < everyone:
+                    return False
+                waiting.discard(node.node_id)
+        return True
+
+    with spinner(f"Starting {len(everyone)} brokers", quiet=quiet):
+        start_lost_voters(cluster, tied=tied)
+        cluster.start_all(tied=tied)
+        security = cluster.security
+        cluster.wait_ready(is_ready, READY_SECONDS_MAX)
+        replaced = add_lost_voters(cluster)
+    for node_id in [] if quiet else replaced:
+        console().print(f"Node {node_id} had lost its metadata, and has copied it from the others.")
+
+
+def _warn_of_archive(cluster: LocalCluster) -> None:
+    """A broker starts even if its store refuses it, so wait for its first manifest."""
+    from ottla.client import Admin
+
+    deadline = time.monotonic() + ARCHIVE_SECONDS_MAX
+    with Admin(cluster.plan.bootstrap, security=cluster.security) as admin:
+        while time.monotonic() < deadline:
+            try:
+                found = admin.backup_status()
+            except OttlaError as error:
+                note(f"warning: nothing is backed up yet: {error}")
+                return
+            if found.generation:
+                return
+            if found.obstacle is not None:
+                note(f"warning: nothing is backed up yet: {found.obstacle}")
+                return
+            time.sleep(0.05)
+    note("warning: the archive has not responded yet; watch it with 'ottla backup status'")
+
+
+def _say_ready(cluster: LocalCluster, seconds: float, *, detach: bool) -> None:
+    from ottla.tools.local.secure_files import CLIENTS
+
+    count = len(cluster.plan.nodes)
+    noun = "broker is" if count == 1 else "brokers are"
+    console().print(f"[green]✓[/green] {count} {noun} ready after {seconds:.1f} s.")
+    say(f"  bootstrap.servers  {cluster.plan.bootstrap}")
+    if registry := cluster.plan.schema_registry_url(cluster.plan.nodes[0].node_id):
+        say(f"  schema registry    {registry}")
+    say(f"  data               {cluster.directory}")
+    if archive := cluster.plan.settings.get(URL_SETTING):
+        say(f"  archive            {archive}")
+    if cluster.plan.secure:
+        say(f"  client settings    {cluster.directory / CLIENTS}")
+    http = [cluster.plan.http_address(node.node_id) for node in cluster.plan.nodes]
+    if (url := console_url(cluster)) is not None:
+        say(f"  console            {url}")
+    if metrics := [f"http://{address}/metrics" for address in http if address]:
+        say(f"  metrics            {metrics[0]}" + (" …" if metrics[1:] else ""))
+    say("Client settings for quick failover:")
+    for client, settings in (
+        ("Java", failover_settings.JAVA),
+        ("librdkafka, confluent-kafka", failover_settings.LIBRDKAFKA),
+        ("kafka-python, aiokafka (producers)", failover_settings.PYTHON_PRODUCERS),
+    ):
+        say(f"  {client}: {' '.join(f'{name}={value}' for name, value in settings.items())}")
+    steps = shell_setup(cluster.directory)
+    if detach:
+        command = shlex.quote(_own_command())
+        steps += [
+            f"{command} topic create orders --partitions 3",
+            f"echo 'hello' | {command} produce orders",
+            f"{command} consume orders --from-beginning",
+            f"{command} status  ·  {command} logs -f  ·  {command} down",
+        ]
+    if steps:
+        say("\n  ".join(["Next:" if detach else "For commands in another terminal:", *steps]))
+
+
+def console_url(cluster: LocalCluster) -> str | None:
+    """The console of the first node. None: the settings close it."""
+    plan = cluster.plan
+    address = plan.http_address(plan.nodes[0].node_id)
+    is_off = str(plan.settings.get("http.console.enable")).lower() == "false"
+    return None if address is None or is_off else f"http://{address}/console/"
+
+
+def _own_command() -> str:
+    """How the user can call this program: by its path if the shell does not find its name."""
+    program = Path(sys.argv[0])
+    found = any((Path(folder) / program.name).is_file() for folder in os.get_exec_path() if folder)
+    if found or program.name != "ottla":
+        return "ottla"
+    with contextlib.suppress(ValueError):
+        return str(program.absolute().relative_to(Path.cwd()))
+    return str(program)
+
+
+def up_json(cluster: LocalCluster, seconds: float) -> dict[str, Any]:
+    return {
+        "bootstrap": cluster.plan.bootstrap,
+        "cluster_id": cluster.plan.cluster_id,
+        "data": str(cluster.directory),
+        "brokers": len(cluster.plan.nodes),
+        "console": console_url(cluster),
+        "schema_registry_url": cluster.plan.schema_registry_url(cluster.plan.nodes[0].node_id),
+        "seconds": round(seconds, 3),
+    }

@@ -1,0 +1,110 @@
+"""The foreground of `ottla up`: show the cluster until Ctrl-C, then stop it.
+
+Other commands may change the cluster meanwhile. Nodes that `ottla restart` starts again are still
+shown and stopped here, and `ottla down` ends this program as well.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import signal
+import sys
+import time
+from typing import TYPE_CHECKING
+
+from ottla.cli.terminal.status_view import console, spinner, status_view
+from ottla.core.errors import OttlaError
+
+if TYPE_CHECKING:
+    from ottla.tools.local.cluster import LocalCluster
+    from ottla.tools.local.health import ClusterStatus
+
+REFRESH_SECONDS = 1.0
+LOCK_SECONDS_MAX = 10.0
+
+
+def watch_until_interrupted(cluster: LocalCluster, *, quiet: bool) -> None:
+    """Show the table until Ctrl-C or SIGTERM, or until all nodes have ended; then stop them."""
+    interrupted = False
+    try:
+        if quiet or not sys.stdout.isatty():
+            while _goes_on(cluster):
+                time.sleep(REFRESH_SECONDS)
+        else:
+            _show_live(cluster)
+    except KeyboardInterrupt:
+        interrupted = True
+    finally:
+        signal.signal(signal.SIGINT, signal.SIG_IGN)  # a second Ctrl-C must not leave nodes running
+        with spinner("Stopping", quiet=quiet):
+            clean = _stop(cluster)
+        signal.signal(signal.SIGINT, signal.default_int_handler)
+    if not interrupted and (reason := cluster.why_all_ended()):
+        raise OttlaError(reason)
+    if quiet:
+        return
+    who = "Stopped" if interrupted else "Another command stopped the cluster"
+    note = "" if clean else " A broker had to be killed."
+    kept = (
+        f"the data stays in {cluster.directory}"
+        if cluster.exists_in(cluster.directory)
+        else "its data is deleted"
+    )
+    console().print(f"{who}; {kept}.{note}", soft_wrap=True, markup=False)
+
+
+def _goes_on(cluster: LocalCluster) -> bool:
+    """Whether a node runs, or another command is about to start one again."""
+    from ottla.tools.local.cluster import locked
+
+    if cluster.running():
+        return True
+    if not cluster.exists_in(cluster.directory):
+        return False
+    try:
+        with locked(cluster.directory):
+            cluster.reload()
+            return bool(cluster.running())
+    except OttlaError:
+        return cluster.exists_in(cluster.directory)
+
+
+def _stop(cluster: LocalCluster) -> bool:
+    """Stop the running nodes. Return whether all stopped cleanly."""
+    from ottla.tools.local.cluster import locked
+
+    if not cluster.exists_in(cluster.directory):
+        return True
+    with contextlib.ExitStack() as stack:
+        # Wait only for a while: a slow restart must not keep the user from stopping the cluster.
+        with contextlib.suppress(OttlaError):
+            stack.enter_context(locked(cluster.directory, LOCK_SECONDS_MAX))
+        with contextlib.suppress(OttlaError):
+            cluster.reload()
+        return cluster.stop_all()
+
+
+def _show_live(cluster: LocalCluster) -> None:
+    from rich.live import Live
+
+    from ottla.client.admin import Admin
+    from ottla.tools.local.health import observe
+
+    bootstrap, security = cluster.plan.bootstrap, cluster.security
+    earlier: ClusterStatus | None = None
+    problem: str | None = None
+    with (
+        Admin(bootstrap, timeout_seconds=5.0, security=security) as admin,
+        Live(console=console(), auto_refresh=False, transient=True) as live,
+    ):
+        while _goes_on(cluster):
+            try:
+                seen = observe(admin, bootstrap, cluster, security=security)
+                problem = None
+                rates = seen.rates(earlier)
+                earlier = seen
+            except OttlaError as error:
+                problem = str(error)
+            if earlier is not None:
+                live.update(status_view(earlier, rates, problem, "Ctrl-C stops"), refresh=True)
+            time.sleep(REFRESH_SECONDS)

@@ -1,0 +1,69 @@
+"""What all commands that connect to a cluster share: their options and the client."""
+
+from __future__ import annotations
+
+import os
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from ottla.client.settings.target import DEFAULT_BOOTSTRAP, Target, find_target
+from ottla.client.settings.target import DEFAULT_FOLDER as DEFAULT_FOLDER
+from ottla.client.settings.target import STATE_FILE as STATE_FILE
+
+if TYPE_CHECKING:
+    from ssl import SSLContext
+
+    from ottla.client.admin import Admin
+    from ottla.client.options import ClientOptions
+    from ottla.client.security import Security
+
+TIMEOUT_SECONDS = 30.0
+
+BootstrapOption = Annotated[
+    str | None,
+    typer.Option(
+        "--bootstrap",
+        "-b",
+        metavar="HOST:PORT,…",
+        help="Brokers to connect to first. Default: OTTLA_BOOTSTRAP, else the cluster of 'ottla "
+        f"up' in this folder, else {DEFAULT_BOOTSTRAP}.",
+        show_default=False,
+    ),
+]
+JsonOption = Annotated[bool, typer.Option("--json", help="Print JSON.")]
+SettingsOption = Annotated[
+    list[str] | None,
+    typer.Option("--set", help="A setting of all nodes, KEY=VALUE. Repeatable."),
+]
+TopicArgument = Annotated[str, typer.Argument(metavar="TOPIC", help="Name of the topic.")]
+
+
+def admin(at: str | Target | None, timeout: float = TIMEOUT_SECONDS) -> Admin:
+    """An admin client for a target, or for the target of a command with this `--bootstrap`."""
+    from ottla.client.admin import Admin
+
+    target = at if isinstance(at, Target) else find_target(at)
+    return Admin(target.bootstrap, options=client_options(timeout, target.security))
+
+
+def client_options(
+    timeout_seconds: float = TIMEOUT_SECONDS, security: Security | None = None
+) -> ClientOptions:
+    """Options of a client that reports its retries to standard error."""
+    from ottla.cli.terminal.output import RetryReporter
+    from ottla.client.options import ClientOptions
+
+    return ClientOptions.make(timeout_seconds, on_retry=RetryReporter(), security=security)
+
+
+def resolve_bootstrap(given: str | None) -> str:
+    """The addresses of `find_target`, for programs that were written for 0.1.0."""
+    return find_target(given).bootstrap
+
+
+def tls_context() -> SSLContext | None:
+    """The TLS context that the variables describe, for programs that were written for 0.1.0."""
+    from ottla.client.settings.cluster_settings import _tls_context, from_variables
+
+    return _tls_context(from_variables(os.environ))

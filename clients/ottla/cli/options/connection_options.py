@@ -1,0 +1,113 @@
+"""The options that choose the cluster and the user. `ottla` itself has them, and each command that
+connects to a cluster accepts them too: ``ottla topic list --cluster staging``.
+
+The options of a command stay its own: ``ottla quota set --user alice`` names the user of a quota.
+"""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Annotated, Any, Final, cast
+
+import typer
+
+from ottla.cli.terminal import next_steps
+from ottla.client.settings import target
+
+if TYPE_CHECKING:
+    from ottla.client.settings.cluster_settings import ClusterSettings
+
+PANEL: Final = "Connection"
+_SHOWN: Final = "cluster"
+"""The option that the help of each command shows. The others are in the help of `ottla`."""
+
+
+def _option(name: str, metavar: str, meaning: str) -> Any:
+    return typer.Option(name, metavar=metavar, help=meaning, rich_help_panel=PANEL)
+
+
+ClusterOption = Annotated[
+    str | None,
+    typer.Option(
+        "--cluster",
+        metavar="NAME",
+        help="A cluster that ~/.config/ottla/clusters.toml describes, or ./FOLDER of "
+        "'ottla deploy'.",
+        rich_help_panel=PANEL,
+        autocompletion=target.cluster_names,
+    ),
+]
+BootstrapOption = Annotated[
+    str | None, _option("--bootstrap", "HOST:PORT,…", "Brokers to connect to first.")
+]
+UserOption = Annotated[str | None, _option("--user", "NAME", "Your user.")]
+PasswordFileOption = Annotated[
+    str | None,
+    _option("--password-file", "FILE", "File with your password. Default: ask for it."),
+]
+TokenFileOption = Annotated[
+    str | None, _option("--token-file", "FILE", "File with a bearer token, instead of a user.")
+]
+MechanismOption = Annotated[
+    str | None,
+    _option("--sasl-mechanism", "NAME", "PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512 (default)."),
+]
+TlsOption = Annotated[
+    bool,
+    typer.Option(
+        "--tls",
+        help="Encrypt, and trust the authorities of this machine.",
+        rich_help_panel=PANEL,
+    ),
+]
+TlsCaOption = Annotated[
+    str | None, _option("--tls-ca", "FILE", "Encrypt, and trust the authorities in this PEM file.")
+]
+TlsCertOption = Annotated[
+    str | None, _option("--tls-cert", "FILE", "Your certificate as a PEM file.")
+]
+TlsKeyOption = Annotated[str | None, _option("--tls-key", "FILE", "Its key as a PEM file.")]
+
+
+def remember(options: dict[str, Any]) -> None:
+    """Keep the options that precede the command. Those that are None or False were not given."""
+    given = {name: value for name, value in options.items() if value}
+    target.typed = cast("ClusterSettings", given)
+    next_steps.own_options.clear()
+
+
+def add_to_commands(group: Any) -> None:
+    """Let each command below `group` that connects to a cluster accept the group's connection
+    options."""
+    shared = [one for one in group.params if getattr(one, "rich_help_panel", None) == PANEL]
+    for command in _commands(group):
+        for one in command.params:
+            if one.name in ("bootstrap", "data"):
+                one.callback = next_steps.remember
+        if any(one.name == "bootstrap" for one in command.params):
+            taken = {option for one in command.params for option in one.opts}
+            command.params += [_repeated(one) for one in shared if taken.isdisjoint(one.opts)]
+
+
+def _commands(group: Any) -> Iterator[Any]:
+    for command in group.commands.values():
+        if hasattr(command, "commands"):
+            yield from _commands(command)
+        else:
+            yield command
+
+
+def _repeated(option: Any) -> Any:
+    """The same option for a command. Its value is remembered, and not passed to the function."""
+    repeated = copy.copy(option)
+    repeated.expose_value = False
+    repeated.hidden = option.name != _SHOWN
+    repeated.callback = _remember_one
+    return repeated
+
+
+def _remember_one(_: Any, option: Any, value: Any) -> Any:
+    if value:
+        target.typed.update(cast("ClusterSettings", {option.name: value}))
+    return value

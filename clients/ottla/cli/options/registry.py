@@ -1,0 +1,80 @@
+"""How commands reach the schema registry."""
+
+from __future__ import annotations
+
+import os
+from typing import TYPE_CHECKING, Annotated, Final
+
+import typer
+
+from ottla.cli.options import common
+from ottla.core.errors import ConfigError
+
+if TYPE_CHECKING:
+    from ottla.client.settings.target import Target
+    from ottla.schemas.client import RegistryClient
+    from ottla.schemas.encoder import Encoder
+
+URL_VARIABLE: Final = "OTTLA_SCHEMA_REGISTRY"
+
+RegistryOption = Annotated[
+    str | None,
+    typer.Option(
+        "--registry",
+        metavar="URL",
+        help=f"Address of the schema registry. Default: {URL_VARIABLE}, else the cluster's own.",
+        show_default=False,
+    ),
+]
+
+
+def named_registry(given: str | None) -> str | None:
+    """The URL that the user chose. As for other variables, a named cluster ignores the variable."""
+    from ottla.client.settings import target
+
+    if given is not None or "cluster" in target.typed:
+        return given
+    return os.environ.get(URL_VARIABLE) or None
+
+
+def registry_of(target: Target, given: str | None = None) -> RegistryClient:
+    """A client of the registry. It logs in as the target's user, if the registry asks for that."""
+    from urllib.parse import urlsplit
+
+    from ottla.client.administration.registry_address import find_registry
+    from ottla.core.extensions.registry_address import is_local_host
+    from ottla.schemas.client import RegistryClient, basic
+
+    url, security = named_registry(given), target.security
+    if url is None:
+        with common.admin(target) as admin:
+            url = find_registry(admin.cluster).url
+
+    def login() -> str | None:
+        if security is None or security.mechanism is None:
+            return None
+        parts = urlsplit(client.url)
+        if parts.scheme != "https" and not is_local_host(parts.hostname or ""):
+            raise ConfigError(
+                f"the schema registry at {client.url} needs a login, but has no TLS; use https, "
+                "or write USER:PASSWORD@ before its host to send a password unencrypted"
+            )
+        if security.token is None:
+            return basic(security.user or "", security.password or "")
+        return "Bearer " + (security.token() if callable(security.token) else security.token)
+
+    tls = security.ssl_context() if security else None
+    client = RegistryClient(url, login, tls, common.TIMEOUT_SECONDS)
+    return client
+
+
+def encoder_of(client: RegistryClient, subject: str, version: int | None) -> Encoder:
+    from ottla.schemas import formats
+    from ottla.schemas.encoder import Encoder
+
+    found = client.version(subject, version)
+    try:
+        schema = formats.parse(found.kind, found.text, client.referenced(found))
+    except formats.InvalidSchema as error:
+        raise ConfigError(f"the schema of subject '{subject}' cannot be used: {error}") from None
+    return Encoder(subject, found.version, found.id, schema)

@@ -1,0 +1,62 @@
+"""The options of all commands that change a cluster: `--dry-run` shows the change, `--execute`
+makes it.
+
+Most commands make the change unless `--dry-run` is given. Commands that change groups or abort
+transactions only show it unless `--execute` is given.
+
+On a terminal, a command asks for confirmation before it removes records. Scripts are never asked.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterable
+from typing import Annotated
+
+import typer
+
+from ottla.cli.terminal.output import fail, note, visible
+
+DryRunOption = Annotated[
+    bool, typer.Option("--dry-run", help="Show the change, but do not make it.")
+]
+ExecuteOption = Annotated[bool, typer.Option("--execute", help="Make the change.")]
+
+
+YesOption = Annotated[
+    bool, typer.Option("--yes", "-y", help="Do not ask for confirmation on a terminal.")
+]
+
+
+def is_executed(dry_run: bool, execute: bool, *, by_default: bool) -> bool:
+    """Whether the command changes something."""
+    if dry_run and execute:
+        raise typer.BadParameter("--dry-run and --execute exclude each other")
+    return execute or (by_default and not dry_run)
+
+
+def foresee_refusal(reason: str, *, dry_run: bool) -> None:
+    """Report that the cluster would refuse a change. With `--dry-run`, the command fails.
+
+    Without it, the preview only warns, since operators look at a group before they stop it.
+    """
+    if dry_run:
+        fail(visible(reason))
+        raise typer.Exit(1)
+    note(visible(f"warning: {reason}."))
+
+
+def must_ask(yes: bool) -> bool:
+    return not yes and sys.stdin is not None and sys.stdin.isatty() and sys.stderr.isatty()
+
+
+def confirm(lines: Iterable[str], action: str) -> None:
+    """Show what will be removed, and end the command unless the user agrees."""
+    text = "\n".join(map(visible, lines))
+    if not text:
+        return
+    sys.stderr.write(f"{text}\n{visible(action)}? [y/N] ")
+    sys.stderr.flush()
+    if sys.stdin.readline().strip().lower() not in ("y", "yes"):
+        note("Nothing was changed.")
+        raise typer.Exit(1)

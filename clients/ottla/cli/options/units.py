@@ -1,0 +1,129 @@
+"""Options with a unit, a time or an offset: ``--timeout 30s``, ``--time -2h``, ``retention.ms=7d``.
+
+`ottla.core` parses them. This module adds the clock, and turns a refusal into a usage error. A
+number without a unit has the unit that the option or the setting names.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import math
+import re
+import time
+from collections.abc import Iterator
+from datetime import datetime
+from typing import Final
+
+import typer
+
+from ottla.cli.terminal.output import note
+from ottla.core.errors import ConfigError
+from ottla.core.text import units
+from ottla.core.text.positions import (
+    TIME_FORMS,
+    Moment,
+    Position,
+    UnknownFormError,
+    parse_position,
+    parse_time,
+)
+from ottla.core.text.units import parse_duration_ms
+
+_CLOCK_SKEW_MS: Final = 60_000
+_RETENTION_UNITS: Final = {"retention.ms": "d", "retention.bytes": "GB"}
+
+
+@contextlib.contextmanager
+def usage_errors(option: str | None = None) -> Iterator[None]:
+    """Report a ConfigError as a wrong value of `option`."""
+    try:
+        yield
+    except ConfigError as error:
+        raise typer.BadParameter(str(error), param_hint=option) from None
+
+
+def seconds(given: str | float) -> float:
+    """Parse an option in seconds, from 0 on."""
+    text = str(given)  # defaults are parsed too
+    with_unit = parse_duration_ms(text)
+    if with_unit is not None:
+        return with_unit / 1_000
+    try:
+        plain = float(text)
+    except ValueError:
+        plain = math.nan
+    if not 0 <= plain < math.inf:
+        raise typer.BadParameter(
+            f"expected seconds, or a time such as 30s, 15m or 1h30m, not '{text}'"
+        )
+    return plain
+
+
+def setting_value(name: str, text: str) -> str:
+    """The value of a setting in the unit that its name ends with."""
+    likely = _RETENTION_UNITS.get(name.removeprefix("log.").removeprefix("local."))
+    if likely and re.fullmatch("[1-9][0-9]{0,2}", text):
+        note(
+            f"warning: {name}={text} means {text} {name.rpartition('.')[2]}, which removes nearly "
+            f"every record. If you mean more, add a unit, as in {name}={text}{likely}."
+        )
+    with usage_errors():
+        return units.setting_value(name, text)
+
+
+def offset(given: str | int) -> int:
+    """Parse an option that is an offset, such as 12742 or 12,742."""
+    with contextlib.suppress(ConfigError):
+        found = parse_position(f"offset {str(given).removeprefix('+')}", now_ms=0)
+        if found.offset is not None:
+            return found.offset
+    raise typer.BadParameter(f"expected an offset, from 0 on, not '{given}'")
+
+
+def shift(given: str | int) -> int:
+    """Parse an option that is a number of offsets, such as 1,000 or -100."""
+    text = str(given).strip()
+    with contextlib.suppress(ValueError):
+        return int(text)
+    with contextlib.suppress(typer.BadParameter):
+        return -offset(text[1:]) if text.startswith("-") else offset(text)
+    raise typer.BadParameter(f"expected a whole number such as 1,000 or -100, not '{given}'")
+
+
+def moment(text: str, option: str) -> Moment:
+    with usage_errors(option):
+        return parse_time(text, now_ms=_now_ms())
+
+
+def end_position(text: str, option: str) -> Position:
+    """Parse where a range of records ends: an offset, a time, or 'end'."""
+    with usage_errors(option), contextlib.suppress(UnknownFormError):
+        found = parse_position(text, now_ms=_now_ms())
+        if found.kind in ("latest", "offset", "time"):
+            return found
+    raise typer.BadParameter(
+        f"expected an offset or 'end', not '{text}'; or a time such as {TIME_FORMS}",
+        param_hint=option,
+    )
+
+
+def is_future(found: Moment) -> bool:
+    return found.timestamp_ms > _now_ms() + _CLOCK_SKEW_MS
+
+
+def note_reading(text: str, found: Moment) -> None:
+    """Tell the user how a time was read, unless that is obvious."""
+    if found.note is not None:
+        note(f"'{text}' is {found.note}.")
+
+
+def as_local_time(text: str) -> datetime | None:
+    """An ISO 8601 time without a zone, in the zone of this machine. None for other text."""
+    with contextlib.suppress(ValueError, OverflowError, OSError):
+        if parse_time(text, now_ms=0).is_zone_assumed:
+            return datetime.fromisoformat(text.strip()).astimezone()
+    return None
+
+
+def _now_ms() -> int:
+    return time.time_ns() // 1_000_000

@@ -1,0 +1,379 @@
+"""`ottla consume TOPIC`: checks the options, and chooses how to read the topic."""
+
+from __future__ import annotations
+
+import re
+import sys
+import time
+from enum import StrEnum
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+from typer.core import TyperCommand
+
+from ottla.cli.options import common, units
+from ottla.cli.options.common import BootstrapOption, TopicArgument
+from ottla.cli.options.exclusive import exclude
+from ottla.cli.options.registry import RegistryOption
+from ottla.cli.records.consume_groups import consume_in_group, consume_shared
+from ottla.cli.records.consume_partitions import consume_stored, follow_from, follow_offsets
+from ottla.cli.records.consume_session import Session, until_interrupted
+from ottla.cli.records.record_output import RecordPrinter
+from ottla.cli.terminal.output import note
+from ottla.client.settings.target import Target, find_target
+from ottla.core.text.positions import Position, parse_position
+from ottla.core.text.text_files import read_text_file
+from ottla.record.json_format import record_json as record_json
+
+if TYPE_CHECKING:
+    from ottla.client.connections.cluster import Cluster
+    from ottla.client.model import Isolation
+    from ottla.tools.search import Decoder, Filter
+
+_RANGE = "Where to start and end"
+_FILTER = "Filter and decoding"
+
+
+class IsolationChoice(StrEnum):
+    READ_UNCOMMITTED = "read_uncommitted"
+    READ_COMMITTED = "read_committed"
+
+
+_ISOLATION: dict[IsolationChoice, Isolation] = {
+    IsolationChoice.READ_UNCOMMITTED: "read_uncommitted",
+    IsolationChoice.READ_COMMITTED: "read_committed",
+}
+
+
+class Command(TyperCommand):
+    """Explains ``--key KEY``, which users know from `ottla produce`."""
+
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        hint = "it has no value here, and prints the keys; to find a key, use --with-key KEY"
+        if any(one.startswith("--key=") for one in args):
+            raise typer.BadParameter(hint, ctx, param_hint="--key")
+        if "--key" not in args or ctx.resilient_parsing:
+            return super().parse_args(ctx, args)
+        ctx.allow_extra_args = True
+        if extra := super().parse_args(ctx, args):
+            raise typer.BadParameter(f"'{extra[0]}' is unexpected: {hint}", ctx, param_hint="--key")
+        return extra
+
+
+def consume(
+    topic: TopicArgument,
+    from_beginning: Annotated[
+        bool,
+        typer.Option(
+            "--from-beginning",
+            help="Start with the oldest record. Default: only new records.",
+            rich_help_panel=_RANGE,
+        ),
+    ] = False,
+    group: Annotated[
+        str | None,
+        typer.Option(
+            "--group",
+            "-g",
+            help="Read as a member of this consumer group, from its committed offsets.",
+        ),
+    ] = None,
+    share: Annotated[
+        str | None,
+        typer.Option(
+            "--share",
+            metavar="GROUP",
+            help="Read as a member of this share group, and accept each record after printing it.",
+        ),
+    ] = None,
+    max_messages: Annotated[
+        int | None,
+        typer.Option(
+            "--max-messages",
+            "-n",
+            min=0,
+            help="Stop after this number of records.",
+            rich_help_panel=_RANGE,
+        ),
+    ] = None,
+    timeout: Annotated[
+        float | None,
+        typer.Option(
+            parser=units.seconds,
+            metavar="SECONDS",
+            help="Stop if no record arrives for this long, for example 5 or 2m.",
+            rich_help_panel=_RANGE,
+        ),
+    ] = None,
+    partition: Annotated[
+        int | None, typer.Option("--partition", "-p", min=0, help="Read only this partition.")
+    ] = None,
+    offset: Annotated[
+        int | None,
+        typer.Option(
+            "--offset",
+            "-o",
+            parser=units.offset,
+            metavar="OFFSET",
+            help="Start at this offset. Requires --partition.",
+            rich_help_panel=_RANGE,
+        ),
+    ] = None,
+    isolation: Annotated[
+        IsolationChoice,
+        typer.Option(
+            help="read_committed skips aborted transactions, and stops at the first open one."
+        ),
+    ] = IsolationChoice.READ_UNCOMMITTED,
+    key: Annotated[
+        bool,
+        typer.Option(
+            "--key",
+            help="Print the key and a tab before each value. To find a key, use --with-key.",
+        ),
+    ] = False,
+    json_output: Annotated[
+        bool, typer.Option("--json", help="Print each record as a JSON object in a line.")
+    ] = False,
+    bootstrap: BootstrapOption = None,
+    start: Annotated[
+        str | None,
+        typer.Option(
+            "--from",
+            metavar="PLACE",
+            help="Start at a time (-2h, yesterday, '2026-01-31 12:00' in UTC), at an offset, or at "
+            "an offset for each partition (0:17,1:4).",
+            rich_help_panel=_RANGE,
+        ),
+    ] = None,
+    until: Annotated[
+        str | None,
+        typer.Option(
+            metavar="PLACE",
+            help="Like --to-end, but stop before this time or offset.",
+            rich_help_panel=_RANGE,
+        ),
+    ] = None,
+    to_end: Annotated[
+        bool,
+        typer.Option(
+            "--to-end",
+            "-e",
+            help="Stop at the topic's current end. The default start is then the oldest record.",
+            rich_help_panel=_RANGE,
+        ),
+    ] = False,
+    last: Annotated[
+        int | None,
+        typer.Option(
+            min=0,
+            metavar="N",
+            help="Print the newest N records of all partitions together, and stop.",
+            rich_help_panel=_RANGE,
+        ),
+    ] = None,
+    follow: Annotated[
+        bool,
+        typer.Option(
+            "--follow", "-f", help="After --last, wait for new records.", rich_help_panel=_RANGE
+        ),
+    ] = False,
+    contains: Annotated[
+        str | None,
+        typer.Option(
+            metavar="TEXT", help="Print only records with this text.", rich_help_panel=_FILTER
+        ),
+    ] = None,
+    with_key: Annotated[
+        str | None,
+        typer.Option(
+            metavar="KEY", help="Print only records with this key.", rich_help_panel=_FILTER
+        ),
+    ] = None,
+    where: Annotated[
+        list[str] | None,
+        typer.Option(
+            metavar="PATH=VALUE",
+            help="Print only records whose decoded value has this field, for example "
+            "customer.id=42. Without =VALUE, the field has to exist. Can be repeated.",
+            rich_help_panel=_FILTER,
+        ),
+    ] = None,
+    decode: Annotated[
+        bool | None,
+        typer.Option(
+            "--decode/--raw",
+            help="Print keys and values as the console shows them, for example Avro as JSON. "
+            "Default: decoded on a terminal, raw in a pipe and with --json.",
+            show_default=False,
+            rich_help_panel=_FILTER,
+        ),
+    ] = None,
+    schema: Annotated[
+        Path | None,
+        typer.Option(
+            metavar="FILE",
+            help="Decode values with this Avro schema. Default: the schema registry's schemas.",
+            rich_help_panel=_FILTER,
+        ),
+    ] = None,
+    registry: RegistryOption = None,
+    filters: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--filter",
+            metavar="FILTER",
+            help="Print only records that match, for example 'total > 100 and not (city = Oslo or "
+            "header(source) contains test)'. Can be repeated.",
+            rich_help_panel=_FILTER,
+        ),
+    ] = None,
+) -> None:
+    """Print the value of each record on a line.
+
+    The command runs until Ctrl-C, or until an option such as --to-end ends it.
+
+    Examples:
+
+      ottla consume orders --from-beginning
+
+      ottla consume orders --last 10
+
+      ottla consume orders --from -2h --until -1h
+
+      ottla consume orders --to-end --where customer.id=42
+
+      ottla consume orders --last 10 --filter 'total > 100 and status != paid'
+
+      ottla consume orders --group billing --json
+
+      ottla consume jobs --share workers --max-messages 10
+
+      ottla consume orders --partition 0 --offset 42 --max-messages 1
+
+      ottla consume transfers --from-beginning --isolation read_committed
+    """
+    from ottla.client.connections.cluster import Cluster
+
+    if share is not None:
+        _check_share_options(share, group, from_beginning=from_beginning, isolation=isolation)
+    where, filters = where or [], filters or []
+    conditions = [("--contains", contains), ("--with-key", with_key)]
+    conditions += [("--where", one) for one in where]
+    conditions += [("--filter", one.strip()) for one in filters]
+    has_filter = any(text for _, text in conditions)
+    if group is not None or share is not None:
+        if any(one is not None for one in (partition, offset, start, until, last)):
+            raise typer.BadParameter("a group chooses its partitions and offsets by itself")
+        if has_filter:
+            raise typer.BadParameter("a group would lose the records that a filter leaves out")
+    if offset is not None and partition is None:
+        raise typer.BadParameter("an offset belongs to a partition: add --partition")
+    for name, text in conditions:
+        if text == "":  # an unset shell variable would select every record
+            raise typer.BadParameter("it cannot be empty", param_hint=name)
+    exclude(
+        {
+            "--offset": offset is not None,
+            "--from-beginning": from_beginning,
+            "--from": start is not None,
+        }
+    )
+    exclude({"--follow": follow, "--to-end": to_end})
+    exclude({"--follow": follow, "--until": until is not None})
+    exclude({"--share": share is not None, "--to-end": to_end})
+    if decode is None:
+        decode = schema is not None or (sys.stdout.isatty() and not json_output)
+    target = find_target(bootstrap)
+    options = common.client_options(security=target.security)
+    with until_interrupted() as interrupted, Cluster(target.bootstrap, options) as cluster:
+        decoder = None
+        if decode or has_filter:
+            decoder = _decoder(cluster, target, topic, schema, registry)
+        session = Session(
+            target,
+            cluster,
+            topic,
+            _ISOLATION[isolation],
+            max_messages,
+            timeout,
+            _filter(decoder, with_key, contains, where, filters)
+            if decoder and has_filter
+            else None,
+            RecordPrinter(decoder if decode else None, with_key=key, as_json=json_output),
+            interrupted,
+        )
+        if share is not None:
+            consume_shared(session, share)
+            return
+        if group is not None:
+            consume_in_group(session, group, from_beginning=from_beginning, to_end=to_end)
+            return
+        count = len(cluster.topic(topic, wait_ms=0).partitions)
+        if partition is not None and partition >= count:
+            raise typer.BadParameter(
+                f"topic '{topic}' has partitions 0–{count - 1}", param_hint="--partition"
+            )
+        indexes = list(range(count)) if partition is None else [partition]
+        ends = to_end or until is not None or (last is not None and not follow)
+        if ends or start is not None or last is not None or (has_filter and from_beginning):
+            first, stop = _position("--from", start, count), _position("--until", until, count)
+            starts = consume_stored(session, indexes, first, stop, offset, last, follows=not ends)
+            if not ends:
+                follow_offsets(session, starts, "earliest")
+        elif offset is not None:
+            follow_offsets(session, dict.fromkeys(indexes, offset), None)
+        else:
+            follow_from(session, indexes, from_beginning=from_beginning)
+        if decoder is not None:
+            session.show.warn(decoder.warning)
+
+
+def _decoder(
+    cluster: Cluster, target: Target, topic: str, schema: Path | None, registry: str | None
+) -> Decoder:
+    from ottla.cli.records.schema_source import CommandSchemas
+    from ottla.tools.search import Decoder
+
+    text = "" if schema is None else read_text_file(schema)
+    return Decoder(topic, schema_text=text, source=CommandSchemas(cluster, target, registry))
+
+
+def _filter(
+    decoder: Decoder, key: str | None, text: str | None, where: list[str], filters: list[str]
+) -> Filter:
+    from ottla.tools.search import Filter
+
+    if any(re.match(r"not [^<>!]*$|[^=<>!]*=.* (and|or) .*[=<>]", one, re.I) for one in where):
+        note("--where reads this as one condition. For 'and', 'or' and 'not', use --filter.")
+    with units.usage_errors():
+        return Filter(decoder, key or "", text or "", expressions=filters, where=where)
+
+
+def _position(option: str, text: str | None, partitions: int) -> Position | None:
+    if text is None:
+        return None
+    with units.usage_errors(option):
+        position = parse_position(text, now_ms=round(time.time() * 1000), partitions=partitions)
+    if position.note:
+        note(f"{option} is {position.note}.")
+    return position
+
+
+def _check_share_options(
+    share: str, group: str | None, *, from_beginning: bool, isolation: IsolationChoice
+) -> None:
+    if group is not None:
+        raise typer.BadParameter("--group and --share exclude each other")
+    if from_beginning:
+        raise typer.BadParameter(
+            "all members of a share group start at the same offset; instead of --from-beginning, "
+            f"run 'ottla config set share.auto.offset.reset=earliest --group {share}' before the "
+            "group's first use, or 'ottla group reset-offsets' later"
+        )
+    if isolation is IsolationChoice.READ_COMMITTED:
+        raise typer.BadParameter(
+            "all members of a share group have the same isolation level; instead of --isolation, "
+            f"run 'ottla config set share.isolation.level=read_committed --group {share}'"
+        )

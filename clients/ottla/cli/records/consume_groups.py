@@ -1,0 +1,48 @@
+"""`ottla consume` as a member of a consumer group or a share group."""
+
+from __future__ import annotations
+
+from ottla.cli.records.consume_session import Session, new_consumer, polls
+from ottla.cli.terminal.output import flush, note
+
+
+def consume_in_group(session: Session, group: str, *, from_beginning: bool, to_end: bool) -> None:
+    from ottla.client.consuming.offsets import list_offsets
+    from ottla.client.model import ISOLATION_LEVELS, OffsetSpec
+
+    with new_consumer(
+        session, group, "earliest" if from_beginning or to_end else "latest"
+    ) as consumer:
+        consumer.subscribe([session.topic])
+        ends = {}
+        if to_end:
+            partitions = session.cluster.topic(session.topic).partitions
+            latest = {(session.topic, one.index): int(OffsetSpec.LATEST) for one in partitions}
+            listed = list_offsets(session.cluster, latest, ISOLATION_LEVELS[session.isolation])
+            ends = {key: one.offset or 0 for key, one in listed.items()}
+        for records in polls(session, consumer.poll):
+            for record in records:
+                session.show(record)
+            flush()
+            at = consumer.positions()
+            if to_end and all(at.get(key, -1) >= ends.get(key, 0) for key in consumer.assignment()):
+                return
+
+
+def consume_shared(session: Session, group: str) -> None:
+    from ottla.client.share_consumer import MAX_RECORDS, ShareConsumer
+
+    with ShareConsumer(
+        session.target.bootstrap, group=group, options=session.cluster.options
+    ) as consumer:
+        consumer.subscribe([session.topic])
+        for records in polls(session, consumer.poll, MAX_RECORDS):
+            for record in records:
+                session.show(record, delivery_count=record.delivery_count)
+                flush()
+                consumer.accept(record)
+            if unconfirmed := consumer.commit():
+                note(
+                    f"The broker did not confirm {len(unconfirmed)} of the printed records; they "
+                    "may be delivered again."
+                )

@@ -1,0 +1,91 @@
+"""What all ways of `ottla consume` share: the options, the polling loop and Ctrl-C."""
+
+from __future__ import annotations
+
+import contextlib
+import signal
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from types import FrameType
+from typing import TYPE_CHECKING, TypeVar
+
+from ottla.cli.records.record_output import RecordPrinter
+from ottla.client.settings.target import Target
+
+if TYPE_CHECKING:
+    from ottla.client.connections.cluster import Cluster
+    from ottla.client.consumer import Consumer, Start
+    from ottla.client.model import Isolation
+    from ottla.tools.search import Filter
+
+_POLL_SECONDS = 0.5
+_RECORDS_MAX = 500
+_Record = TypeVar("_Record")
+
+
+@dataclass(frozen=True, slots=True)
+class Session:
+    target: Target
+    cluster: Cluster
+    topic: str
+    isolation: Isolation
+    max_messages: int | None
+    timeout: float | None
+    wanted: Filter | None
+    show: RecordPrinter
+    interrupted: list[int]
+
+    @property
+    def left(self) -> int | None:
+        return None if self.max_messages is None else self.max_messages - self.show.count
+
+
+def new_consumer(session: Session, group: str | None, reset: Start | None) -> Consumer:
+    from ottla.client.consumer import Consumer
+
+    return Consumer(
+        session.target.bootstrap,
+        group=group,
+        offset_reset=reset,
+        isolation=session.isolation,
+        options=session.cluster.options,
+    )
+
+
+def polls(
+    session: Session, poll: Callable[[float, int], list[_Record]], records_max: int = _RECORDS_MAX
+) -> Iterator[list[_Record]]:
+    """Poll until the command ends, and never ask for more records than may still be printed."""
+    idle, timeout = 0.0, session.timeout
+    while not session.interrupted and session.left != 0:
+        wait = _POLL_SECONDS if timeout is None else min(_POLL_SECONDS, timeout - idle)
+        records = poll(max(0.0, wait), min(session.left or records_max, records_max))
+        yield records
+        idle = 0.0 if records else idle + wait
+        if timeout is not None and not records and idle >= timeout:
+            return
+
+
+@contextlib.contextmanager
+def until_interrupted() -> Iterator[list[int]]:
+    """Yield a list that stays empty until the first Ctrl-C. A second Ctrl-C interrupts as usual.
+
+    An exception in the middle of a poll would leave it unclear which records have been printed.
+    """
+    interrupted: list[int] = []
+
+    def remember(number: int, frame: FrameType | None) -> None:
+        interrupted.append(number)
+        signal.signal(signal.SIGINT, signal.default_int_handler)
+
+    with on_interrupt(remember):
+        yield interrupted
+
+
+@contextlib.contextmanager
+def on_interrupt(handler: Callable[[int, FrameType | None], object]) -> Iterator[None]:
+    before = signal.signal(signal.SIGINT, handler)
+    try:
+        yield
+    finally:
+        signal.signal(signal.SIGINT, before)

@@ -1,0 +1,109 @@
+"""The topic that `ottla produce` writes to. It creates the partitions that a copy needs, and warns
+if the topic will not keep the records as they are."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from typing import TYPE_CHECKING
+
+from ottla.cli.terminal.output import note
+from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
+
+if TYPE_CHECKING:
+    from ottla.client.admin import Admin
+    from ottla.client.producer import Producer
+    from ottla.record.json_format import NewRecord
+
+
+class Destination:
+    def __init__(self, admin: Admin, topic: str) -> None:
+        self._admin = admin
+        self.topic = topic
+        self._count = self._partition_count(topic)
+        self._is_new = self._count == 0
+        self._created_with = "the cluster's defaults"
+        self._expired_before_ms = 0
+        self._has_begun = False
+
+    def require(self, partitions: int) -> None:
+        """ConfigError: the topic existed before, with fewer partitions."""
+        if not self._is_new and self._count is not None and partitions > self._count:
+            add = f"ottla topic add-partitions {self.topic} --total {partitions}"
+            raise ConfigError(
+                f"the records need {partitions} partitions to stay in theirs, and topic "
+                f"'{self.topic}' has {self._count}: run '{add}', or add --repartition"
+            )
+
+    def prepare(self, record: NewRecord, producer: Producer, *, is_checked: bool) -> None:
+        """Call this before a record that was read from JSON is sent. `is_checked`: `require` has
+        been called for all records. ConfigError as in `require`."""
+        if not self._has_begun:
+            self._has_begun = True
+            if record.source_topic is not None and record.partition is not None:
+                self._match(record.source_topic, is_checked=is_checked)
+            count = producer.partition_count(self.topic)
+            self._count = max(self._count or 0, count)
+            if record.timestamp_ms is not None:
+                self._read_settings()
+        if record.partition is not None and record.partition >= (self._count or 0):
+            self.require(record.partition + 1)
+            self._count = record.partition + 1
+            self._admin.create_partitions(self.topic, self._count)
+            producer.partition_count(self.topic, at_least=self._count)
+            self._created_with = f"{self._count} partitions, as the records need"
+        timestamp_ms = record.timestamp_ms
+        if timestamp_ms is not None and 0 <= timestamp_ms < self._expired_before_ms:
+            self._expired_before_ms = 0
+            keep = f"ottla config set retention.ms=-1 --topic {self.topic}"
+            note(
+                f"warning: some records are older than retention.ms of topic '{self.topic}', and "
+                f"may be deleted within minutes; '{keep}' keeps them"
+            )
+
+    def report(self) -> None:
+        if self._is_new:
+            note(f"Created topic {self.topic} with {self._created_with}.")
+
+    def _match(self, source: str, *, is_checked: bool) -> None:
+        """If this cluster has the source topic, the copy needs as many partitions. With another
+        number, producers would send a key to a partition that lacks its older records."""
+        count = self._partition_count(source)
+        if not count or self._count in (None, count):
+            return
+        if self._is_new:
+            # Without the right to create topics, the first record fails and reports that.
+            with contextlib.suppress(ProtocolError):
+                self._admin.create_topic(self.topic, count)
+                self._created_with = f"as many partitions as {source} ({count})"
+            return
+        if not is_checked:
+            self.require(count)  # now, and not after half of the records
+        note(
+            f"warning: the records keep their partitions, but topic '{source}' has {count} and "
+            f"'{self.topic}' has {self._count}; --repartition chooses partitions by key"
+        )
+
+    def _read_settings(self) -> None:
+        from ottla.client.configs import ConfigResource, ResourceKind
+
+        try:
+            entries = self._admin.describe_configs(ConfigResource(ResourceKind.TOPIC, self.topic))
+        except ProtocolError:  # a producer needs no right to read settings
+            return
+        settings = {entry.name: entry.value or "" for entry in entries}
+        retention = settings.get("retention.ms", "")
+        if settings.get("message.timestamp.type") == "LogAppendTime":
+            note(
+                f"warning: topic '{self.topic}' replaces the records' timestamps, because its "
+                "message.timestamp.type is LogAppendTime"
+            )
+        elif "delete" in settings.get("cleanup.policy", "") and retention.isdigit():
+            self._expired_before_ms = round(time.time() * 1000) - int(retention)
+
+    def _partition_count(self, topic: str) -> int | None:
+        """0: the topic does not exist. None: the user may not describe it."""
+        try:
+            return len(self._admin.describe_topic(topic).partitions)
+        except ProtocolError as error:
+            return 0 if error.code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION else None

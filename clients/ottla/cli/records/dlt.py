@@ -1,0 +1,231 @@
+"""`ottla dlt list | show | retry`."""
+
+from __future__ import annotations
+
+from itertools import islice
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from ottla.cli.options import common, units
+from ottla.cli.options.common import BootstrapOption, JsonOption
+from ottla.cli.options.safeguards import DryRunOption, ExecuteOption, is_executed
+from ottla.cli.terminal.output import note
+from ottla.client.settings.target import find_target
+from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
+from ottla.dead_letters.headers import retry_group, source_topic
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from ottla.client.connections.leaders import TopicPartition
+    from ottla.client.consuming.fetcher import ConsumerRecord
+    from ottla.dead_letters.progress import Progress
+    from ottla.dead_letters.reader import Reader
+
+app = typer.Typer(no_args_is_help=True)
+
+
+TopicArgument = Annotated[str, typer.Argument(help="Name of the dead letter topic.")]
+PartitionOption = Annotated[
+    int | None,
+    typer.Option("--partition", "-p", min=0, help="Only this partition of the dead letter topic."),
+]
+
+
+@app.callback()
+def dlt() -> None:
+    """Show dead letters, and send their records again."""
+
+
+@app.command(name="list")
+def list_(
+    topics: Annotated[
+        list[str] | None,
+        typer.Argument(
+            metavar="[TOPIC…]",
+            help="Default: the topics that end with .dlt, .DLT or -dlt, or begin with 'dlq.'.",
+            show_default=False,
+        ),
+    ] = None,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """List dead letter topics, and count the letters that wait for a retry.
+
+    Example:
+
+      ottla dlt list
+    """
+    from ottla.cli.records import dlt_view
+    from ottla.dead_letters.reader import Reader
+
+    target = find_target(bootstrap)
+    if not topics:
+        with common.admin(target) as admin:
+            topics = [one.name for one in admin.list_topics() if source_topic(one.name)]
+    summaries = []
+    with Reader(target.bootstrap, common.client_options(security=target.security)) as reader:
+        for topic in topics:
+            try:
+                letters = _letters(reader, topic, None, _retried(reader, topic) or {})
+                summaries.append(dlt_view.summarize(topic, letters))
+            except ProtocolError as error:
+                if error.code is not ErrorCode.TOPIC_AUTHORIZATION_FAILED:
+                    raise
+                note(f"Topic {topic} is left out: you need the right to read it.")
+    dlt_view.print_summaries(summaries, as_json=json_output)
+
+
+@app.command()
+def show(
+    topic: TopicArgument,
+    partition: PartitionOption = None,
+    offset: Annotated[
+        int | None,
+        typer.Option(
+            "--offset",
+            "-o",
+            metavar="OFFSET",
+            parser=units.offset,
+            help="Show this letter in full, with headers and stack trace. Requires --partition.",
+        ),
+    ] = None,
+    show_all: Annotated[
+        bool, typer.Option("--all", help="Include the letters that are retried or skipped.")
+    ] = False,
+    max_messages: Annotated[
+        int,
+        typer.Option(
+            "--max-messages",
+            "-n",
+            min=1,
+            help="Stop after this number of letters.",
+        ),
+    ] = 50,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Show the letters that wait for a retry: where each record failed, and why.
+
+    Examples:
+
+      ottla dlt show orders.dlt
+
+      ottla dlt show orders.dlt --partition 0 --offset 17
+    """
+    from ottla.cli.records import dlt_view
+    from ottla.dead_letters.reader import Reader
+
+    if offset is not None and partition is None:
+        raise typer.BadParameter("an offset belongs to a partition: add --partition")
+    target = find_target(bootstrap)
+    with Reader(target.bootstrap, common.client_options(security=target.security)) as reader:
+        retried = _retried(reader, topic)
+        if offset is not None:
+            ((key, offsets),) = reader.ranges(topic, partition).items()
+            letters = reader.read(key, range(offset, min(offset + 1, offsets.stop)))
+            letter = next(letters, None)
+            if letter is None:
+                raise OttlaError(f"{topic}-{partition} has no committed letter at offset {offset}")
+            dlt_view.print_letter(letter, retried, as_json=json_output)
+            return
+        letters = _letters(reader, topic, partition, {} if show_all else retried or {})
+        dlt_view.print_letters(islice(letters, max_messages), retried, as_json=json_output)
+        if next(letters, None):
+            note("There are more letters: raise --max-messages, or choose a --partition.")
+
+
+@app.command()
+def retry(
+    topic: TopicArgument,
+    partition: PartitionOption = None,
+    max_messages: Annotated[
+        int | None,
+        typer.Option("--max-messages", "-n", min=1, help="Stop after this number of letters."),
+    ] = None,
+    allow_topic: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--allow-topic",
+            metavar="TOPIC",
+            help="Also send records whose letters name this topic. Repeatable. Without it, "
+            "the records of orders.dlt are only sent to orders.",
+        ),
+    ] = None,
+    skip_unsendable: Annotated[
+        bool,
+        typer.Option(
+            "--skip-unsendable",
+            help="Mark a letter that cannot be sent as done. Default: stop its partition there.",
+        ),
+    ] = False,
+    include_old: Annotated[
+        bool,
+        typer.Option(
+            "--include-old",
+            help="Also send letters so old that the cluster may have forgotten their retry.",
+        ),
+    ] = False,
+    dry_run: DryRunOption = False,
+    execute: ExecuteOption = False,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Send the records of the waiting letters to their original topic and partition.
+
+    Every group that reads that topic receives them again. A second call sends only new letters.
+
+    Examples:
+
+      ottla dlt retry orders.dlt --dry-run
+
+      ottla dlt retry orders.dlt
+
+      ottla dlt retry dlq.all --allow-topic jobs --allow-topic mails
+    """
+    from ottla.cli.records import dlt_view
+    from ottla.dead_letters import retry as retrying
+
+    execute = is_executed(dry_run, execute, by_default=True)
+    target = find_target(bootstrap)
+    options = common.client_options(security=target.security)
+    selection = retrying.Selection(
+        topic, partition, max_messages, allow_topic or (), skip_unsendable, include_old
+    )
+    report = retrying.Report()
+    try:
+        retrying.retry(target.bootstrap, options, selection, report, execute=execute)
+    except (OttlaError, KeyboardInterrupt):
+        if report.sent or report.unsendable:
+            dlt_view.print_report(report, selection, executed=execute, as_json=json_output)
+        raise
+    dlt_view.print_report(report, selection, executed=execute, as_json=json_output)
+    if report.unsendable and not skip_unsendable:
+        raise OttlaError(
+            "a letter that cannot be sent stops its partition; remove the cause, or add "
+            "--skip-unsendable"
+        )
+
+
+def _retried(reader: Reader, topic: str) -> dict[TopicPartition, Progress] | None:
+    """None: the user may not see which letters are retried."""
+    try:
+        return reader.progress(topic)
+    except ProtocolError as error:
+        if error.code is not ErrorCode.GROUP_AUTHORIZATION_FAILED:
+            raise
+        note(f"Retried letters are included: you need describe on group:{retry_group(topic)}.")
+        return None
+
+
+def _letters(
+    reader: Reader, topic: str, partition: int | None, retried: dict[TopicPartition, Progress]
+) -> Iterator[ConsumerRecord]:
+    from ottla.dead_letters.progress import Progress
+    from ottla.dead_letters.reader import starting_at
+
+    for key, offsets in reader.ranges(topic, partition).items():
+        progress = retried.get(key, Progress())
+        letters = reader.read(key, starting_at(offsets, progress.offset))
+        yield from (one for one in letters if not progress.is_done(one.offset))

@@ -1,0 +1,205 @@
+"""What `ottla dlt` prints.
+
+Any producer can write a letter. Its texts pass through `printable`, and JSON is ASCII, so that no
+control character reaches the terminal.
+"""
+
+import json
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import asdict, dataclass
+from datetime import UTC, datetime
+from itertools import islice
+from typing import Any
+
+from ottla.cli.terminal.output import print_table, say
+from ottla.client.connections.leaders import TopicPartition
+from ottla.client.consuming.fetcher import ConsumerRecord
+from ottla.dead_letters.failure import Failure, read_failure
+from ottla.dead_letters.progress import Progress
+from ottla.dead_letters.retry import Report, Selection
+from ottla.record.json_format import record_json
+
+COUNTED_LETTERS_MAX = 10_000
+_BRIEF_CHARACTERS_MAX = 120
+
+Retried = Mapping[TopicPartition, Progress] | None
+"""The offsets below which letters are done. None: unknown."""
+
+
+@dataclass(slots=True)
+class Summary:
+    """The waiting letters of a topic. `has_more`: only the first ones are counted."""
+
+    topic: str
+    waiting: int = 0
+    has_more: bool = False
+    oldest_timestamp_ms: int | None = None
+    latest_error: str | None = None
+
+
+def summarize(topic: str, letters: Iterator[ConsumerRecord]) -> Summary:
+    """Count by reading, because transaction markers and aborted letters have offsets too."""
+    oldest = latest = next(letters, None)
+    if oldest is None or latest is None:
+        return Summary(topic)
+    count = 1
+    for letter in islice(letters, COUNTED_LETTERS_MAX - 1):
+        count += 1
+        if letter.timestamp < oldest.timestamp:
+            oldest = letter
+        if letter.timestamp >= latest.timestamp:
+            latest = letter
+    has_more = next(letters, None) is not None
+    return Summary(topic, count, has_more, oldest.timestamp, _error(read_failure(latest.headers)))
+
+
+def print_summaries(summaries: list[Summary], *, as_json: bool) -> None:
+    if as_json:
+        _print_json([asdict(one) for one in summaries])
+    elif not summaries:
+        say("There are no dead letter topics.")
+    else:
+        rows = [
+            [
+                one.topic,
+                f"{one.waiting}{'+' if one.has_more else ''}",
+                _time(one.oldest_timestamp_ms),
+                printable(one.latest_error, _BRIEF_CHARACTERS_MAX),
+            ]
+            for one in summaries
+        ]
+        print_table(["Topic", "#Waiting", "Oldest", "Latest error"], rows)
+
+
+def print_letters(letters: Iterable[ConsumerRecord], retried: Retried, *, as_json: bool) -> None:
+    """Print each letter as soon as it is read: a few lines of text, or one line of JSON."""
+    is_empty = True
+    for letter in letters:
+        is_empty = False
+        if as_json:
+            say(json.dumps(_json(letter, retried)))
+        else:
+            say("\n".join(_lines(letter, retried, _BRIEF_CHARACTERS_MAX)) + "\n")
+    if is_empty and not as_json:
+        say("No letters wait.")
+
+
+def print_letter(letter: ConsumerRecord, retried: Retried, *, as_json: bool) -> None:
+    """Print one letter in full."""
+    if as_json:
+        print_letters([letter], retried, as_json=True)
+        return
+    lines = _lines(letter, retried, None)
+    lines += [
+        f"  header  {printable(name)}: {printable(value)}"
+        for name, value in letter.headers
+        if not name.endswith("exception-stacktrace")
+    ]
+    if stacktrace := read_failure(letter.headers).stacktrace:
+        traced = stacktrace.expandtabs(4).rstrip().replace("\r\n", "\n").split("\n")
+        lines += [f"  | {printable(line)}" for line in traced]
+    say("\n".join(lines))
+
+
+def print_report(report: Report, selection: Selection, *, executed: bool, as_json: bool) -> None:
+    sent = sorted(report.sent.items())
+    if as_json:
+        _print_json(
+            {
+                "executed": executed,
+                "sent": [{"topic": t, "partition": p, "records": n} for (t, p), n in sent],
+                "without_headers": report.without_headers,
+                "duplicates": report.duplicates,
+                "unsendable": report.unsendable,
+                "problems": [asdict(one) for one in report.problems],
+            }
+        )
+        return
+    if sent:
+        rows = [[topic, str(partition), str(count)] for (topic, partition), count in sent]
+        print_table(["To topic", "#Partition", "#Records"], rows)
+    for one in report.problems:
+        place = f"{selection.topic}-{one.partition} offset {one.offset}"
+        say(f"Cannot send {place}: {printable(one.reason)}")
+    send, skip = ("Sent", "Skipped") if executed else ("Would send", "Would skip")
+    say(f"{send} {_counted(report.sent.total(), 'record')}.")
+    if report.without_headers:
+        say(f"{send} {report.without_headers} of them without headers: the original is deleted.")
+    if report.duplicates:
+        say(f"{skip} {_counted(report.duplicates, 'further letter')} about the same records.")
+    if report.unsendable and selection.skip_unsendable:
+        say(f"{skip} {_counted(report.unsendable, 'unsendable letter')}.")
+
+
+def printable(text: str | bytes | None, characters_max: int | None = None) -> str:
+    """One line, with escapes for invalid bytes and control characters. A long text loses its
+    middle, because Spring's messages end with the cause."""
+    if text is None:
+        return "-"
+    if isinstance(text, bytes):
+        text = text.decode(errors="backslashreplace")
+    if characters_max is not None and len(text) > characters_max:
+        half = characters_max // 2
+        text = f"{text[:half]}…{text[-half:]}"
+    return "".join(one if one.isprintable() else ascii(one)[1:-1] for one in text)
+
+
+def _lines(letter: ConsumerRecord, retried: Retried, characters_max: int | None) -> list[str]:
+    failure = read_failure(letter.headers)
+    topic, partition, offset, group = (
+        "?" if one is None else printable(str(one), characters_max)
+        for one in (failure.topic, failure.partition, failure.offset, failure.group)
+    )
+    done = ", done" if _is_done(letter, retried) else ""
+    return [
+        f"Partition {letter.partition}, offset {letter.offset}, {_time(letter.timestamp)}{done}",
+        f"  from    {topic}, partition {partition}, offset {offset}, group {group}",
+        f"  error   {printable(_error(failure), characters_max)}",
+        f"  key     {printable(letter.key, characters_max)}",
+        f"  value   {printable(letter.value, characters_max)}",
+    ]
+
+
+def _json(letter: ConsumerRecord, retried: Retried) -> dict[str, Any]:
+    failure = read_failure(letter.headers)
+    return record_json(letter) | {
+        "done": _is_done(letter, retried),
+        "original": {
+            "topic": failure.topic,
+            "partition": failure.partition,
+            "offset": failure.offset,
+            "timestamp": failure.timestamp_ms,
+        },
+        "group": failure.group,
+        "exception": failure.exception,
+        "message": failure.message,
+        "stacktrace": failure.stacktrace,
+    }
+
+
+def _is_done(letter: ConsumerRecord, retried: Retried) -> bool | None:
+    if retried is None:
+        return None
+    return retried.get((letter.topic, letter.partition), Progress()).is_done(letter.offset)
+
+
+def _error(failure: Failure) -> str | None:
+    kind = (failure.exception or "").rpartition(".")[2]
+    return ": ".join(filter(None, (kind, failure.message))) or None
+
+
+def _time(timestamp_ms: int | None) -> str:
+    if timestamp_ms is None or timestamp_ms < 0:
+        return "-"
+    try:
+        return datetime.fromtimestamp(timestamp_ms / 1000, UTC).isoformat(timespec="seconds")
+    except (ValueError, OverflowError, OSError):
+        return f"{timestamp_ms} ms after 1970"
+
+
+def _counted(count: int, noun: str) -> str:
+    return f"{count} {noun}{'' if count == 1 else 's'}"
+
+
+def _print_json(value: object) -> None:
+    say(json.dumps(value, indent=2))

@@ -1,0 +1,465 @@
+"""`ottla produce TOPIC`: sends one record per line."""
+
+from __future__ import annotations
+
+import codecs
+import contextlib
+import os
+import sys
+import time
+from collections.abc import Callable, Iterable, Iterator
+from enum import StrEnum
+from io import BufferedReader, BytesIO
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, cast
+
+import typer
+
+from ottla.cli.options import common
+from ottla.cli.options.common import BootstrapOption, TopicArgument
+from ottla.cli.options.exclusive import exclude
+from ottla.cli.options.registry import RegistryOption, encoder_of, registry_of
+from ottla.cli.records.destination import Destination
+from ottla.cli.records.line_input import BINARY, Form, examine, is_file, lines_of, whole_of
+from ottla.cli.records.record_input import RecordReader
+from ottla.cli.terminal.output import note, print_json, say
+from ottla.client.settings.target import Target, find_target
+from ottla.core.errors import ConfigError, OttlaError
+from ottla.core.text.text_files import MARKS
+
+if TYPE_CHECKING:
+    from ottla.client.producer import Acks, Producer
+    from ottla.record.json_format import NewRecord
+
+_SCHEMAS = "Schemas"
+TRANSACTION_SECONDS = 900.0
+"""The maximum that brokers allow by default (transaction.max.timeout.ms), since input may be
+slow."""
+
+
+class AcksChoice(StrEnum):
+    ALL = "all"
+    LEADER = "1"
+    NONE = "0"
+
+
+class CompressionChoice(StrEnum):
+    NONE = "none"
+    GZIP = "gzip"
+    SNAPPY = "snappy"
+    LZ4 = "lz4"
+    ZSTD = "zstd"
+
+
+_ACKS: dict[AcksChoice, Acks] = {
+    AcksChoice.ALL: "all",
+    AcksChoice.LEADER: 1,
+    AcksChoice.NONE: 0,
+}
+
+
+def produce(
+    topic: TopicArgument,
+    file: Annotated[
+        Path | None,
+        typer.Option(
+            "--file",
+            "-f",
+            help=(
+                "Read this file instead of standard input. The whole file is checked "
+                "before the first record is sent."
+            ),
+        ),
+    ] = None,
+    key_separator: Annotated[
+        str | None,
+        typer.Option(
+            "--key-separator",
+            "-k",
+            metavar="TEXT",
+            help="Text between key and value, \\t for a tab. Default: records have no key.",
+        ),
+    ] = None,
+    encoding: Annotated[
+        str | None,
+        typer.Option(
+            metavar="NAME",
+            help=(
+                "Encoding of the input, for example cp1252. Records are sent in UTF-8. "
+                "'binary' sends the bytes unchanged. Default: UTF-8, or the encoding of "
+                "the byte-order mark."
+            ),
+        ),
+    ] = None,
+    partition: Annotated[
+        int | None,
+        typer.Option(
+            "--partition",
+            "-p",
+            min=0,
+            help="Default: chosen by the key, or spread over all partitions.",
+        ),
+    ] = None,
+    acks: Annotated[
+        AcksChoice,
+        typer.Option(
+            help="Which replicas must confirm: all in-sync replicas, only the leader, or none."
+        ),
+    ] = AcksChoice.ALL,
+    compression: Annotated[CompressionChoice, typer.Option()] = CompressionChoice.NONE,
+    transactional_id: Annotated[
+        str | None,
+        typer.Option(
+            "--transactional-id",
+            metavar="ID",
+            help=(
+                "Send all lines in one transaction. Consumers with read_committed see all "
+                "of them or none."
+            ),
+        ),
+    ] = None,
+    bootstrap: BootstrapOption = None,
+    json_output: Annotated[
+        bool,
+        typer.Option(
+            "--json",
+            help="Copy the records that 'ottla consume --json' printed, if the input is such "
+            "records. Print the summary as JSON.",
+        ),
+    ] = False,
+    key: Annotated[
+        str | None, typer.Option("--key", metavar="TEXT", help="The key of all records.")
+    ] = None,
+    header: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--header", "-H", metavar="NAME=VALUE", help="Add a header to all records. Repeatable."
+        ),
+    ] = None,
+    tombstone: Annotated[
+        bool,
+        typer.Option(
+            "--tombstone",
+            help="Send null values, which delete keys from a compacted topic: for --key, for each "
+            "line as a key, or with --key-separator for each empty value.",
+        ),
+    ] = False,
+    whole: Annotated[
+        bool, typer.Option("--whole", help="Send the whole input as one value, unchanged.")
+    ] = False,
+    records: Annotated[
+        bool | None,
+        typer.Option(
+            "--records/--lines",
+            help='Whether each line is a record in JSON, such as {"key": "a", "value": "b"}, or a '
+            "plain value. Default: plain, but see --json.",
+            show_default=False,
+        ),
+    ] = None,
+    repartition: Annotated[
+        bool,
+        typer.Option(
+            "--repartition", help="Ignore the partitions of records in JSON, and choose by key."
+        ),
+    ] = False,
+    encode: Annotated[
+        bool,
+        typer.Option(
+            "--encode",
+            help="Values are JSON. Send them in the format of the schema of subject TOPIC-value.",
+            rich_help_panel=_SCHEMAS,
+        ),
+    ] = False,
+    subject: Annotated[
+        str | None,
+        typer.Option(
+            metavar="NAME", help="Like --encode, with this subject.", rich_help_panel=_SCHEMAS
+        ),
+    ] = None,
+    schema_version: Annotated[
+        int | None,
+        typer.Option(
+            min=1,
+            metavar="N",
+            help="Like --encode, with this version. Default: the latest.",
+            rich_help_panel=_SCHEMAS,
+        ),
+    ] = None,
+    key_subject: Annotated[
+        str | None,
+        typer.Option(
+            metavar="NAME",
+            help="Keys are JSON. Send them with the latest schema of this subject.",
+            rich_help_panel=_SCHEMAS,
+        ),
+    ] = None,
+    registry: RegistryOption = None,
+) -> None:
+    """Send each line of standard input or of a file as a record.
+
+    Examples:
+
+      echo 'hello' | ottla produce orders --key alice --header source=shop
+
+      ottla produce orders --file orders.txt --compression zstd
+
+      ottla produce orders --file order.json --whole
+
+      printf 'alice:1\\nbob:2\\n' | ottla produce scores --key-separator :
+
+      ottla produce scores --key alice --tombstone
+
+      echo '{"id": 7}' | ottla produce orders --encode
+
+      ottla consume orders --to-end --json | ottla produce orders-copy --json
+
+      ottla produce transfers --file transfers.txt --transactional-id importer
+    """
+    texts = {"--key-separator": key_separator, "--subject": subject, "--key-subject": key_subject}
+    for option, text in texts.items():
+        if text == "":
+            raise typer.BadParameter("it cannot be empty", param_hint=option)
+    if encode or schema_version is not None:
+        subject = subject or f"{topic}-value"
+    if registry is not None and not (subject or key_subject):
+        raise typer.BadParameter("add --encode to use a schema", param_hint="--registry")
+    if transactional_id is not None and acks is not AcksChoice.ALL:
+        raise typer.BadParameter("a transaction needs --acks all", param_hint="--acks")
+    has_separator, deletes_one_key = key_separator is not None, tombstone and key is not None
+    exclude({"--key": key is not None, "--key-separator": has_separator})
+    exclude({"--records": records, "--whole": whole, "--key-separator": has_separator})
+    exclude({"--records": records, "--whole": whole, "--tombstone": tombstone})
+    exclude({"--partition": partition is not None, "--repartition": repartition})
+    exclude({"--file": file is not None, "--tombstone with --key": deletes_one_key})
+    reader = RecordReader(
+        note,
+        reads_records=records,
+        has_json_option=json_output,
+        separator=os.fsencode(key_separator.replace("\\t", "\t")) if key_separator else None,
+        key=None if key is None else os.fsencode(key),
+        headers=tuple(map(_header, header or ())),
+        partition=partition,
+        repartition=repartition,
+        tombstone=tombstone,
+    )
+    form = Form(_encoding(encoding))
+    started = time.monotonic()
+    target = find_target(bootstrap)
+    if subject or key_subject:
+        client = registry_of(target, registry)
+        reader.value_encoder = encoder_of(client, subject, schema_version) if subject else None
+        reader.key_encoder = encoder_of(client, key_subject, None) if key_subject else None
+    with _input(file) as (stream, size), common.admin(target) as admin:
+        name = "standard input" if file is None else str(file)
+        only: NewRecord | None = None
+        if deletes_one_key:
+            only = reader.record(None)
+        elif whole:
+            only = reader.record(_whole(stream, name, form.encoding, is_json=bool(subject)))
+        elif is_file(stream):
+            form = examine(stream, name, None, form.encoding, reader.read)
+        try:
+            only = only and reader.encoded(only)
+        except ConfigError as error:
+            raise ConfigError(f"the record {error}; nothing was sent") from None
+        destination = Destination(admin, topic)
+        destination.require(reader.partitions_needed)
+        if only is None and stream.isatty():
+            note(f"Type a {'key' if tombstone else 'record'} in each line; Ctrl-D ends.")
+        with (
+            _progress(f"to {topic}", size) as progress,
+            _producer(target, acks, compression, transactional_id) as producer,
+        ):
+            skipped = form.empty_at_end
+            if only is not None:
+                _send(producer, topic, only)
+            else:
+                lines = reader.decided(lines_of(stream, form, producer.flush, progress))
+                skipped += _send_lines(producer, destination, lines, reader, stream)
+            _finish(producer)
+    if skipped:
+        note(f"Skipped {skipped} empty line{'s' if skipped > 1 else ''}.")
+    if producer.delivered:
+        destination.report()
+    seconds = time.monotonic() - started
+    if json_output:
+        print_json({"topic": topic, "records": producer.delivered, "seconds": round(seconds, 3)})
+    else:
+        noun = "record" if producer.delivered == 1 else "records"
+        say(f"{producer.delivered} {noun} sent to {topic} in {seconds:.1f} s.")
+
+
+def _send_lines(
+    producer: Producer,
+    destination: Destination,
+    lines: Iterable[tuple[int, bytes]],
+    reader: RecordReader,
+    stream: BufferedReader,
+) -> int:
+    """Return the number of skipped lines: they were empty, although keys or JSON are expected."""
+    skipped = number = 0
+    is_checked = is_file(stream)
+    # Ctrl-C is how people end typed input, or an endless pipe. A file has an end of its own, and
+    # a transaction must not commit a part of its input.
+    needs_end = is_checked or (producer.transactional_id is not None and not stream.isatty())
+    try:
+        for number, line in lines:
+            try:
+                record = reader.read(number, line)
+            except ConfigError as error:
+                raise OttlaError(f"line {number} {error}; {_sent(producer)}") from None
+            if record is None:
+                skipped += 1
+                continue
+            if reader.reads_records:
+                destination.prepare(record, producer, is_checked=is_checked)
+            _send(producer, destination.topic, record)
+            if producer.failed:
+                break  # the rest would fail alike, each after its own deadline
+    except ConfigError as error:
+        raise OttlaError(f"line {number}: {error}; {_sent(producer)}") from None
+    except UnicodeError as error:
+        raise OttlaError(f"{_sent(producer)}; the rest cannot be decoded: {error}") from None
+    except KeyboardInterrupt:
+        if needs_end:
+            raise OttlaError(f"Ctrl-C interrupted the input; {_sent(producer)}") from None
+    return skipped
+
+
+def _send(producer: Producer, topic: str, record: NewRecord) -> None:
+    producer.send(
+        topic,
+        record.value,
+        record.key,
+        partition=record.partition,
+        headers=record.headers,
+        timestamp_ms=record.timestamp_ms,
+    )
+
+
+def _finish(producer: Producer) -> None:
+    from ottla.client.transactional_producer import TransactionalProducer
+
+    producer.flush()
+    if isinstance(producer, TransactionalProducer):
+        producer.commit()
+
+
+def _header(text: str) -> tuple[str, bytes]:
+    name, found, value = text.partition("=")
+    # With ": ", it is written as for curl, and the "=" belongs to the value.
+    if not found or not name or ": " in name or not name.isprintable():
+        raise typer.BadParameter(
+            f"{text!r} is not NAME=VALUE, for example source=shop", param_hint="--header"
+        )
+    return name, os.fsencode(value)
+
+
+def _whole(stream: BufferedReader, name: str, encoding: str | None, *, is_json: bool) -> bytes:
+    if stream.isatty():
+        note("Type the value; Ctrl-D ends.")
+    try:
+        value = whole_of(stream, encoding)
+    except UnicodeError:
+        raise ConfigError(f"{name} is not {encoding} text; nothing was sent") from None
+    marked = next((found for mark, found in MARKS if value.startswith(mark)), None)
+    if encoding is None and marked is not None:
+        if is_json:
+            return _whole(BufferedReader(BytesIO(value)), name, marked, is_json=True)
+        note(
+            f"warning: {name} begins with a byte-order mark, and is sent unchanged; "
+            f"--encoding {marked} sends its text as plain UTF-8"
+        )
+    return value
+
+
+def _encoding(name: str | None) -> str | None:
+    """Python's name of the encoding, or `BINARY`."""
+    if name is None:
+        return None
+    if name.lower() == BINARY:
+        return BINARY
+    try:
+        "".encode(name)
+        return codecs.lookup(name).name
+    except LookupError:
+        raise typer.BadParameter(
+            f"no encoding is called '{name}'", param_hint="--encoding"
+        ) from None
+
+
+def _producer(
+    target: Target, acks: AcksChoice, compression: CompressionChoice, transactional_id: str | None
+) -> Producer:
+    """A producer. With a transactional id it begins a transaction, and aborts it at the end unless
+    it was committed."""
+    from ottla.client.producer import Producer
+    from ottla.client.transactional_producer import TransactionalProducer
+
+    options = common.client_options(security=target.security)
+    if transactional_id is None:
+        return Producer(
+            target.bootstrap, acks=_ACKS[acks], compression=compression.value, options=options
+        )
+    producer = TransactionalProducer(
+        target.bootstrap,
+        transactional_id=transactional_id,
+        transaction_seconds=TRANSACTION_SECONDS,
+        compression=compression.value,
+        options=options,
+    )
+    producer.init_transactions()
+    producer.begin()
+    return producer
+
+
+def _sent(producer: Producer) -> str:
+    """What happened to the lines before a line with a fault."""
+    producer.flush()
+    if producer.transactional_id is not None:
+        return "the transaction is aborted"
+    if not producer.delivered:
+        return "nothing was sent"
+    return f"the {producer.delivered} lines before it were sent"
+
+
+@contextlib.contextmanager
+def _input(file: Path | None) -> Iterator[tuple[BufferedReader, int | None]]:
+    """The stream to read, and its size if it is known."""
+    if file is None or str(file) == "-":
+        yield cast(BufferedReader, sys.stdin.buffer), None
+        return
+    try:
+        stream = open(file, "rb")  # noqa: SIM115
+    except OSError as error:
+        raise ConfigError(f"cannot read {file}: {error.strerror}") from None
+    with stream:
+        yield stream, file.stat().st_size
+
+
+@contextlib.contextmanager
+def _progress(description: str, size: int | None) -> Iterator[Callable[[int], None]]:
+    """Yield a function to call with the number of bytes read. It moves a progress bar, if standard
+    error is a terminal and the input is not typed."""
+    if not sys.stderr.isatty() or (size is None and sys.stdin.isatty()):
+        yield lambda count: None
+        return
+    from rich.console import Console
+    from rich.progress import (
+        BarColumn,
+        DownloadColumn,
+        Progress,
+        TextColumn,
+        TransferSpeedColumn,
+    )
+
+    with Progress(
+        TextColumn(description, markup=False),
+        BarColumn(),
+        DownloadColumn(),
+        TransferSpeedColumn(),
+        console=Console(stderr=True),
+        transient=True,
+    ) as bar:
+        task = bar.add_task("", total=size)
+        yield lambda count: bar.advance(task, count)

@@ -1,0 +1,73 @@
+"""Prints the records of `ottla consume`: as stored, decoded, or as JSON."""
+
+from __future__ import annotations
+
+import sys
+from typing import TYPE_CHECKING, Any
+
+from ottla.cli.terminal.output import note, say, visible, write
+from ottla.record.json_format import json_line, record_json
+
+if TYPE_CHECKING:
+    from ottla.client.consuming.fetcher import ConsumerRecord
+    from ottla.tools.search import Decoder, Shown
+
+_NOTES_MAX = 5
+"""Reasons why single values are not decoded. The decoder's own warning may follow them."""
+
+
+class RecordPrinter:
+    """A pipe or a file receives the bytes unchanged. A terminal receives text with escaped control
+    characters, since whoever produced a record could otherwise control the terminal."""
+
+    def __init__(self, decoder: Decoder | None, *, with_key: bool, as_json: bool) -> None:
+        self._decoder = decoder
+        self._with_key = with_key
+        self._as_json = as_json
+        self._is_terminal = sys.stdout.isatty()
+        self._notes: set[str] = set()
+        self.count = 0
+
+    def __call__(self, record: ConsumerRecord, **more: int) -> None:
+        """`more` has further fields for JSON."""
+        self.count += 1
+        if self._as_json:
+            write(json_line(record_json(record) | more | self._decoded_fields(record)))
+            return
+        key, value = record.key or b"", record.value or b""
+        if self._decoder is not None:
+            value = _bytes(self._explained(self._decoder.value(record)))
+            key = _bytes(self._decoder.key(record)) if self._with_key else b""
+        parts = (key, value) if self._with_key else (value,)
+        if self._is_terminal:
+            say("\t".join(visible(part.decode(errors="backslashreplace")) for part in parts))
+        else:
+            write(b"\t".join(parts) + b"\n")
+
+    def warn(self, reason: str | None, start: str = "") -> None:
+        """Report a reason of the decoder once."""
+        if not reason or reason.endswith(tuple(self._notes)):
+            return
+        if len(self._notes) < _NOTES_MAX + (not start):
+            self._notes.add(reason)
+            reason = reason.replace("paste a schema", "use --schema FILE or --registry URL")
+            note(f"warning: {start}{visible(reason)}")
+
+    def _explained(self, value: Shown) -> Shown:
+        if value.note and not any(one.endswith(value.note) for one in self._notes):
+            self.warn(value.note, "a value is not decoded: ")
+        return value
+
+    def _decoded_fields(self, record: ConsumerRecord) -> dict[str, Any]:
+        """They are text, also if it is JSON: parsing it would change long numbers."""
+        if self._decoder is None:
+            return {}
+        key, value = self._decoder.key(record), self._explained(self._decoder.value(record))
+        return {
+            "key_decoded": None if record.key is None else key.text,
+            "value_decoded": None if record.value is None else value.text,
+        }
+
+
+def _bytes(shown: Shown) -> bytes:
+    return shown.text.encode(errors="backslashreplace")

@@ -1,0 +1,44 @@
+"""Where `ottla consume` gets schemas."""
+
+from __future__ import annotations
+
+import json
+
+from ottla.cli.options.registry import named_registry, registry_of
+from ottla.client.administration.registry_address import NoRegistryError
+from ottla.client.connections.cluster import Cluster
+from ottla.client.settings.target import Target
+from ottla.tools.search.schemas import Schemas, SchemaSource, TopicNotReadable, schema_key
+
+
+class CommandSchemas(SchemaSource):
+    """The registry's topic. Its REST API serves users who name it, or may not read the topic."""
+
+    def __init__(self, cluster: Cluster, target: Target, url: str | None) -> None:
+        super().__init__(cluster)
+        self._target = target
+        self._client = None if named_registry(url) is None else registry_of(target, url)
+
+    def refresh(self, schemas: Schemas) -> bool:
+        if self._client is None:
+            try:
+                return super().refresh(schemas)
+            except TopicNotReadable as refusal:
+                try:
+                    self._client = registry_of(self._target)
+                except NoRegistryError:
+                    raise refusal from None
+        known = {(one.subject, one.version, one.id) for one in schemas.all_versions()}
+        log_id, offset = place = schemas.place
+        records = [
+            (offset, schema_key(one.fields), json.dumps(one.fields).encode())
+            for one in self._client.schemas(deleted=True)
+            if (one.subject, one.version, one.id) not in known
+        ]
+        schemas.add(place, log_id, records, offset)
+        return not schemas.is_full
+
+    def unknown(self, schemas: Schemas, schema: int | str) -> str:
+        if self._client is None:
+            return super().unknown(schemas, schema)
+        return f"you need the right to read a subject with schema {schema}, or there is none"

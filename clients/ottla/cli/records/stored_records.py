@@ -1,0 +1,81 @@
+"""Reads the records that a topic has when `ottla consume` starts: a range, or its last records."""
+
+from __future__ import annotations
+
+import math
+import sys
+import time
+from collections.abc import Callable, Iterator, Mapping
+from typing import Final
+
+from ottla.cli.terminal.output import note
+from ottla.client.consuming.fetcher import ConsumerRecord
+from ottla.core.text.positions import Position, cursor_text
+from ottla.tools.search import Filter, Scan, TopicLog
+
+_STEP_RECORDS: Final = 2_000
+_STEP_SECONDS: Final = 0.5
+_PROGRESS_SECONDS: Final = 3.0
+
+
+class StoredRecords:
+    """`ranges` has the offsets that are left to read. They are fixed at the start, so the read ends
+    even if producers are faster."""
+
+    def __init__(
+        self,
+        log: TopicLog,
+        ranges: Mapping[int, range],
+        wanted: Filter | None,
+        is_interrupted: Callable[[], bool],
+    ) -> None:
+        self._log = log
+        self._wanted = wanted
+        self._is_interrupted = is_interrupted
+        self.ranges = dict(ranges)
+
+    def narrow(self, start: Position | None, until: Position | None) -> None:
+        """`start` is inclusive, `until` exclusive."""
+        starts, stops = self._offsets(start), self._offsets(until)
+        for index, whole in self.ranges.items():
+            stop = min(stops.get(index, whole.stop), whole.stop)
+            self.ranges[index] = range(min(starts.get(index, whole.start), stop), stop)
+
+    def keep_last(self, count: int) -> None:
+        """Keep the newest `count` records that match. Offsets cannot be counted instead: compaction
+        and transactions leave gaps. The records are read again later, which bounds the memory."""
+        found: dict[int, range] = {}
+        scan = Scan(self._log, self.ranges, self._wanted, newest_first=True)
+        while count and not scan.is_done:
+            # A step that runs out of time may return a match before a newer one is found.
+            for record in scan.step(min(count, _STEP_RECORDS), seconds=math.inf):
+                newer = found.get(record.partition)
+                stop = record.offset + 1 if newer is None else newer.stop
+                found[record.partition] = range(record.offset, stop)
+                count -= 1
+        self.ranges = found
+
+    def read(self, count: int | None) -> Iterator[list[ConsumerRecord]]:
+        """Up to `count` records, oldest first."""
+        if not self.ranges:
+            return
+        scan = Scan(self._log, self.ranges, self._wanted)
+        yield from self._steps(scan, count)
+        if self._is_interrupted() and not scan.is_done:
+            note(f"Stopped before the end; to continue, use --from {cursor_text(scan.cursor)}")
+
+    def _offsets(self, position: Position | None) -> Mapping[int, int]:
+        return {} if position is None else self._log.positions(position, self.ranges)
+
+    def _steps(self, scan: Scan, left: int | None) -> Iterator[list[ConsumerRecord]]:
+        shown_at = time.monotonic()
+        while not scan.is_done and left != 0 and not self._is_interrupted():
+            records = scan.step(min(left or _STEP_RECORDS, _STEP_RECORDS), seconds=_STEP_SECONDS)
+            yield records
+            if left is not None:
+                left -= len(records)
+            if records:
+                shown_at = time.monotonic()
+            elif time.monotonic() - shown_at >= _PROGRESS_SECONDS and sys.stderr.isatty():
+                shown_at = time.monotonic()
+                note(f"Searched {scan.searched:,} of {scan.searched + scan.left:,} offsets.")

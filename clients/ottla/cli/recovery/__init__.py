@@ -1,0 +1,1 @@
+"""The commands for disaster recovery: `backup`, `restore` and `mirror`."""

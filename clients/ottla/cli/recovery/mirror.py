@@ -1,0 +1,443 @@
+"""`ottla mirror`: follow another cluster with the same offsets, and take over from it."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Callable, Sequence
+from dataclasses import asdict, replace
+from functools import partial
+from typing import TYPE_CHECKING, Annotated, Any, Final
+
+import typer
+
+from ottla.cli.options import common, units
+from ottla.cli.options.common import BootstrapOption, JsonOption
+from ottla.cli.options.safeguards import DryRunOption, ExecuteOption, is_executed
+from ottla.cli.recovery import mirror_source, mirror_switch, mirror_view
+from ottla.cli.recovery.mirror_switch import Name, OnlyTopics
+from ottla.cli.terminal.backup_view import counted
+from ottla.cli.terminal.output import fail, note, print_json, say, suggest, visible
+from ottla.cli.terminal.progress import ProgressLine, bar
+from ottla.client.settings.target import find_target, warn_once
+from ottla.core.errors import OttlaError
+from ottla.core.health.problems import named
+from ottla.core.mirror import STOPPED, Link, LinkPlan, LinkRequest, LinkStatus
+from ottla.core.text.units import parse_rate
+
+if TYPE_CHECKING:
+    from ottla.client.admin import Admin
+
+POLL_SECONDS: Final = 1.0
+PATIENCE_SECONDS: Final = 30.0
+"""How long `--wait` waits for anything but records: a first topic, or the end of a problem."""
+BEHIND: Final = 3
+"""The exit code of `status` if nothing has failed, but the lag is too high or unknown."""
+
+app = typer.Typer(
+    no_args_is_help=True, help="Copy a running Kafka or Ottla with its offsets, and switch over."
+)
+
+
+def _patterns(name: str, meaning: str) -> Any:
+    return typer.Option(name, metavar="PATTERN", help=f"{meaning} Repeatable.")
+
+
+Topics = Annotated[list[str] | None, _patterns("--topic", "Topics to copy, such as 'shop.*'.")]
+ExcludedTopics = Annotated[list[str] | None, _patterns("--exclude-topic", "Topics to leave out.")]
+Groups = Annotated[list[str] | None, _patterns("--group", "Groups whose offsets are copied.")]
+ExcludedGroups = Annotated[list[str] | None, _patterns("--exclude-group", "Groups to leave out.")]
+Throttle = Annotated[
+    str | None,
+    typer.Option("--throttle", metavar="RATE", help="Limit the link, as in 50MB/s. 0: no limit."),
+]
+SyncsGroups = Annotated[
+    bool | None, typer.Option("--groups/--no-groups", help="Copy the offsets of groups.")
+]
+SyncsRights = Annotated[bool | None, typer.Option("--rights/--no-rights", help="Copy the ACLs.")]
+SyncsSchemas = Annotated[
+    bool | None, typer.Option("--schemas/--no-schemas", help="Copy the topic _schemas.")
+]
+
+
+@app.command()
+def create(
+    name: Name,
+    address: mirror_source.Address = None,
+    config: mirror_source.Config = None,
+    from_cluster: mirror_source.Cluster = None,
+    from_user: mirror_source.User = None,
+    from_password_file: mirror_source.PasswordFile = None,
+    from_mechanism: mirror_source.Mechanism = None,
+    from_tls: mirror_source.Tls = False,
+    from_tls_ca: mirror_source.TlsCa = None,
+    topics: Topics = None,
+    excluded_topics: ExcludedTopics = None,
+    groups: Groups = None,
+    excluded_groups: ExcludedGroups = None,
+    throttle: Throttle = None,
+    syncs_groups: SyncsGroups = None,
+    syncs_rights: SyncsRights = None,
+    syncs_schemas: SyncsSchemas = None,
+    dry_run: DryRunOption = False,
+    execute: ExecuteOption = False,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Start to copy another cluster: by default all its topics, group offsets, schemas and rights.
+
+    The link only reads the source. The copies refuse writes until they are promoted.
+
+    Examples:
+
+      ottla mirror create old --from kafka-1:9092
+
+      ottla mirror create old --from kafka-1:9093 --from-config client.properties --topic 'shop.*'
+    """
+    executed = is_executed(dry_run, execute, by_default=True)
+    if _topic_patterns(topics) == () or _listed(groups) == ():
+        raise typer.BadParameter("a pattern is empty; leave its option out to copy everything")
+    target = find_target(bootstrap)
+    options = mirror_source.given(
+        bootstrap=address,
+        cluster=from_cluster,
+        user=from_user,
+        password_file=from_password_file,
+        sasl_mechanism=from_mechanism,
+        tls=from_tls,
+        tls_ca=from_tls_ca,
+    )
+    address, security = mirror_source.source_of(options, config, target.bootstrap)
+    if not address:
+        raise typer.BadParameter("name the source's brokers as HOST:PORT", param_hint="--from")
+    request = LinkRequest(
+        name=name,
+        bootstrap=address,
+        security=security,
+        topics=_topic_patterns(topics),
+        excluded_topics=_topic_patterns(excluded_topics),
+        groups=_listed(groups),
+        excluded_groups=_listed(excluded_groups),
+        bytes_per_second=_rate(throttle),
+        syncs_groups=syncs_groups,
+        syncs_rights=syncs_rights,
+        syncs_schemas=syncs_schemas,
+    )
+    with common.admin(target) as admin:
+        plan = admin.create_mirror(request, validate_only=not executed)
+    _report_plan(plan, "create", executed, json_output)
+    if executed and not json_output:
+        suggest(f"'ottla mirror status {name} --watch' shows its progress.")
+
+
+@app.command()
+def update(
+    name: Name,
+    address: mirror_source.Address = None,
+    config: mirror_source.Config = None,
+    from_cluster: mirror_source.Cluster = None,
+    from_password_file: mirror_source.PasswordFile = None,
+    topics: Topics = None,
+    excluded_topics: ExcludedTopics = None,
+    groups: Groups = None,
+    excluded_groups: ExcludedGroups = None,
+    throttle: Throttle = None,
+    syncs_groups: SyncsGroups = None,
+    syncs_rights: SyncsRights = None,
+    syncs_schemas: SyncsSchemas = None,
+    dry_run: DryRunOption = False,
+    execute: ExecuteOption = False,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Change a link. Patterns replace those of the same option, and '' removes them.
+
+    Examples:
+
+      ottla mirror update old --throttle 20MB/s
+
+      ottla mirror update old --from-password-file new-password
+    """
+    from ottla.client.settings.cluster_settings import read_secret
+
+    executed = is_executed(dry_run, execute, by_default=True)
+    target = find_target(bootstrap)
+    request = LinkRequest(
+        name=name,
+        bootstrap=mirror_source.plain_address(address) if address else None,
+        topics=_topic_patterns(topics),
+        excluded_topics=_topic_patterns(excluded_topics),
+        groups=_listed(groups),
+        excluded_groups=_listed(excluded_groups),
+        bytes_per_second=_rate(throttle),
+        syncs_groups=syncs_groups,
+        syncs_rights=syncs_rights,
+        syncs_schemas=syncs_schemas,
+    )
+    if config or from_cluster:
+        options = mirror_source.given(
+            bootstrap=address, cluster=from_cluster, password_file=from_password_file
+        )
+        address, security = mirror_source.source_of(options, config, target.bootstrap)
+        request = replace(request, bootstrap=address or None, security=security)
+    elif from_password_file:
+        request = replace(request, secret=read_secret(from_password_file, warn_once))
+    if request == LinkRequest(name=name):
+        raise typer.BadParameter("name a change, such as --throttle or --from-password-file")
+    with common.admin(target) as admin:
+        plan = admin.update_mirror(request, validate_only=not executed)
+    _report_plan(plan, "update", executed, json_output)
+    if (request.groups or request.excluded_groups or syncs_groups is False) and not json_output:
+        suggest("note: A group that the link leaves out keeps the offsets that were copied so far.")
+
+
+@app.command("list")
+def list_links(bootstrap: BootstrapOption = None, json_output: JsonOption = False) -> None:
+    """List the links of this cluster."""
+    with common.admin(bootstrap) as admin:
+        links = admin.list_mirrors()
+    if json_output:
+        print_json([asdict(one) for one in links])
+    elif links:
+        mirror_view.print_links(links)
+    else:
+        suggest("This cluster has no link. 'ottla mirror create NAME --from ADDRESS' creates one.")
+
+
+@app.command()
+def status(
+    name: Annotated[
+        str | None, typer.Argument(metavar="[NAME]", help="Name of the link. Default: all.")
+    ] = None,
+    topics: OnlyTopics = None,
+    watch: Annotated[bool, typer.Option("--watch", help="Show it anew until Ctrl-C.")] = False,
+    wait: Annotated[
+        bool, typer.Option("--wait", help="Wait until the lag is at most --max-lag.")
+    ] = False,
+    lag_max: Annotated[
+        float,
+        typer.Option(
+            "--max-lag", metavar="TIME", parser=units.seconds, help="The lag that is acceptable."
+        ),
+    ] = 5.0,
+    timeout: Annotated[
+        float | None,
+        typer.Option("--timeout", metavar="TIME", parser=units.seconds, help="End --wait then."),
+    ] = None,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Show the lag, the stopped topics, and the clients that still use the source.
+
+    The exit code is 0 if the copy has caught up, and 1 if a topic is stopped or the link fails. It
+    is 3 if the lag is above --max-lag or unknown, or if group offsets or settings are behind.
+    """
+    if watch and wait:
+        raise typer.BadParameter("--watch and --wait exclude each other")
+    if topics and name is None:
+        raise typer.BadParameter("name the link of these topics", param_hint="--topic")
+    lag_ms_max = round(lag_max * 1000)
+    with common.admin(bootstrap) as admin:
+        read = partial(_statuses, admin, name, topics or ())
+        if watch:
+            mirror_view.watch(read, json_output)
+        found = _wait(read, lag_ms_max, timeout) if wait else read()
+    if json_output:
+        print_json(mirror_view.as_json(found))
+    else:
+        mirror_view.print_statuses(found)
+    if any(one.has_failed for one in found):
+        raise typer.Exit(1)
+    if not all(one.has_caught_up(lag_ms_max) for one in found):
+        raise typer.Exit(BEHIND)
+
+
+@app.command()
+def verify(
+    name: Name,
+    topics: OnlyTopics = None,
+    timeout: Annotated[
+        float,
+        typer.Option(
+            "--timeout",
+            metavar="TIME",
+            parser=units.seconds,
+            help="How long to wait for what the link has not copied yet.",
+        ),
+    ] = 15.0,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Compare records, partitions, settings and group offsets with the source.
+
+    The brokers read every record on both sides. The exit code is 1 if something differs.
+    """
+    line = ProgressLine()
+
+    def show(done: int, total: int) -> None:
+        line(f"Comparing {bar(done / total)}  {done:,} of {total:,} offsets")
+
+    with common.admin(bootstrap) as admin:
+        try:
+            found = admin.verify_mirror(name, topics or (), wait_seconds=timeout, on_progress=show)
+        finally:
+            line.end()
+    if json_output:
+        print_json({"is_equal": found.is_equal, **asdict(found)})
+    else:
+        mirror_view.print_verification(found)
+    if not found.is_equal:
+        fail(f"found {counted(len(found.differences), 'difference')} from the source")
+        raise typer.Exit(1)
+
+
+@app.command()
+def pause(
+    name: Name,
+    dry_run: DryRunOption = False,
+    execute: ExecuteOption = False,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Stop copying for a while. Resume before the source's retention removes uncopied records."""
+    executed = is_executed(dry_run, execute, by_default=True)
+    with common.admin(bootstrap) as admin:
+        link = admin.pause_mirror(name, validate_only=not executed)
+    _report(link, "pause", executed, json_output)
+
+
+@app.command()
+def resume(
+    name: Name,
+    topics: Annotated[
+        list[str] | None,
+        typer.Option("--topic", metavar="TOPIC", help="Retry this stopped topic. Repeatable."),
+    ] = None,
+    copy_anew: Annotated[
+        bool,
+        typer.Option(
+            "--copy-anew", help="Keep these topics as TOPIC.stopped-ID, and copy them anew."
+        ),
+    ] = False,
+    dry_run: DryRunOption = False,
+    execute: ExecuteOption = False,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Continue a paused link. A stopped topic stops again if its cause remains."""
+    executed = is_executed(dry_run, execute, by_default=True)
+    with common.admin(bootstrap) as admin:
+        link = admin.resume_mirror(
+            name, topics or (), copy_anew=copy_anew, validate_only=not executed
+        )
+    _report(link, "resume", executed, json_output)
+    if copy_anew and executed and not json_output:
+        suggest("Each former copy stays as TOPIC.stopped-ID until you delete it.")
+
+
+app.command()(mirror_switch.promote)
+app.command()(mirror_switch.failover)
+app.command()(mirror_switch.reverse)
+
+
+@app.command()
+def delete(
+    name: Name,
+    dry_run: DryRunOption = False,
+    execute: ExecuteOption = False,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Delete a link and its password. Its topics and their records stay."""
+    executed = is_executed(dry_run, execute, by_default=True)
+    with common.admin(bootstrap) as admin:
+        problems: Sequence[str] = ()
+        with contextlib.suppress(OttlaError):  # a broken link must be deletable
+            problems = admin.mirror_status(name).problems
+        link = admin.delete_mirror(name, validate_only=not executed)
+    _report(link, "delete", executed, json_output)
+    for sentence in problems:
+        note(visible(f"warning: {sentence}"))
+
+
+def _listed(patterns: Sequence[str] | None) -> tuple[str, ...] | None:
+    return tuple(filter(None, patterns)) if patterns else None
+
+
+def _topic_patterns(given: Sequence[str] | None) -> tuple[str, ...] | None:
+    """No topic has a comma in its name, so it separates patterns."""
+    patterns = [part.strip() for one in given or () for part in one.split(",")]
+    for one in patterns:
+        if one.startswith(".*") or not set(one).isdisjoint("\\^$|()+"):
+            raise typer.BadParameter(
+                f"'{visible(one)}' looks like a regular expression; a pattern has * for any text "
+                "and ? for one character, as in 'shop-*'"
+            )
+    return _listed(patterns)
+
+
+def _rate(text: str | None) -> int | None:
+    if text is None:
+        return None
+    if (rate := 0 if text == "0" else parse_rate(text)) is None:
+        raise typer.BadParameter(
+            f"expected bytes per second, as in 50MB/s, not '{text}'", param_hint="--throttle"
+        )
+    return rate
+
+
+def _statuses(admin: Admin, name: str | None, topics: Sequence[str]) -> list[LinkStatus]:
+    names = [one.name for one in admin.list_mirrors()] if name is None else [name]
+    if not names:
+        raise OttlaError("this cluster has no link; connect to the cluster that receives the copy")
+    return [admin.mirror_status(one, topics) for one in names]
+
+
+def _wait(
+    read: Callable[[], list[LinkStatus]], lag_ms_max: int, timeout: float | None
+) -> list[LinkStatus]:
+    """Outlasts an unreachable source, but not a stop or a pause, which only an operator ends."""
+    line = ProgressLine()
+    started = lagged = time.monotonic()
+    try:
+        while True:
+            found = read()
+            behind = [one for one in found if one.has_failed or not one.has_caught_up(lag_ms_max)]
+            if any(
+                (one.topics and not one.has_records(lag_ms_max))
+                or (one.is_syncing and not one.has_failed)
+                for one in behind
+            ):
+                lagged = time.monotonic()
+            if (
+                not behind
+                or time.monotonic() - lagged >= PATIENCE_SECONDS
+                or any(one.link.is_paused for one in behind)
+                or any(topic.state == STOPPED for one in behind for topic in one.topics)
+                or (timeout is not None and time.monotonic() - started >= timeout)
+            ):
+                return found
+            line(next(iter(behind[0].problems), "") or mirror_view.progress(behind[0]))
+            time.sleep(POLL_SECONDS)
+    finally:
+        line.end()
+
+
+def _report(link: Link, verb: str, executed: bool, json_output: bool) -> None:
+    if json_output:
+        print_json({"link": asdict(link), "executed": executed})
+    else:
+        done = f"{verb.title()}d" if executed else f"Would {verb}"
+        say(visible(f"{done} the link '{link.name}' from {link.bootstrap}."))
+
+
+def _report_plan(plan: LinkPlan, verb: str, executed: bool, json_output: bool) -> None:
+    if json_output:
+        print_json({**asdict(plan), "executed": executed})
+        return
+    _report(plan.link, verb, executed, json_output=False)
+    mirror_view.print_patterns(plan.link)
+    if plan.topics:
+        say(visible(f"It selects {named('topic', plan.topics)}, and new ones that match."))
+    for sentence in plan.notes:
+        suggest(visible(f"note: {sentence}"))

@@ -1,0 +1,162 @@
+"""The options that describe the source of a mirror link.
+
+Only options that begin with `--from` count. The connection options, their variables and the local
+cluster belong to the target, and none of their credentials may reach the source.
+"""
+
+from __future__ import annotations
+
+import re
+import sys
+from dataclasses import replace
+from typing import TYPE_CHECKING, Annotated, Any, Final, cast
+
+import typer
+
+from ottla.cli.terminal.output import visible
+from ottla.client.settings.target import named_cluster, warn_once
+from ottla.core.errors import ConfigError
+from ottla.core.mirror import SourceSecurity
+
+if TYPE_CHECKING:
+    from ottla.client.settings.cluster_settings import ClusterSettings
+
+_PANEL: Final = "Source"
+_SCHEME: Final = re.compile(r"\b\w+://")
+
+
+def _option(name: str, metavar: str, meaning: str) -> Any:
+    return typer.Option(name, metavar=metavar, help=meaning, rich_help_panel=_PANEL)
+
+
+Address = Annotated[
+    str | None,
+    _option("--from", "HOST:PORT,…", "Brokers of the source, as this cluster reaches them."),
+]
+Config = Annotated[
+    str | None,
+    _option("--from-config", "FILE", "A Kafka client's properties, with TLS and SASL."),
+]
+Cluster = Annotated[
+    str | None,
+    _option("--from-cluster", "NAME", "A cluster of clusters.toml, or its ./FOLDER."),
+]
+User = Annotated[str | None, _option("--from-user", "NAME", "The link's user at the source.")]
+PasswordFile = Annotated[
+    str | None, _option("--from-password-file", "FILE", "File with that user's password.")
+]
+Mechanism = Annotated[
+    str | None,
+    _option("--from-sasl-mechanism", "NAME", "PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512 (default)."),
+]
+Tls = Annotated[
+    bool,
+    typer.Option(
+        "--from-tls",
+        help="Encrypt, and trust the authorities of the brokers' machines.",
+        rich_help_panel=_PANEL,
+    ),
+]
+TlsCa = Annotated[
+    str | None, _option("--from-tls-ca", "FILE", "Encrypt, and trust the authorities in this file.")
+]
+
+
+def given(**options: str | bool | None) -> ClusterSettings:
+    return cast("ClusterSettings", {name: value for name, value in options.items() if value})
+
+
+def source_of(
+    options: ClusterSettings, config: str | None, target: str
+) -> tuple[str, SourceSecurity]:
+    """The source's address, which may be empty, and its security. `options` precede the file or the
+    named cluster. `target` is the address of the cluster that gets the link."""
+    from ottla.client.settings.cluster_settings import merged
+    from ottla.client.settings.kafka_properties import read_client_properties
+
+    described, base = "", None
+    if config and "cluster" in options:
+        raise typer.BadParameter("--from-config and --from-cluster exclude each other")
+    if config:
+        described, base = read_client_properties(config)
+    elif "cluster" in options:
+        named = named_cluster(options["cluster"])
+        described, options = named["bootstrap"], merged(options, named)
+    if _addresses(described) & _addresses(target):
+        raise ConfigError(
+            f"{config or options['cluster']} describes the cluster that gets the link, not its "
+            "source; choose the target with --bootstrap or --cluster, and the source with --from"
+        )
+    address = options.get("bootstrap", described)
+    checked, security = address and plain_address(address), security_from(options, base)
+    if "SSL://" in address.upper() and not security.tls:
+        raise ConfigError("the source's address asks for TLS; add --from-tls or --from-tls-ca")
+    return checked, security
+
+
+def plain_address(text: str) -> str:
+    """`text` without the names of listeners, which Kafka's clients ignore too."""
+    from ottla.client.connections.cluster import parse_bootstrap
+
+    if "@" in text or "=" in text:
+        raise ConfigError(
+            "the source's address cannot contain a user or a password; use --from-config, or "
+            "--from-user and --from-password-file"
+        )
+    return ",".join(map(str, parse_bootstrap(_SCHEME.sub("", text))))
+
+
+def _addresses(text: str) -> set[str]:
+    plain = _SCHEME.sub("", text).lower().replace("localhost", "127.0.0.1")
+    return set(plain.replace(",", " ").split())
+
+
+def security_from(settings: ClusterSettings, base: SourceSecurity | None = None) -> SourceSecurity:
+    """`base` with the contents of the files that `settings` name. Asks for a missing password."""
+    from ottla.client.security import PASSWORD_MECHANISM, TOKEN_MECHANISM
+    from ottla.client.settings.cluster_settings import read_secret
+    from ottla.client.settings.key_stores import read_store
+
+    found = base or SourceSecurity()
+    if settings.get("tls"):
+        found = replace(found, tls=True)
+    if path := settings.get("tls_ca"):
+        found = replace(found, tls=True, tls_ca=_certificates(path))
+    if path := settings.get("tls_cert"):
+        key = read_store(settings.get("tls_key", path), key_password="").key
+        found = replace(found, tls=True, tls_cert=_certificates(path), tls_key=key)
+    if bool(found.tls_cert) != bool(found.tls_key):
+        raise ConfigError("the link's certificate and its key belong together; one is missing")
+    if path := settings.get("token_file"):
+        return replace(found, mechanism=TOKEN_MECHANISM, secret=read_secret(path, warn_once))
+    user = settings.get("user", found.user)
+    if not user:
+        if settings.keys() & {"password_file", "sasl_mechanism"}:
+            raise ConfigError("name the link's user at the source with --from-user")
+        return found
+    if path := settings.get("password_file"):
+        secret = read_secret(path, warn_once)
+    else:
+        secret = found.secret if found.secret and user == found.user else _ask_password(user)
+    mechanism = settings.get("sasl_mechanism", found.mechanism).upper() or PASSWORD_MECHANISM
+    return replace(found, mechanism=mechanism, user=user, secret=secret)
+
+
+def _certificates(path: str) -> str:
+    from ottla.client.settings.key_stores import read_store
+
+    if found := read_store(path).certificates:
+        return found
+    raise ConfigError(f"{path} contains no certificate in PEM ('-----BEGIN CERTIFICATE-----')")
+
+
+def _ask_password(user: str) -> str:
+    """The target's prompt remembers its password by the user's name, so it cannot be shared."""
+    if not sys.stderr.isatty():
+        raise ConfigError(
+            f"the source's user '{user}' has no password; name a file that contains it with "
+            "--from-password-file"
+        )
+    from getpass import getpass
+
+    return getpass(f"Password of {visible(user)} at the source: ")

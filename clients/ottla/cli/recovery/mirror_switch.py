@@ -1,0 +1,265 @@
+"""`ottla mirror promote`, `failover` and `reverse`: choose the cluster that accepts writes."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import asdict, replace
+from functools import partial
+from typing import Annotated, TypeVar, cast
+
+import typer
+
+from ottla.cli.options import common
+from ottla.cli.options.common import BootstrapOption, JsonOption
+from ottla.cli.options.safeguards import (
+    DryRunOption,
+    ExecuteOption,
+    YesOption,
+    confirm,
+    is_executed,
+    must_ask,
+)
+from ottla.cli.recovery import mirror_source
+from ottla.cli.terminal.backup_view import counted, moment
+from ottla.cli.terminal.output import fail, note, print_json, suggest, visible
+from ottla.client.settings.target import find_target
+from ottla.core.health.problems import NAMES_MAX, named
+from ottla.core.mirror import SourceSecurity
+from ottla.core.mirror_switch import (
+    PromotedTopic,
+    ReverseReport,
+    ReverseRequest,
+    SwitchError,
+    SwitchReport,
+)
+
+Report = TypeVar("Report", SwitchReport, ReverseReport)
+
+Name = Annotated[str, typer.Argument(metavar="NAME", help="Name of the link.")]
+OnlyTopics = Annotated[
+    list[str] | None, typer.Option("--topic", metavar="TOPIC", help="Only this topic. Repeatable.")
+]
+
+
+def promote(
+    name: Name,
+    topics: OnlyTopics = None,
+    allow_members: Annotated[
+        bool,
+        typer.Option(
+            "--allow-members", help="Accept groups whose consumers have ended without leaving."
+        ),
+    ] = False,
+    keep_offsets: Annotated[
+        bool,
+        typer.Option(
+            "--keep-offsets", help="Accept groups that have moved here, and have their own offsets."
+        ),
+    ] = False,
+    dry_run: DryRunOption = False,
+    execute: ExecuteOption = False,
+    yes: YesOption = False,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Open the copies for writes, if the source stands still and everything has arrived.
+
+    Stop the source's producers and consumers first, and start them here when the command has
+    succeeded. After a refusal the link still mirrors.
+
+    Examples:
+
+      ottla mirror promote old --dry-run
+
+      ottla mirror promote old --topic orders --topic payments
+    """
+    executed = is_executed(dry_run, execute, by_default=True)
+    if executed and must_ask(yes):
+        what = named("topic", topics) if topics else "all topics"
+        confirm([f"The link '{name}' will stop copying {what} for good."], "Promote")
+    with common.admin(bootstrap) as admin:
+        call = partial(admin.promote_mirror, name, topics or (), allow_members=allow_members)
+        report = _result(partial(call, keep_offsets=keep_offsets, validate_only=not executed))
+    earlier = {*report.earlier}
+    new = tuple(one for one in report.topics if one.name not in earlier)
+    if report.obstacles and not new and not json_output:
+        note("Nothing was promoted, and the link continues as before.")
+    shown = replace(report, topics=new) if new or report.obstacles else report
+    _end(report, _switch_lines(shown, executed), executed, json_output)
+
+
+def failover(
+    name: Name,
+    topics: OnlyTopics = None,
+    dry_run: DryRunOption = False,
+    execute: ExecuteOption = False,
+    yes: YesOption = False,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Open the copies for writes without the source, and report what may be missing.
+
+    Open transactions are aborted, and a transaction can be torn. If the source still runs, use
+    'promote'. A repeated command shows the report again.
+
+    Examples:
+
+      ottla mirror failover main --dry-run
+
+      ottla mirror failover main
+    """
+    executed = is_executed(dry_run, execute, by_default=True)
+    with common.admin(bootstrap) as admin:
+        call = partial(admin.fail_over_mirror, name, topics or ())
+        if executed and must_ask(yes):
+            plan = _result(partial(call, validate_only=True))
+            confirm([*_switch_lines(plan, False), *plan.notes, *plan.obstacles], "Fail over")
+        report = _result(partial(call, validate_only=not executed))
+    _end(report, _switch_lines(report, executed), executed, json_output)
+
+
+def reverse(
+    name: Name,
+    address: mirror_source.Address = None,
+    config: mirror_source.Config = None,
+    from_cluster: mirror_source.Cluster = None,
+    from_user: mirror_source.User = None,
+    from_password_file: mirror_source.PasswordFile = None,
+    from_mechanism: mirror_source.Mechanism = None,
+    from_tls: mirror_source.Tls = False,
+    from_tls_ca: mirror_source.TlsCa = None,
+    set_aside: Annotated[
+        bool,
+        typer.Option(
+            "--set-aside", help="Keep each diverged topic under another name, and copy it anew."
+        ),
+    ] = False,
+    dry_run: DryRunOption = False,
+    execute: ExecuteOption = False,
+    yes: YesOption = False,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Let the former source follow the promoted cluster. Send this to the former source.
+
+    Its topics become read-only, and lose only the records that the promoted cluster has copied and
+    deleted since. A cluster that has had the link before needs no --from.
+
+    Examples:
+
+      ottla mirror reverse main --bootstrap east-1:9092 --from west-1:9092
+
+      ottla mirror reverse main --bootstrap east-1:9092 --from west-1:9092 --set-aside
+    """
+    executed = is_executed(dry_run, execute, by_default=True)
+    target = find_target(bootstrap)
+    options = mirror_source.given(
+        bootstrap=address,
+        cluster=from_cluster,
+        user=from_user,
+        password_file=from_password_file,
+        sasl_mechanism=from_mechanism,
+        tls=from_tls,
+        tls_ca=from_tls_ca,
+    )
+    address, security = mirror_source.source_of(options, config, target.bootstrap)
+    request = ReverseRequest(name=name, bootstrap=address or None, sets_aside=set_aside)
+    if config or from_cluster or security != SourceSecurity():
+        request = replace(request, security=security)
+    with common.admin(target) as admin:
+        if executed and must_ask(yes):
+            plan = admin.reverse_mirror(request, validate_only=True)
+            confirm([*_reverse_lines(plan, False), *plan.notes], "Reverse")
+        report = _result(partial(admin.reverse_mirror, request, validate_only=not executed))
+    _end(report, _reverse_lines(report, executed), executed, json_output)
+
+
+def _result(call: Callable[[], Report]) -> Report:
+    try:
+        return call()
+    except SwitchError as error:
+        return cast(Report, error.report)
+
+
+def _end(report: Report, lines: Iterator[str], executed: bool, json_output: bool) -> None:
+    if json_output:
+        print_json({**asdict(report), "executed": executed and not report.obstacles})
+    else:
+        for line in (*lines, *(f"note: {one}" for one in report.notes)):
+            suggest(visible(line))
+    for obstacle in report.obstacles:
+        fail(visible(obstacle))
+    if report.obstacles:
+        raise typer.Exit(1)
+
+
+def _switch_lines(report: SwitchReport, executed: bool) -> Iterator[str]:
+    if not report.topics:
+        if not report.obstacles:
+            yield "The link has no topic to open."
+        return
+    topics = named("topic", [one.name for one in report.topics])
+    is_repeated = {one.name for one in report.topics} <= {*report.earlier}
+    verb = "Opened" if executed else "Would open"
+    yield f"{'An earlier switch opened' if is_repeated else verb} {topics} for writes."
+    if failed_over := [one for one in report.topics if one.is_failover]:
+        yield from _loss_lines(failed_over)
+        yield from _retention_lines(failed_over, executed)
+    elif not report.obstacles and not is_repeated:
+        yield "The source stood still, and every record has arrived."
+    if executed and not report.obstacles:
+        condition = ", unless the other cluster was promoted since" if is_repeated else ""
+        yield f"Start the clients with this cluster's address{condition}."
+
+
+def _loss_lines(topics: Sequence[PromotedTopic]) -> Iterator[str]:
+    yield "What may be missing (--json has the offsets of each partition):"
+    for one in topics:
+        ends = [f"{end} in partition {index}" for index, end in enumerate(one.end_offsets)]
+        more = ", …" if len(ends) > NAMES_MAX else ""
+        text = f"records from offset {', '.join(ends[:NAMES_MAX])}{more}"
+        if one.complete_timestamp_ms:
+            text += f"; written after about {moment(one.complete_timestamp_ms)}"
+        if one.missing_records:
+            text += f"; at least {counted(one.missing_records, 'record')}"
+        elif None in one.source_end_offsets:
+            text += "; the source's end is not known"
+        yield f"  {one.name}: {text}"
+        if one.stop_reason:
+            yield f"    It had stopped: {one.stop_reason}"
+    if any(one.aborted or one.doubtful_producer_ids for one in topics):
+        yield "Transactions that may be torn:"
+    for one in topics:
+        for aborted in one.aborted:
+            yield (
+                f"  {one.name}-{aborted.partition}: that of producer {aborted.producer_id} from "
+                f"offset {aborted.first_offset} is aborted, but may be committed elsewhere"
+            )
+        if unnamed := one.aborted_count - len(one.aborted):
+            yield f"  {one.name}: {unnamed:,} more are aborted"
+        if ids := ", ".join(map(str, one.doubtful_producer_ids)):
+            yield f"  {one.name}: the last ones of these producers may lack other parts: {ids}"
+    yield "A group may read some records again, or be past records whose results are missing."
+
+
+def _retention_lines(topics: Sequence[PromotedTopic], executed: bool) -> Iterator[str]:
+    yield "Retention pauses in a copy, and deletes old records again once the topic is open."
+    if retained := [one for one in topics if one.former_retention_ms is not None]:
+        yield (
+            f"These copies are outdated, so the failover {'has set' if executed else 'would set'} "
+            "retention.ms=-1. They grow until you let their old records expire:"
+        )
+    for one in retained:
+        yield f"  ottla config set retention.ms={one.former_retention_ms} --topic {one.name}"
+
+
+def _reverse_lines(report: ReverseReport, executed: bool) -> Iterator[str]:
+    if report.obstacles:
+        return
+    yield f"This cluster {'follows' if executed else 'would follow'} the promoted one, read-only."
+    if report.continued:
+        yield f"No new copy is needed for {named('topic', report.continued)}."
+    for one in report.diverged:
+        verb = "is" if executed else "would be"
+        yield f"Topic '{one.name}' {verb} copied anew: {one.reason}."
+        yield f"  Its former log {verb} kept as topic '{one.aside_name}', until you delete that."

@@ -1,0 +1,392 @@
+"""`ottla restore`: a cluster or one topic from the archive, or a cluster from Kafka's disks."""
+
+from __future__ import annotations
+
+import time
+from dataclasses import asdict, replace
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Final
+
+import typer
+
+from ottla.cli.nodes.up import DEFAULT_BROKERS, parse_setting, started_cluster
+from ottla.cli.options import common, units
+from ottla.cli.options.common import BootstrapOption, JsonOption
+from ottla.cli.options.folder import DEFAULT_DATA, DataOption, chosen_cluster
+from ottla.cli.options.safeguards import DryRunOption, ExecuteOption, is_executed
+from ottla.cli.recovery.backup import ClusterIdOption, readable_archive
+from ottla.cli.recovery.offline_archive import offline_archive
+from ottla.cli.terminal import next_steps
+from ottla.cli.terminal.backup_view import counted, print_plan
+from ottla.cli.terminal.output import note, print_json, say
+from ottla.cli.terminal.progress import ProgressLine, bytes_bar, bytes_progress
+from ottla.cli.terminal.status_view import spinner
+from ottla.client.settings import target
+from ottla.core.backoff import Backoff
+from ottla.core.backup import RestorePlan, RestoreRequest
+from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
+from ottla.core.health.problems import named
+from ottla.core.text.units import bytes_text
+from ottla.tools.local.archive import URL_SETTING, create_archive
+
+if TYPE_CHECKING:
+    from ottla.client.admin import Admin
+
+POLL_SECONDS_MAX: Final = 0.5
+_NEW: Final = "A new cluster on this machine"
+
+
+def restore(
+    context: typer.Context,
+    directories: Annotated[
+        list[Path] | None,
+        typer.Argument(
+            metavar="[DIR]...",
+            help="With --from-kafka: the log directories of all brokers and controllers.",
+            show_default=False,
+        ),
+    ] = None,
+    point: Annotated[
+        str | None,
+        typer.Option(
+            "--point", metavar="NAME", help="The restore point with this name or generation."
+        ),
+    ] = None,
+    at: Annotated[
+        str | None,
+        typer.Option(
+            "--time",
+            metavar="TIME",
+            help="The latest restore point up to this time, such as 2026-01-31T12:00:00+01:00 or "
+            "-2h.",
+        ),
+    ] = None,
+    cluster_id: ClusterIdOption = None,
+    topic: Annotated[
+        str | None, typer.Option("--topic", metavar="TOPIC", help="Restore only this topic.")
+    ] = None,
+    new_name: Annotated[
+        str | None, typer.Option("--as", metavar="NAME", help="Another name for that topic.")
+    ] = None,
+    download: Annotated[
+        bool,
+        typer.Option(
+            "--download",
+            help="Copy all records to the brokers, instead of reading old ones from the archive.",
+        ),
+    ] = False,
+    join: Annotated[
+        bool,
+        typer.Option(
+            "--join",
+            help="With --download: let a new cluster back up to this archive. Otherwise it only "
+            "reads the archive, as for a drill.",
+        ),
+    ] = False,
+    allow_partial: Annotated[
+        bool,
+        typer.Option(
+            "--allow-partial",
+            help="Accept a point that lacks the last records of some partitions, or some objects.",
+        ),
+    ] = False,
+    from_kafka: Annotated[
+        bool,
+        typer.Option(
+            "--from-kafka",
+            help="Copy a stopped Apache Kafka cluster into the archive, and restore it. Its "
+            "directories are not changed.",
+        ),
+    ] = False,
+    archive: Annotated[
+        str | None,
+        typer.Option(
+            "--archive",
+            metavar="DIR-OR-URL",
+            help="First start a cluster with this archive in the folder of --data.",
+            rich_help_panel=_NEW,
+        ),
+    ] = None,
+    brokers: Annotated[
+        int | None,
+        typer.Option(
+            "--brokers", "-n", min=1, max=99, help="Number of brokers (3).", rich_help_panel=_NEW
+        ),
+    ] = None,
+    port: Annotated[
+        int | None,
+        typer.Option(
+            "--port", "-p", min=1, max=65535, help="Port of the first (9092).", rich_help_panel=_NEW
+        ),
+    ] = None,
+    settings: Annotated[
+        list[str] | None,
+        typer.Option("--set", help="A setting, KEY=VALUE. Repeatable.", rich_help_panel=_NEW),
+    ] = None,
+    secure: Annotated[
+        bool, typer.Option("--secure", help="As for 'ottla up'.", rich_help_panel=_NEW)
+    ] = False,
+    data: DataOption = DEFAULT_DATA,
+    dry_run: DryRunOption = False,
+    execute: ExecuteOption = False,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Restore a whole cluster into an empty one, or one topic into any.
+
+    Without --point and --time, the latest complete restore point is used. Nothing that exists is
+    overwritten. The command waits until all restored topics serve.
+
+    Examples:
+
+      ottla restore --archive ~/backup --data restored
+
+      ottla restore --topic orders --as orders-old --time 2026-01-31T12:00:00Z
+
+      ottla restore --archive ~/backup --from-kafka /var/lib/kafka-*
+    """
+    executed = is_executed(dry_run, execute, by_default=True)
+    request = RestoreRequest(
+        cluster_id=cluster_id,
+        point_name=point,
+        timestamp_ms=None if at is None else _timestamp_ms(at),
+        topic=topic,
+        new_name=new_name,
+        is_download=download,
+        is_joining=join,
+        allows_partial=allow_partial,
+        is_dry_run=not executed,
+    )
+    _check_request(request, directories or [], from_kafka=from_kafka)
+    chosen = dict(map(parse_setting, settings or []))
+    if archive is None:
+        if brokers or port or chosen or secure:
+            raise typer.BadParameter(
+                "--brokers, --port, --set and --secure describe a new cluster: add --archive"
+            )
+        _, cluster = chosen_cluster(context, data, bootstrap)
+        url = _archive_of_empty_cluster(cluster) if directories else ""
+    elif bootstrap is not None or target.typed.keys() & {"bootstrap", "cluster"}:
+        raise typer.BadParameter(
+            "--archive starts a new cluster, and a running one restores from its own archive: "
+            "leave out --archive, or --bootstrap and --cluster"
+        )
+    else:
+        url = readable_archive(archive, None)
+    is_new = archive is not None and _is_new_cluster(data, url)
+    if directories:
+        request = _convert(directories, url, request, is_new=is_new, json_output=json_output)
+        if not executed:
+            return
+    if is_new or (archive is not None and not executed):
+        # A wrong name or time must not leave a cluster behind.
+        plan = offline_archive().plan(url, request, brokers or DEFAULT_BROKERS)
+        if not executed:
+            _print_dry_run(plan, json_output)
+            return
+    if archive is not None:
+        with started_cluster(
+            data,
+            brokers,
+            port,
+            chosen,
+            {URL_SETTING: url},
+            detach=True,
+            secure=secure,
+            quiet=json_output,
+        ) as (local, _):
+            cluster = target.Target(local.plan.bootstrap, local.security)
+        note(f"The cluster in {data} runs at {cluster.bootstrap}.")
+    with common.admin(cluster) as admin:
+        with spinner("Reading the restore point", quiet=json_output):
+            plan = _begin(admin, request)
+        if not executed:
+            _print_dry_run(plan, json_output)
+            return
+        if not json_output:
+            print_plan(plan)
+        topic_ids = _topic_ids(admin)
+        _check_released(admin, _wait(admin, plan), topic_ids)
+    if json_output:
+        print_json({**asdict(plan), "bootstrap": cluster.bootstrap, "executed": True})
+    else:
+        _print_next(plan, cluster.bootstrap, None if archive is None else data)
+
+
+def _timestamp_ms(text: str) -> int:
+    moment = units.moment(text, "--time")
+    if (local := units.as_local_time(text)) is not None:
+        fault = (
+            f"'{text}' has no time zone; write {local.replace(tzinfo=None).isoformat()}Z for UTC, "
+            f"or {local.isoformat()} for the zone of this machine"
+        )
+    elif units.is_future(moment):
+        fault = f"'{text}' is in the future; check its zone, or leave --time out"
+    else:
+        units.note_reading(text, moment)
+        return moment.timestamp_ms
+    raise typer.BadParameter(fault, param_hint="--time")
+
+
+def _check_request(request: RestoreRequest, directories: list[Path], *, from_kafka: bool) -> None:
+    if request.point_name is not None and request.timestamp_ms is not None:
+        raise typer.BadParameter("--point and --time exclude each other")
+    if request.new_name is not None and request.topic is None:
+        raise typer.BadParameter("--as needs --topic")
+    if "" in (request.point_name, request.topic, request.new_name, request.cluster_id):
+        raise typer.BadParameter("--point, --topic, --as and --cluster-id cannot be empty")
+    if directories and not from_kafka:
+        raise typer.BadParameter(
+            f"'{directories[0]}' needs an option before it: --topic, --point, --archive or "
+            "--from-kafka"
+        )
+    if from_kafka and not directories:
+        raise typer.BadParameter("--from-kafka needs the log directories of the Kafka cluster")
+    choices = (request.point_name, request.timestamp_ms, request.cluster_id, request.topic)
+    if from_kafka and any(choice is not None for choice in choices):
+        raise typer.BadParameter(
+            "--from-kafka restores the whole cluster as it stopped: leave out --point, --time, "
+            "--cluster-id and --topic"
+        )
+
+
+def _archive_of_empty_cluster(cluster: target.Target) -> str:
+    """The URL. A conversion may take hours, so this refuses early what the broker would refuse."""
+    from ottla.client.configs import ConfigResource, ResourceKind
+    from ottla.tools.local.cluster import require_server
+
+    require_server()
+    with common.admin(cluster) as admin:
+        url = admin.backup_status().url
+        if names := {topic.name for topic in admin.list_topics()}:
+            broker_id = admin.describe_cluster().brokers[0].broker_id
+            broker = ConfigResource(ResourceKind.BROKER, str(broker_id))
+            names -= {one.value for one in admin.describe_configs(broker, ["audit.log.topic"])}
+    if names:
+        raise OttlaError(
+            f"Kafka's cluster is restored only into an empty one, and this cluster has "
+            f"{named('topic', sorted(names))}; start a new one with --archive and --data"
+        )
+    return url
+
+
+def _is_new_cluster(data: Path, url: str) -> bool:
+    """The folder may also have a cluster of this archive, so that the command can be repeated."""
+    from ottla.tools.local.cluster import LocalCluster
+
+    existing = LocalCluster.load(data)
+    if existing is not None and existing.plan.settings.get(URL_SETTING) != url:
+        raise OttlaError(
+            f"the folder {data} has a cluster that does not use this archive; choose a new folder "
+            "with --data"
+        )
+    return existing is None
+
+
+def _convert(
+    directories: list[Path], url: str, request: RestoreRequest, *, is_new: bool, json_output: bool
+) -> RestoreRequest:
+    """Write Kafka's directories to the archive, and return the request that restores them."""
+    if is_new and not request.is_dry_run:
+        create_archive(url)
+    with bytes_progress("Converting") as on_progress:
+        done = offline_archive().convert(
+            directories, None if request.is_dry_run else url, on_progress
+        )
+    if json_output and request.is_dry_run:
+        print_json({**asdict(done), "manifest_key": None, "executed": False})
+    else:
+        show = note if json_output else say
+        show(
+            f"Kafka's cluster {done.cluster_id} has {counted(done.topic_count, 'topic')}, "
+            f"{counted(done.partition_count, 'partition')} and {bytes_text(done.records_bytes)}."
+        )
+        if done.notes:
+            show("Not carried over:" + "".join(f"\n  {sentence}" for sentence in done.notes))
+        if request.is_dry_run:
+            show("Nothing was changed.")
+    return replace(request, cluster_id=done.cluster_id, is_download=True, is_joining=True)
+
+
+def _begin(admin: Admin, request: RestoreRequest) -> RestorePlan:
+    try:
+        return admin.restore(request)
+    except ProtocolError as error:
+        is_whole = request.topic is None
+        if is_whole and error.code is ErrorCode.RESOURCE_NOT_FOUND and admin.list_topics():
+            raise OttlaError(
+                "this cluster has topics, and a whole cluster is restored only into an empty one; "
+                "restore one topic with --topic, or start a new cluster with --archive and a new "
+                f"folder for --data. Also, {error.message}"
+            ) from None
+        raise
+
+
+def _wait(admin: Admin, plan: RestorePlan) -> set[str]:
+    """Show the progress until no topic of the plan waits. Return the topics that the brokers have
+    stopped reporting, because somebody released or deleted them."""
+    names = {topic.name for topic in plan.topics}
+    line = ProgressLine()
+    errors: set[str] = set()
+    backoff = Backoff(first_ms=50, max_ms=int(1000 * POLL_SECONDS_MAX))
+    try:
+        while True:
+            topics = [topic for topic in admin.restore_progress() if topic.name in names]
+            for topic in topics:
+                if topic.error is not None and topic.error not in errors:
+                    errors.add(topic.error)
+                    line.end()
+                    note(f"Topic {topic.name} waits: {topic.error}")
+            waiting = sum(not topic.is_finished for topic in topics)
+            done_bytes = sum(topic.downloaded_bytes for topic in topics)
+            total_bytes = sum(topic.total_bytes for topic in topics)
+            if waiting or total_bytes:
+                line(
+                    (f"{bytes_bar(done_bytes, total_bytes)}  " if total_bytes else "")
+                    + f"{len(topics) - waiting} of {counted(len(names), 'topic')} restored"
+                )
+            if not waiting:
+                return names - {topic.name for topic in topics}
+            time.sleep(backoff.next_seconds())
+    except (KeyboardInterrupt, OttlaError):
+        line.end()
+        note("The cluster continues by itself; 'ottla backup status' shows the progress.")
+        raise
+    finally:
+        line.end()
+
+
+def _topic_ids(admin: Admin) -> dict[str, bytes]:
+    return {topic.name: topic.topic_id for topic in admin.list_topics(internal=True)}
+
+
+def _check_released(admin: Admin, names: set[str], ids_before: dict[str, bytes]) -> None:
+    """A released topic keeps its id. A name is no proof, since a client may create it again."""
+    if not names:
+        return
+    kept = {name for name, _ in ids_before.items() & _topic_ids(admin).items()}
+    if gone := sorted(names - kept):
+        raise OttlaError(
+            f"the restore of {named('topic', gone)} is not confirmed: somebody has deleted the "
+            "topic, or has released one that you may not describe; see 'ottla topic list'"
+        )
+
+
+def _print_dry_run(plan: RestorePlan, json_output: bool) -> None:
+    if json_output:
+        print_json({**asdict(plan), "executed": False})
+    else:
+        print_plan(plan)
+        say("Nothing was changed.")
+
+
+def _print_next(plan: RestorePlan, bootstrap: str, data: Path | None) -> None:
+    say(f"Restored {counted(len(plan.topics), 'topic')} at {bootstrap}. Next:")
+    if data is not None:
+        next_steps.own_options.pop("data", None)  # these lines choose the folder
+        for line in next_steps.shell_setup(data):
+            say(f"  {line}")
+    names = [topic.name for topic in plan.topics if not topic.name.startswith("__")]
+    if names:
+        say(f"  {next_steps.command('consume', names[0], '--from-beginning')}  # check the records")
+    say(f"  {next_steps.command('backup', 'release')}  # let retention apply again")

@@ -1,0 +1,1 @@
+"""The commands for topics, groups, transactions, schemas and settings."""

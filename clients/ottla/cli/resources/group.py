@@ -1,0 +1,192 @@
+"""`ottla group list | describe | reset-offsets | delete-offsets | delete`."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from enum import StrEnum
+from typing import Annotated, Final
+
+import typer
+
+from ottla.cli.options import common
+from ottla.cli.options.common import BootstrapOption, JsonOption
+from ottla.cli.options.safeguards import DryRunOption, ExecuteOption, foresee_refusal, is_executed
+from ottla.cli.resources.group_offsets import delete_offsets, in_use, offsets_of, reset_offsets
+from ottla.cli.resources.group_view import describe, lag_text
+from ottla.cli.terminal.output import print_json, print_table, say
+
+app = typer.Typer(no_args_is_help=True)
+
+
+STATES: Final = (
+    "Empty",
+    "PreparingRebalance",
+    "CompletingRebalance",
+    "Assigning",
+    "Reconciling",
+    "Stable",
+    "NotReady",
+    "Dead",
+)
+"""The states of all types of groups, with Kafka's names."""
+
+
+class GroupType(StrEnum):
+    """The protocol of a group's members (KIP-848, KIP-932, KIP-1071)."""
+
+    CLASSIC = "classic"
+    CONSUMER = "consumer"
+    SHARE = "share"
+    STREAMS = "streams"
+
+
+@app.callback()
+def group() -> None:
+    """Show, reset and delete consumer groups, share groups and streams groups.
+
+    'ottla config' with --group shows and changes the settings of a group.
+    """
+
+
+@app.command(name="list")
+def list_(
+    state: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--state",
+            metavar="STATE[,STATE…]",
+            help=f"Only groups in these states: {', '.join(STATES)}. Repeatable.",
+        ),
+    ] = None,
+    kind: Annotated[
+        list[GroupType] | None,
+        typer.Option("--type", case_sensitive=False, help="Only groups of this type. Repeatable."),
+    ] = None,
+    topic: Annotated[
+        str | None,
+        typer.Option(
+            "--topic",
+            metavar="TOPIC",
+            help="Only groups that read this topic, and their lag in it.",
+        ),
+    ] = None,
+    no_lag: Annotated[
+        bool, typer.Option("--no-lag", help="Leave out the lag: faster with thousands of groups.")
+    ] = False,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """List all groups with their lag.
+
+    Examples:
+
+      ottla group list
+
+      ottla group list --state Empty --json
+
+      ottla group list --type share
+
+      ottla group list --topic orders
+    """
+    from ottla.client.inspection.group_progress import lags_of, positions_of_all, total_lag
+
+    wanted = _states(state or [])
+    kinds = set(kind or ())
+    with common.admin(bootstrap) as admin:
+        groups = [
+            one
+            for one in admin.list_groups()
+            if (not wanted or one.state in wanted) and (not kinds or one.type.lower() in kinds)
+        ]
+        if topic is not None:
+            admin.describe_topic(topic)
+        positions = [] if no_lag and topic is None else positions_of_all(admin, groups, topic)
+        if topic is not None:
+            readers = {one.group.group_id for one in positions if one.rows}
+            groups = [one for one in groups if one.group_id in readers]
+        lags: dict[str, tuple[int | None, bool]] = defaultdict(lambda: (None, False))
+        if not no_lag:
+            for one, rows in zip(positions, lags_of(admin, positions), strict=True):
+                lags[one.group.group_id] = total_lag(rows)
+    if json_output:
+        print_json(
+            [
+                {
+                    "group": one.group_id,
+                    "type": one.type,
+                    "protocol_type": one.protocol_type,
+                    "state": one.state,
+                    "lag": lags[one.group_id][0],
+                    "is_lag_partial": lags[one.group_id][1],
+                }
+                for one in groups
+            ]
+        )
+        return
+    columns = ["Group", "Type", "Protocol type", "State"]
+    table = [[one.group_id, one.type, one.protocol_type, one.state] for one in groups]
+    if not no_lag:
+        columns.append("#Lag")
+        for row in table:
+            total, is_partial = lags[row[0]]
+            row.append(lag_text(total, is_partial=is_partial))
+    print_table(columns, table)
+
+
+def _states(given: list[str]) -> set[str]:
+    """The given states in Kafka's spelling. Letter case does not matter."""
+    known = {state.lower(): state for state in STATES}
+    asked = [one.strip() for text in given for one in text.split(",")]
+    for one in asked:
+        if one.lower() not in known:
+            raise typer.BadParameter(
+                f"'{one}' is not a group state; use one of {', '.join(STATES)}"
+            )
+    return {known[one.lower()] for one in asked}
+
+
+app.command()(describe)
+app.command(name="reset-offsets")(reset_offsets)
+app.command(name="delete-offsets")(delete_offsets)
+
+
+@app.command()
+def delete(
+    group_ids: Annotated[list[str], typer.Argument(metavar="GROUP…", help="Ids of groups.")],
+    dry_run: DryRunOption = False,
+    execute: ExecuteOption = False,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Delete groups without members, with their offsets.
+
+    Without --execute, the command only shows them. The internal topics of a streams group stay.
+
+    Example:
+
+      ottla group delete payments --execute
+    """
+    execute = is_executed(dry_run, execute, by_default=False)
+    rows = []
+    with common.admin(bootstrap) as admin:
+        for group_id in group_ids:
+            found = admin.describe_group(group_id)
+            if not execute and (reason := in_use(found)):
+                foresee_refusal(reason, dry_run=dry_run)
+            offsets = offsets_of(admin, group_id, is_share=found.type == "share")
+            rows.append((group_id, found.state, len(found.members), len(offsets)))
+        if execute:
+            admin.delete_groups(group_ids)
+    if json_output:
+        print_json(
+            [
+                {"group": g, "state": state, "members": m, "offsets": o, "deleted": execute}
+                for g, state, m, o in rows
+            ]
+        )
+        return
+    print_table(
+        ["Group", "State", "#Members", "#Offsets"],
+        [[g, state, str(m), str(o)] for g, state, m, o in rows],
+    )
+    say("Deleted." if execute else "Nothing is deleted yet: add --execute to do it.")

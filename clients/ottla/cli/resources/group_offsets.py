@@ -1,0 +1,429 @@
+"""`ottla group reset-offsets | delete-offsets`: change where a group continues."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from ottla.cli.options import common, units
+from ottla.cli.options.common import BootstrapOption, JsonOption
+from ottla.cli.options.safeguards import DryRunOption, ExecuteOption, foresee_refusal, is_executed
+from ottla.cli.terminal import next_steps
+from ottla.cli.terminal.output import note, print_json, print_table, say, visible
+from ottla.client.inspection.group_lag import ResetTarget, existing, logs_of, plan_reset
+from ottla.core.errors import ConfigError
+from ottla.core.text.positions import check_offset, parse_partitions
+
+if TYPE_CHECKING:
+    from ottla.client.admin import Admin
+    from ottla.client.connections.leaders import TopicPartition
+    from ottla.client.model import GroupDescription
+
+GroupArgument = Annotated[str, typer.Argument(metavar="GROUP", help="Id of the group.")]
+_PARTITIONS_MAX = 1_000_000
+
+
+def reset_offsets(
+    group_id: GroupArgument,
+    topic: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--topic",
+            metavar="TOPIC[:P,P…]",
+            help="All partitions of the topic, or some. Repeatable.",
+        ),
+    ] = None,
+    all_topics: Annotated[
+        bool,
+        typer.Option("--all-topics", help="All topics for which the group has offsets."),
+    ] = False,
+    to_earliest: Annotated[bool, typer.Option("--to-earliest", help="To the log's start.")] = False,
+    to_latest: Annotated[bool, typer.Option("--to-latest", help="To the log's end.")] = False,
+    to_datetime: Annotated[
+        str | None,
+        typer.Option(
+            "--to-datetime",
+            metavar="TIME",
+            help=(
+                "To the first record at or after this time: 2026-01-31T12:00:00+01:00, -2h, "
+                "yesterday, or milliseconds since 1970. Without a zone it is UTC."
+            ),
+        ),
+    ] = None,
+    shift_by: Annotated[
+        int | None,
+        typer.Option(
+            "--shift-by",
+            metavar="N",
+            parser=units.shift,
+            help="Forward by this number of offsets, or back if it is negative.",
+        ),
+    ] = None,
+    to_offset: Annotated[
+        int | None,
+        typer.Option("--to-offset", metavar="OFFSET", parser=units.offset, help="To this offset."),
+    ] = None,
+    share: Annotated[
+        bool,
+        typer.Option("--share", help="If the group does not exist, create it as a share group."),
+    ] = False,
+    dry_run: DryRunOption = False,
+    execute: ExecuteOption = False,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Set the offsets at which a group continues. Its consumers must be stopped.
+
+    Without --execute, the command only shows the new offsets. An offset outside the log becomes
+    its start or end. A share group delivers all records from the new offset on, including those
+    that it has accepted before. A group that does not exist is created, with a warning.
+
+    Examples:
+
+      ottla group reset-offsets payments --topic orders --to-earliest
+
+      ottla group reset-offsets payments --all-topics --shift-by -100 --execute
+
+      ottla group reset-offsets payments --topic orders:3 --to-datetime -2h --execute
+
+      ottla group reset-offsets workers --share --topic jobs --to-earliest --execute
+    """
+    execute = is_executed(dry_run, execute, by_default=False)
+    given = [to_earliest, to_latest, to_datetime is not None, shift_by is not None]
+    if sum([*given, to_offset is not None]) != 1:
+        raise typer.BadParameter(
+            "give one of --to-earliest, --to-latest, --to-datetime, --shift-by, --to-offset"
+        )
+    if bool(topic) == all_topics:
+        raise typer.BadParameter("choose the partitions with --topic or --all-topics")
+    moment_ms = None if to_datetime is None else _moment_ms(to_datetime, execute=execute)
+    with common.admin(bootstrap) as admin:
+        found = _described(admin, group_id)
+        # Before version 4, Kafka describes an unknown group as Dead.
+        is_new = found is None or found.state == "Dead"
+        is_share = share if found is None else found.type == "share"
+        if share and not is_share:
+            raise typer.BadParameter(f"group {group_id} exists, and is not a share group")
+        shared = admin.share_offsets(group_id) if found is not None and is_share else {}
+        if found is None or is_share:
+            committed = {p: o.start_offset for p, o in shared.items() if o.start_offset is not None}
+        else:
+            committed = admin.committed_offsets(group_id)
+        if all_topics and not is_new:
+            _refuse_hidden_topics(admin, group_id, is_share=is_share)
+        partitions = (
+            existing(admin, sorted({*committed, *shared}))
+            if all_topics
+            else _partitions(admin, topic or [])
+        )
+        if not partitions:
+            raise typer.BadParameter(
+                f"{_unknown_group(admin, group_id)} To create it, name the topics with --topic"
+                if is_new
+                else f"group {group_id} has committed no offsets; name the topics with --topic"
+            )
+        if is_new:
+            note(f"warning: {_unknown_group(admin, group_id)}")
+        logs = logs_of(admin, partitions)
+        if to_offset is not None and to_offset > (end := max(logs.ends.values(), default=0)):
+            with units.usage_errors("--to-offset"):
+                check_offset(to_offset, end)
+            note(f"warning: offset {to_offset} is beyond the log, so the group skips all records.")
+        to = ResetTarget(to_earliest, moment_ms, shift_by, to_offset)
+        plan = plan_reset(admin, logs, committed, to)
+        if found is not None and (reason := in_use(found)):
+            if execute:
+                raise typer.BadParameter(reason)
+            foresee_refusal(reason, dry_run=dry_run)
+        if execute and plan:
+            (admin.set_share_offsets if is_share else admin.set_offsets)(group_id, plan)
+    # A share group may have finished records above its start offset.
+    lags = {p: shared[p].lag if p in shared else logs.lag(p, committed.get(p)) for p in plan}
+    if json_output:
+        print_json(
+            {
+                "group": group_id,
+                "executed": execute,
+                "new_group": is_new,
+                "offsets": [
+                    {
+                        "topic": name,
+                        "partition": index,
+                        "current": committed.get((name, index)),
+                        "new": plan[name, index],
+                        "difference": _difference(plan, committed, (name, index)),
+                        "lag_before": lags[name, index],
+                        "lag": logs.lag((name, index), plan[name, index]),
+                    }
+                    for name, index in plan
+                ],
+            }
+        )
+        return
+    print_table(
+        ["Topic", "#Partition", "#Current", "#Lag", "#New", "#Difference", "#Lag then"],
+        [
+            [
+                name,
+                str(index),
+                number(committed.get((name, index))),
+                number(lags[name, index]),
+                str(new),
+                _signed(_difference(plan, committed, (name, index))),
+                number(logs.lag((name, index), new)),
+            ]
+            for (name, index), new in plan.items()
+        ],
+    )
+    if not execute:
+        action = "create the group" if is_new else "do it"
+        say(f"Nothing is changed yet: add --execute to {action}.")
+    elif is_new:
+        say(f"Created the new group {visible(group_id)}. If that was a mistake:")
+        say(f"  {visible(next_steps.command('group', 'delete', group_id, '--execute'))}")
+    else:
+        say("Done.")
+
+
+def delete_offsets(
+    group_id: GroupArgument,
+    topics: Annotated[
+        list[str],
+        typer.Argument(metavar="TOPIC[:P,P…]…", help="All partitions of the topic, or some."),
+    ],
+    dry_run: DryRunOption = False,
+    execute: ExecuteOption = False,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Delete a group's committed offsets for topics to which no member is subscribed.
+
+    A consumer that reads them again starts where auto.offset.reset says. Without --execute, the
+    command only shows the offsets. A share group must have no members, and deletes the offsets of
+    whole topics.
+
+    Examples:
+
+      ottla group delete-offsets payments orders
+
+      ottla group delete-offsets payments orders:0,1 --execute
+    """
+    execute = is_executed(dry_run, execute, by_default=False)
+    with common.admin(bootstrap) as admin:
+        is_share = _is_share_group(admin, group_id)
+        if is_share and any(":" in text for text in topics):
+            raise typer.BadParameter(
+                "a share group deletes the offsets of whole topics; leave out the partitions"
+            )
+        committed = offsets_of(admin, group_id, is_share=is_share)
+        chosen = _committed_in(committed, group_id, topics)
+        if execute and is_share:
+            admin.delete_share_offsets(group_id, sorted(set(topics)))
+        elif execute:
+            admin.delete_offsets(group_id, chosen)
+        elif reason := _reads_any(admin, group_id, {topic for topic, _ in chosen}):
+            foresee_refusal(reason, dry_run=dry_run)
+    if json_output:
+        print_json(
+            {
+                "group": group_id,
+                "executed": execute,
+                "offsets": [
+                    {"topic": name, "partition": index, "committed": committed[name, index]}
+                    for name, index in chosen
+                ],
+            }
+        )
+        return
+    print_table(
+        ["Topic", "#Partition", "#Start offset" if is_share else "#Committed"],
+        [[name, str(index), number(committed[name, index])] for name, index in chosen],
+    )
+    say("Deleted." if execute else "Nothing is deleted yet: add --execute to do it.")
+
+
+def offsets_of(
+    admin: Admin, group_id: str, *, is_share: bool
+) -> Mapping[TopicPartition, int | None]:
+    """Committed offsets, or the start offsets of a share group (None before the first fetch)."""
+    if is_share:
+        return {p: one.start_offset for p, one in admin.share_offsets(group_id).items()}
+    return admin.committed_offsets(group_id)
+
+
+# ---- refusals
+
+
+def in_use(group: GroupDescription) -> str | None:
+    """Why the group can be neither reset nor deleted, or None."""
+    if group.is_idle:
+        return None
+    return (
+        f"group {group.group_id} is {group.state} with {len(group.members)} members; stop its "
+        "consumers first"
+    )
+
+
+def _reads_any(admin: Admin, group_id: str, topics: set[str]) -> str | None:
+    """Why the offsets of these topics cannot be deleted, as far as the user may see the members."""
+    from ottla.core.errors import ProtocolError
+
+    with contextlib.suppress(ProtocolError):
+        group = admin.describe_group(group_id)
+        read = {topic for member in group.members for topic, _ in member.partitions}
+        if group.type == "share" or read & topics:
+            return in_use(group)
+    return None
+
+
+def _refuse_hidden_topics(admin: Admin, group_id: str, *, is_share: bool) -> None:
+    from ottla.client.administration.hidden import has_hidden_offsets
+    from ottla.core.errors import ErrorCode, ProtocolError
+
+    if has_hidden_offsets(admin.cluster, group_id, is_share=is_share):
+        raise ProtocolError(
+            ErrorCode.TOPIC_AUTHORIZATION_FAILED,
+            f"group {group_id} has offsets in topics that you may not describe, so nothing is "
+            "reset; ask for the right to read them, or name your topics with --topic",
+        )
+
+
+# ---- arguments
+
+
+def _is_share_group(admin: Admin, group_id: str) -> bool:
+    from ottla.core.errors import ErrorCode, ProtocolError
+
+    try:
+        found = _described(admin, group_id)
+    except ProtocolError as error:
+        if error.code is not ErrorCode.TOPIC_AUTHORIZATION_FAILED:
+            raise
+        # The members read a topic that the user may not see. The group's type is no secret.
+        return any(g.group_id == group_id and g.type == "share" for g in admin.list_groups())
+    return found is not None and found.type == "share"
+
+
+def _described(admin: Admin, group_id: str) -> GroupDescription | None:
+    """None for a group that does not exist yet."""
+    from ottla.core.errors import ErrorCode, ProtocolError
+
+    try:
+        found = admin.describe_group(group_id)
+    except ProtocolError as error:
+        if error.code is ErrorCode.GROUP_ID_NOT_FOUND:
+            return None
+        raise
+    return found
+
+
+def _partitions(admin: Admin, topics: list[str]) -> list[TopicPartition]:
+    """``TOPIC`` or ``TOPIC:0,1`` as partitions."""
+    found: list[TopicPartition] = []
+    for text in topics:
+        name, indexes = _topic_and_partitions(text)
+        if indexes is None:
+            indexes = [p.index for p in admin.describe_topic(name).partitions]
+        found += [(name, index) for index in indexes]
+    return sorted(set(found))
+
+
+def _topic_and_partitions(text: str) -> tuple[str, list[int] | None]:
+    """``TOPIC`` or ``TOPIC:0,1``; None stands for all partitions."""
+    name, colon, listed = text.partition(":")
+    if not colon:
+        return name, None
+    with contextlib.suppress(ConfigError):
+        if listed.strip():
+            return name, parse_partitions(listed, name, _PARTITIONS_MAX)
+    raise typer.BadParameter(f"'{text}': expected TOPIC:0,1 or TOPIC:0-9 with partition numbers")
+
+
+def _committed_in(
+    committed: Mapping[TopicPartition, int | None], group_id: str, topics: list[str]
+) -> list[TopicPartition]:
+    """The committed partitions that `topics` names. OttlaError: nothing is committed for one of
+    them."""
+    from ottla.core.errors import OttlaError
+
+    chosen: set[TopicPartition] = set()
+    for text in topics:
+        name, indexes = _topic_and_partitions(text)
+        if indexes is None:
+            indexes = [index for topic, index in committed if topic == name]
+        found = [(name, index) for index in indexes]
+        lacking = [str(index) for topic, index in found if (topic, index) not in committed]
+        if not found or lacking:
+            where = f"partitions {', '.join(lacking)} of topic" if lacking else "topic"
+            raise OttlaError(
+                f"group '{group_id}' has committed nothing for {where} '{name}'; "
+                f"to see what it has, run: {next_steps.command('group', 'describe', group_id)}"
+            )
+        chosen.update(found)
+    return sorted(chosen)
+
+
+def _moment_ms(text: str, *, execute: bool) -> int:
+    moment = units.moment(text, "--to-datetime")
+    units.note_reading(text, moment)
+    local = units.as_local_time(text)
+    if local is not None and (ahead := local.utcoffset()):
+        choice = (
+            f"write {local.replace(tzinfo=None).isoformat()}Z for UTC, or {local.isoformat()} for "
+            "the zone of this machine"
+        )
+        # Scripts for 0.2.0 mean local time. East of Greenwich, UTC would skip their records.
+        if execute and ahead.total_seconds() > 0:
+            raise typer.BadParameter(
+                f"'{text}' has no time zone, and as UTC it skips records after that local time; "
+                + choice,
+                param_hint="--to-datetime",
+            )
+        note(f"warning: the time has no zone; {choice}.")
+    if units.is_future(moment):
+        note("warning: the time is in the future, so the group skips all earlier records.")
+    return moment.timestamp_ms
+
+
+def _unknown_group(admin: Admin, group_id: str) -> str:
+    from difflib import get_close_matches
+
+    from ottla.core.errors import OttlaError
+
+    similar = []
+    with contextlib.suppress(OttlaError):
+        names = {one.group_id.lower(): one.group_id for one in admin.list_groups()}
+        similar = [f"'{names[one]}'" for one in get_close_matches(group_id.lower(), names)]
+    question = f" Did you mean {' or '.join(similar)}?" if similar else ""
+    return visible(f"group '{group_id}' does not exist.{question}")
+
+
+# ---- output
+
+
+def _difference(
+    plan: Mapping[TopicPartition, int],
+    committed: Mapping[TopicPartition, int],
+    partition: TopicPartition,
+) -> int | None:
+    """The new offset minus the committed one. None if nothing is committed."""
+    return plan[partition] - committed[partition] if partition in committed else None
+
+
+def _signed(value: int | None) -> str:
+    return "-" if value is None else f"{value:+d}"
+
+
+def number(value: int | None) -> str:
+    return "-" if value is None else str(value)
+
+
+def ends_of(admin: Admin, partitions: list[TopicPartition]) -> dict[TopicPartition, int]:
+    """The end offset of each partition, for programs that were written for 0.1.0."""
+    from ottla.client.model import OffsetSpec
+
+    listed = admin.list_offsets(dict.fromkeys(partitions, OffsetSpec.LATEST))
+    return {partition: one.offset or 0 for partition, one in listed.items()}

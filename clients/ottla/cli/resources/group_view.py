@@ -1,0 +1,266 @@
+"""`ottla group describe`: the members of a group of any type, and its progress."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any, Final
+
+from ottla.cli.options import common
+from ottla.cli.options.common import BootstrapOption, JsonOption
+from ottla.cli.resources.group_offsets import GroupArgument, number
+from ottla.cli.terminal.next_steps import command
+from ottla.cli.terminal.output import note, print_json, print_table, say, visible
+from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.health.lag import age_text
+
+if TYPE_CHECKING:
+    from ottla.client.admin import Admin
+    from ottla.client.inspection.group_progress import Progress
+    from ottla.client.model import GroupDescription, GroupMember
+
+Row = dict[str, Any]
+"""One partition, as --json prints it."""
+
+_TITLES: Final = {"share": "Share group", "streams": "Streams group"}
+
+
+def describe(
+    group_id: GroupArgument,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Show the state, the members and the lag of a group.
+
+    'Oldest' is the age of the oldest unread record, and 'Cause' says why a partition lags. A
+    partition without a commit counts from the start of its log. The command names each member that
+    holds partitions with lag, and has not fetched them for two minutes.
+
+    For a streams group, the command also shows the tasks of each member. For a share group, 'In
+    flight' counts the records that are locked for a member. 'Deliveries' counts the unfinished
+    records by how often they were delivered: '3x:2' means two records with three deliveries each.
+    Apache Kafka reports neither.
+
+    Examples:
+
+      ottla group describe payments
+
+      ottla group describe payments --json
+    """
+    from ottla.client.inspection.group_progress import positions_of, progress_of, total_lag
+    from ottla.client.inspection.stalled_members import REMEDY, stalled_members
+
+    with common.admin(bootstrap) as admin:
+        found = admin.describe_group(group_id)
+        is_share = found.type == "share"
+        progress = progress_of(admin, positions_of(admin, found))
+        stalled = stalled_members(admin.cluster, [(found, progress)])
+        unfetched = {key for one in stalled for key in one.partitions}
+        progress = [
+            replace(row, cause="not fetching") if row.key in unfetched else row for row in progress
+        ]
+        rows = _share_rows(admin, found, progress) if is_share else _committed_rows(progress)
+    total, is_partial = total_lag(progress)
+    if json_output:
+        print_json(
+            {
+                "group": found.group_id,
+                "type": found.type,
+                "state": found.state,
+                "protocol_type": found.protocol_type,
+                "protocol": found.protocol,
+                "coordinator": found.coordinator_id,
+                "lag": total,
+                "is_lag_partial": is_partial,
+                "members": [_member_json(member) for member in found.members],
+                "stalled_members": [
+                    {"member": one.member.member_id, "silent_ms": one.silent_ms} for one in stalled
+                ],
+                "offsets": rows,
+            }
+        )
+        return
+    lag = "unknown" if total is None and progress else lag_text(total or 0, is_partial=is_partial)
+    say(
+        f"{_TITLES.get(found.type, 'Group')} {visible(found.group_id)} is {found.state}"
+        + (f", protocol {visible(found.protocol)}" if found.protocol else "")
+        + f"; broker {found.coordinator_id} is the coordinator; total lag {lag}."
+    )
+    if found.members:
+        _print_members(found)
+    if is_share:
+        _print_share_rows(rows)
+    else:
+        _print_committed_rows(rows)
+    _explain(progress)
+    for one in stalled:
+        note(visible(f"The {one}; {REMEDY}."))
+
+
+def lag_text(total: int | None, *, is_partial: bool) -> str:
+    return f"at least {total}" if is_partial and total is not None else number(total)
+
+
+def _explain(progress: Sequence[Progress]) -> None:
+    from ottla.client.inspection.group_progress import CAUSES
+
+    for cause, meaning in CAUSES.items():
+        if any(row.cause == cause for row in progress):
+            note(f"{cause.capitalize()}: {meaning}.")
+    waiting = [row for row in progress if row.oldest_timestamp_ms is not None]
+    if waiting:
+        row = min(waiting, key=lambda row: row.oldest_timestamp_ms or 0)
+        place = ("--partition", str(row.partition), "--offset", str(row.oldest_offset))
+        note(f"The oldest unread record: {command('consume', row.topic, *place, '-n', '1')}")
+
+
+def _common_fields(row: Progress) -> Row:
+    return {
+        "log_start": row.log_start,
+        "log_end": row.log_end,
+        "lag": row.lag,
+        "oldest_offset": row.oldest_offset,
+        "oldest_timestamp": row.oldest_timestamp_ms,
+        "cause": row.cause,
+    }
+
+
+def _print_rows(columns: list[str], cells: list[list[str]], rows: list[Row]) -> None:
+    """Print the table, with the columns 'Oldest' and 'Cause' if they are not empty."""
+    now_ms = round(time.time() * 1000)
+    ages = [row["oldest_timestamp"] for row in rows]
+    more = {
+        "#Oldest": ["" if one is None else age_text(now_ms - one) for one in ages],
+        "Cause": [row["cause"] or "" for row in rows],
+    }
+    more = {name: texts for name, texts in more.items() if any(texts)}
+    print_table(
+        [*columns, *more],
+        [[*some, *(texts[at] for texts in more.values())] for at, some in enumerate(cells)],
+    )
+
+
+# ---- groups that commit offsets
+
+
+def _committed_rows(progress: Sequence[Progress]) -> list[Row]:
+    return [
+        {
+            "topic": row.topic,
+            "partition": row.partition,
+            "committed": row.offset,
+            **_common_fields(row),
+            "member": row.members[-1] if row.members else None,
+        }
+        for row in progress
+    ]
+
+
+def _print_committed_rows(rows: list[Row]) -> None:
+    numbers = ("partition", "committed", "log_end", "lag")
+    _print_rows(
+        ["Topic", "#Partition", "#Committed", "#Log end", "#Lag", "Member"],
+        [[r["topic"], *(number(r[key]) for key in numbers), r["member"] or ""] for r in rows],
+        rows,
+    )
+
+
+# ---- share groups
+
+
+def _share_rows(admin: Admin, found: GroupDescription, progress: Sequence[Progress]) -> list[Row]:
+    led = [row.key for row in progress if row.log_end is not None]
+    try:
+        in_flight = admin.records_in_flight(found.group_id, led)
+    except ProtocolError as error:
+        if error.code is not ErrorCode.GROUP_AUTHORIZATION_FAILED:
+            raise
+        name = visible(found.group_id)
+        note(f"To see records in flight, you need describe-configs on group:{name}.")
+        in_flight = {}
+    return [
+        {
+            "topic": row.topic,
+            "partition": row.partition,
+            "start_offset": row.offset,
+            **_common_fields(row),
+            "member_count": len(row.members),
+            "in_flight": in_flight[row.key].acquired if row.key in in_flight else None,
+            "delivery_counts": in_flight[row.key].delivery_counts if row.key in in_flight else None,
+        }
+        for row in progress
+    ]
+
+
+def _print_share_rows(rows: list[Row]) -> None:
+    numbers = {
+        "#Partition": "partition",
+        "#Start offset": "start_offset",
+        "#Log end": "log_end",
+        "#Lag": "lag",
+        "#Members": "member_count",
+        "#In flight": "in_flight",
+    }
+    _print_rows(
+        ["Topic", *numbers, "Deliveries"],
+        [
+            [
+                row["topic"],
+                *(number(row[key]) for key in numbers.values()),
+                _deliveries(row["delivery_counts"]),
+            ]
+            for row in rows
+        ],
+        rows,
+    )
+
+
+def _deliveries(counts: Mapping[int, int] | None) -> str:
+    if counts is None:
+        return "-"
+    return " ".join(f"{times}x:{records}" for times, records in sorted(counts.items()))
+
+
+# ---- members
+
+
+def _print_members(found: GroupDescription) -> None:
+    last = ["Active tasks", "Standby", "Warm-up"] if found.type == "streams" else ["#Partitions"]
+    print_table(
+        ["Member", "Instance", "Client", "Host", *last],
+        [
+            [m.member_id, m.instance_id or "", m.client_id, m.client_host, *_assigned(m)]
+            for m in found.members
+        ],
+    )
+
+
+def _assigned(member: GroupMember) -> list[str]:
+    tasks = member.tasks
+    if tasks is None:
+        return [str(len(member.partitions))]
+    return [" ".join(_task_names(some)) for some in (tasks.active, tasks.standby, tasks.warmup)]
+
+
+def _task_names(tasks: Iterable[tuple[str, int]]) -> list[str]:
+    """As Kafka Streams writes them in its log and in the names of its folders."""
+    return [f"{subtopology}_{index}" for subtopology, index in tasks]
+
+
+def _member_json(member: GroupMember) -> dict[str, Any]:
+    shown: dict[str, Any] = {
+        "member": member.member_id,
+        "instance": member.instance_id,
+        "client": member.client_id,
+        "host": member.client_host,
+        "partitions": [{"topic": t, "partition": p} for t, p in member.partitions],
+    }
+    if member.tasks is not None:
+        shown["process"] = member.tasks.process_id
+        shown["tasks"] = {
+            "active": _task_names(member.tasks.active),
+            "standby": _task_names(member.tasks.standby),
+            "warmup": _task_names(member.tasks.warmup),
+        }
+    return shown

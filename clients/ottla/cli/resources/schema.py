@@ -1,0 +1,366 @@
+"""`ottla schema`: the subjects and versions of the schema registry."""
+
+from __future__ import annotations
+
+import re
+import sys
+from enum import StrEnum
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any
+from urllib.parse import quote
+
+import typer
+
+from ottla.cli.options.common import BootstrapOption, JsonOption
+from ottla.cli.options.exclusive import exclude
+from ottla.cli.options.registry import RegistryOption, registry_of
+from ottla.cli.options.safeguards import (
+    DryRunOption,
+    ExecuteOption,
+    YesOption,
+    confirm,
+    is_executed,
+    must_ask,
+)
+from ottla.cli.terminal.output import (
+    flush,
+    note,
+    print_json,
+    print_table,
+    say,
+    suggest,
+    visible,
+    write,
+)
+from ottla.client.settings.target import find_target
+from ottla.schemas.readable import KIND_NAMES, readable
+
+if TYPE_CHECKING:
+    from ottla.schemas.client import RegistryClient
+
+app = typer.Typer(help="List, show, register, check and delete schemas.", no_args_is_help=True)
+
+REFUSED = 3
+"""The exit code of `check` for a schema that the registry would refuse."""
+_SOFT_DELETED = (40404, 40406)
+"""The registry's codes for a subject and for a version."""
+_MISSING_REFERENCE = re.compile(
+    r"add (?:it as )?a reference|Undefined (?:name|schema)|Unknown type"
+)
+"""In the errors of Ottla's registry, and of Avro's libraries in other registries."""
+
+
+class KindChoice(StrEnum):
+    AVRO = "avro"
+    JSON = "json"
+    PROTOBUF = "protobuf"
+
+
+def _named(subject: str | None) -> str | None:
+    if subject is not None and not subject.strip():  # an unset shell variable
+        raise typer.BadParameter("it cannot be empty")
+    return subject
+
+
+SubjectArgument = Annotated[
+    str,
+    typer.Argument(
+        callback=_named, help="Name of the subject. The values of a topic use TOPIC-value."
+    ),
+]
+FileArgument = Annotated[
+    Path, typer.Argument(help="File with the schema, or - for standard input.")
+]
+KindOption = Annotated[
+    KindChoice | None,
+    typer.Option(
+        "--type", case_sensitive=False, help="Default: what the file's name or content shows."
+    ),
+]
+ReferenceOption = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--reference",
+        "-r",
+        metavar="NAME=SUBJECT[:VERSION]",
+        help="Where a type, import or $ref of the schema is registered. Repeatable. A Protobuf "
+        "import needs none if a subject has its name.",
+    ),
+]
+NormalizeOption = Annotated[
+    bool, typer.Option("--normalize", help="Ignore the order of what has no order in the schema.")
+]
+
+
+def _reached(subject: str, found: str) -> str:
+    """Return the subject that the registry has used, and report if an alias led to it."""
+    if found != subject.removeprefix(":.:"):
+        note(visible(f"Subject {subject} is an alias of {found}."))
+    return found
+
+
+@app.command("list")
+def list_schemas(
+    subject: Annotated[
+        str | None, typer.Argument(callback=_named, help="List the versions of this subject.")
+    ] = None,
+    registry: RegistryOption = None,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """List the subjects with their latest version, or the versions of one subject."""
+    client = registry_of(find_target(bootstrap), registry)
+    if subject is None:
+        found = [*client.schemas(latestOnly=True, aliases=True)]
+    else:
+        name = _reached(subject, client.version(subject).subject)
+        found = [one for one in client.schemas(subjectPrefix=name) if one.subject == name]
+    found.sort(key=lambda one: (one.subject, one.version))
+    if json_output:
+        print_json(
+            [
+                {"subject": one.subject, "version": one.version, "id": one.id, "type": one.kind}
+                | ({"aliases": one.fields["aliases"]} if one.fields.get("aliases") else {})
+                for one in found
+            ]
+        )
+    elif found:
+        rows = [
+            (one.subject, str(one.version), str(one.id), KIND_NAMES.get(one.kind, one.kind))
+            for one in found
+        ]
+        print_table(["Subject", "#Version", "#Id", "Type"], rows)
+        for one in found:
+            for alias in one.fields.get("aliases") or ():
+                say(visible(f"Subject {alias} is an alias of {one.subject}."))
+    else:
+        suggest("There are no subjects; 'ottla schema register SUBJECT FILE' adds one.")
+
+
+@app.command()
+def show(
+    subject: Annotated[
+        str | None, typer.Argument(callback=_named, help="Name of the subject.")
+    ] = None,
+    version: Annotated[int | None, typer.Option(min=1, help="Default: the latest.")] = None,
+    schema_id: Annotated[
+        str | None,
+        typer.Option("--id", metavar="ID", help="Show the schema with this id or GUID instead."),
+    ] = None,
+    registry: RegistryOption = None,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Print a schema. Its version, id and references go to standard error.
+
+    Examples:
+
+      ottla schema show orders-value > order.avsc
+
+      ottla schema show --id 7
+    """
+    exclude({"SUBJECT": subject is not None, "--id": schema_id is not None})
+    exclude({"--version": version is not None, "--id": schema_id is not None})
+    if subject is None and not schema_id:
+        raise typer.BadParameter("name a subject, or a schema with --id")
+    client = registry_of(find_target(bootstrap), registry)
+    if schema_id:
+        found = client.by_id(int(schema_id) if schema_id.isdecimal() else schema_id)
+        place = f"Id {schema_id}"
+    else:
+        one = client.version(subject or "", version)
+        _reached(subject or "", one.subject)
+        found, place = {**one.fields}, f"Version {one.version} of {one.subject}, id {one.id}"
+    kind = found["schemaType"] = str(found.get("schemaType") or "AVRO")
+    if json_output:
+        print_json(found)
+        return
+    note(visible(f"{place}, {KIND_NAMES.get(kind, kind)}."))
+    for used in found.get("references") or ():
+        note(visible(f"Reference: {used['name']}={used['subject']}:{used['version']}"))
+    text = readable(kind, str(found.get("schema", "")))
+    if sys.stdout.isatty():
+        say(text)
+    else:
+        write(text.encode(errors="backslashreplace") + b"\n")
+        flush()
+
+
+@app.command()
+def register(
+    subject: SubjectArgument,
+    file: FileArgument,
+    kind: KindOption = None,
+    reference: ReferenceOption = None,
+    normalize: NormalizeOption = False,
+    dry_run: DryRunOption = False,
+    execute: ExecuteOption = False,
+    registry: RegistryOption = None,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Register a schema as the next version of a subject, unless the subject has it already.
+
+    Examples:
+
+      ottla schema register orders-value order.avsc
+
+      ottla schema register orders-value order.avsc --reference shop.Address=address:2
+    """
+    from ottla.cli.resources.schema_files import read_schema
+    from ottla.schemas.client import RegistryError
+
+    is_real = is_executed(dry_run, execute, by_default=True)
+    client = registry_of(find_target(bootstrap), registry)
+    body = read_schema(client, file, kind and kind.name, reference or [], subject)
+    if not is_real:
+        if not _check(client, subject, body, None, normalize=normalize, json_output=json_output):
+            raise typer.Exit(1)
+        note("Nothing was changed.")
+        return
+    path = ("subjects", subject, "versions")
+    try:
+        found = client.object("POST", *path, body=body, normalize=normalize)
+    except RegistryError as error:
+        raise RegistryError(_with_option(str(error)), error.status, error.code) from None
+    if not found.get("version"):  # older registries return only the id
+        found = client.object("POST", "subjects", subject, body=body, normalize=normalize)
+    subject = _reached(subject, str(found.get("subject") or subject.removeprefix(":.:")))
+    if json_output:
+        print_json({"subject": subject, "version": found.get("version"), "id": found.get("id")})
+    else:
+        place = f"version {found.get('version')} of {subject}"
+        say(visible(f"The schema is {place}, and has the id {found.get('id')}."))
+
+
+@app.command()
+def check(
+    subject: SubjectArgument,
+    file: FileArgument,
+    kind: KindOption = None,
+    reference: ReferenceOption = None,
+    normalize: NormalizeOption = False,
+    version: Annotated[
+        int | None,
+        typer.Option(
+            min=1, help="Compare with this version. Default: as the subject's level demands."
+        ),
+    ] = None,
+    registry: RegistryOption = None,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Check that a schema is valid and compatible, without registering it.
+
+    The exit code is 0 if it is, and 3 if the registry would refuse it. It is 1 if the file cannot
+    be read or the registry cannot be asked. A new subject accepts any valid schema.
+
+    Example, for the CI of a pull request:
+
+      ottla schema check orders-value order.avsc --cluster production
+    """
+    from ottla.cli.resources.schema_files import read_schema
+
+    client = registry_of(find_target(bootstrap), registry)
+    body = read_schema(client, file, kind and kind.name, reference or [], subject)
+    if not _check(client, subject, body, version, normalize=normalize, json_output=json_output):
+        raise typer.Exit(REFUSED)
+
+
+def _check(
+    client: RegistryClient,
+    subject: str,
+    body: dict[str, Any],
+    version: int | None,
+    *,
+    normalize: bool,
+    json_output: bool,
+) -> bool:
+    from ottla.schemas.client import SUBJECT_NOT_FOUND, RegistryError
+
+    is_new = False
+    try:
+        _reached(subject, client.version(subject, version).subject)
+    except RegistryError as error:
+        if error.code != SUBJECT_NOT_FOUND or version is not None:
+            raise
+        is_new = True
+    path = ("compatibility", "subjects", subject, "versions", *([str(version)] if version else []))
+    try:
+        found = client.object("POST", *path, body=body, verbose=True, normalize=normalize)
+    except RegistryError as error:
+        if error.status != 422:
+            raise
+        found = {"messages": [str(error)]}
+    is_compatible = found.get("is_compatible") is True
+    reasons = [_with_option(str(one)) for one in found.get("messages") or ()]
+    if json_output:
+        print_json(
+            {"subject": subject, "compatible": is_compatible, "new": is_new, "reasons": reasons}
+        )
+    elif not is_compatible:
+        lines = [f"Subject {subject} would refuse the schema:", *(f"  {one}" for one in reasons)]
+        say("\n".join(map(visible, lines)))
+    elif is_new:
+        say(visible(f"The schema is valid. There is no subject {subject} yet to compare it with."))
+    else:
+        say(visible(f"The schema is compatible with {subject}."))
+    return is_compatible
+
+
+def _with_option(refusal: str) -> str:
+    """A registry does not know the options of this command."""
+    is_missing = _MISSING_REFERENCE.search(refusal)
+    return f"{refusal} (use --reference NAME=SUBJECT[:VERSION])" if is_missing else refusal
+
+
+@app.command()
+def delete(
+    subject: SubjectArgument,
+    version: Annotated[int | None, typer.Option(min=1, help="Default: all versions.")] = None,
+    permanent: Annotated[
+        bool,
+        typer.Option(
+            "--permanent",
+            help="Also remove the schemas, so that their records cannot be decoded any more.",
+        ),
+    ] = False,
+    yes: YesOption = False,
+    dry_run: DryRunOption = False,
+    execute: ExecuteOption = False,
+    registry: RegistryOption = None,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Delete a subject or one version. Consumers still find its schemas by id."""
+    from ottla.schemas.client import RegistryError
+
+    is_real = is_executed(dry_run, execute, by_default=True)
+    client = registry_of(find_target(bootstrap), registry)
+    if target := client.alias_target(subject):  # other registries would delete the target
+        raise RegistryError(
+            f"subject {subject!r} is an alias of {target!r}, so nothing is deleted; name that "
+            f"subject, or first remove the alias with DELETE {client.url}/config/"
+            f"{quote(subject, safe=':')}"
+        )
+    path = ("subjects", subject, *(("versions", version) if version else ()))
+    if version:
+        client.call("GET", *path, deleted=permanent)
+    versions = [version] if version else client.call("GET", *path, "versions", deleted=permanent)
+    what = f"version{'s' * (len(versions) > 1)} {', '.join(map(str, versions))} of {subject}"
+    if is_real:
+        if permanent and must_ask(yes):
+            confirm([f"Records that use {what} cannot be decoded afterwards."], "Delete")
+        try:
+            client.call("DELETE", *path)  # a registry demands this before a permanent deletion
+        except RegistryError as error:
+            if not permanent or error.code not in _SOFT_DELETED:
+                raise
+        if permanent:
+            client.call("DELETE", *path, permanent=True)
+    if json_output:
+        print_json(
+            {"subject": subject, "versions": versions, "permanent": permanent, "executed": is_real}
+        )
+    else:
+        say(visible(f"{'Deleted' if is_real else 'Would delete'} {what}{' for good' * permanent}."))

@@ -1,0 +1,386 @@
+"""`ottla topic create | list | describe | add-partitions`. topic_deletion.py has the others."""
+
+from __future__ import annotations
+
+from dataclasses import asdict
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from ottla.cli.options import common
+from ottla.cli.options.common import BootstrapOption, JsonOption, TopicArgument
+from ottla.cli.options.safeguards import DryRunOption, ExecuteOption, is_executed
+from ottla.cli.options.units import setting_value
+from ottla.cli.resources import topic_deletion
+from ottla.cli.resources.topic_deletion import NamesArgument
+from ottla.cli.terminal.output import note, print_json, print_table, say, suggest, visible
+
+if TYPE_CHECKING:
+    from ottla.client.admin import Admin
+    from ottla.client.model import (
+        ConfigEntry,
+        CreatedTopic,
+        NewTopic,
+        PartitionDescription,
+        TopicDescription,
+    )
+
+app = typer.Typer(no_args_is_help=True)
+
+
+@app.callback()
+def topic() -> None:
+    """Create, list, describe, grow, delete and undelete topics, or delete their oldest records."""
+
+
+@app.command()
+def create(
+    names: NamesArgument,
+    partitions: Annotated[
+        int | None,
+        typer.Option("--partitions", "-p", min=1, help="Default: the cluster's default."),
+    ] = None,
+    replication_factor: Annotated[
+        int | None,
+        typer.Option(
+            "--replication-factor",
+            "-r",
+            min=1,
+            help="Replicas of each partition. Default: the cluster's default.",
+        ),
+    ] = None,
+    config: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--config",
+            "-c",
+            metavar="KEY=VALUE",
+            help="A setting of the topic, for example retention.ms=7d. Repeatable.",
+        ),
+    ] = None,
+    if_not_exists: Annotated[
+        bool, typer.Option("--if-not-exists", help="Do nothing if the topic exists.")
+    ] = False,
+    dry_run: DryRunOption = False,
+    execute: ExecuteOption = False,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Create topics.
+
+    Examples:
+
+      ottla topic create orders
+
+      ottla topic create orders --partitions 6 --replication-factor 3
+
+      ottla topic create audit -p 1 -c cleanup.policy=compact -c min.insync.replicas=2
+    """
+    from ottla.client.model import NewTopic
+    from ottla.core.errors import ErrorCode, ProtocolError
+    from ottla.core.identifiers import NIL_UUID, topic_name_fault, uuid_text
+
+    execute = is_executed(dry_run, execute, by_default=True)
+    configs = dict(_config(text) for text in config or [])
+    for name in names:
+        fault = topic_name_fault(name)
+        if fault is not None:
+            raise typer.BadParameter(f"'{name}' is not a legal topic name: {fault}")
+    results: list[dict[str, Any]] = []
+    failure: ProtocolError | None = None
+    with common.admin(bootstrap) as admin:
+        for name in names:
+            new = NewTopic(name, partitions or -1, replication_factor or -1, configs)
+            try:
+                (created,) = admin.create_topics([new], validate_only=not execute)
+                # After a lost response, the client accepts "exists already", which has no numbers.
+                is_assumed = created.partitions < 0 and created.topic_id == NIL_UUID
+                if execute and is_assumed and not _exists_as(admin, new):
+                    raise ProtocolError(
+                        ErrorCode.TOPIC_ALREADY_EXISTS, f"topic '{name}' exists already"
+                    )
+            except ProtocolError as error:
+                exists = error.code is ErrorCode.TOPIC_ALREADY_EXISTS
+                if not (exists and if_not_exists):
+                    failure = error
+                    break
+                results.append({"name": name, "created": False})
+                if not json_output:
+                    say(f"Topic {name} exists already.")
+                continue
+            results.append(
+                {
+                    "name": name,
+                    "created": execute,
+                    "topic_id": uuid_text(created.topic_id),
+                    "partitions": created.partitions,
+                    "replication_factor": created.replication_factor,
+                }
+            )
+            if not json_output:
+                done = f"Created topic {name}" if execute else f"Topic {name} could be created"
+                say(f"{done}{_numbers(created)}.")
+    if json_output:
+        print_json(results)
+    if failure is not None:
+        raise failure
+
+
+@app.command(name="list")
+def list_topics(
+    internal: Annotated[
+        bool, typer.Option("--internal", help="Also list internal topics.")
+    ] = False,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+    deleted: Annotated[
+        bool, typer.Option("--deleted", help="List the topics that can be undeleted instead.")
+    ] = False,
+) -> None:
+    """List all topics.
+
+    Examples:
+
+      ottla topic list
+
+      ottla topic list --internal --json
+
+      ottla topic list --deleted
+    """
+    with common.admin(bootstrap) as admin:
+        if deleted:
+            topic_deletion.list_deleted(admin, json_output=json_output)
+            return
+        topics = admin.list_topics(internal=internal)
+    if json_output:
+        print_json([_topic_json(found) for found in topics])
+    elif topics:
+        print_table(
+            ["Topic", "#Partitions", "#Replicas", "Health"],
+            [
+                [
+                    found.name,
+                    str(len(found.partitions)),
+                    str(found.replication_factor),
+                    _health(found),
+                ]
+                for found in topics
+            ],
+        )
+    else:
+        suggest("There are no topics; 'ottla topic create NAME' creates one.")
+
+
+@app.command()
+def describe(
+    names: NamesArgument,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Show the partitions of topics with their leaders, replicas, offsets and settings.
+
+    Examples:
+
+      ottla topic describe orders
+
+      ottla topic describe orders payments --json
+    """
+    with common.admin(bootstrap) as admin:
+        topics = admin.describe_topics(names)
+        details = [(found, _ends(admin, found), _own_configs(admin, found)) for found in topics]
+        mirrors = {one.name: of for one in topics if (of := admin.mirror_of(one.name))}
+    if json_output:
+        print_json(
+            [
+                {
+                    **_topic_json(found),
+                    "configs": {entry.name: entry.value for entry in configs},
+                    **({"mirror": asdict(mirrors[found.name])} if found.name in mirrors else {}),
+                    "partitions": [
+                        _partition_json(partition, ends.get(partition.index))
+                        for partition in found.partitions
+                    ],
+                }
+                for found, ends, configs in details
+            ]
+        )
+        return
+    for found, ends, configs in details:
+        say(f"Topic {found.name}: {_health(found)}")
+        if mirror := mirrors.get(found.name):
+            say(visible(f"  A read-only copy by the link '{mirror.link}': {mirror.state}"))
+        for entry in configs:
+            say(visible(f"  {entry.name}={entry.value}"))
+        print_table(
+            ["#Partition", "#Leader", "Replicas", "In sync", "#Begins", "#Ends"],
+            [
+                [
+                    str(partition.index),
+                    "none" if partition.leader_id is None else str(partition.leader_id),
+                    _ids(partition.replicas),
+                    _ids(partition.isr),
+                    *(str(end) for end in ends.get(partition.index, ("?", "?"))),
+                ]
+                for partition in found.partitions
+            ],
+        )
+
+
+@app.command(name="add-partitions")
+def add_partitions(
+    name: TopicArgument,
+    add: Annotated[
+        int | None,
+        typer.Option("--add", metavar="N", min=1, help="Add this number of partitions."),
+    ] = None,
+    total: Annotated[
+        int | None,
+        typer.Option(
+            "--total",
+            metavar="N",
+            min=1,
+            help="Add partitions until the topic has this number. Safe to repeat.",
+        ),
+    ] = None,
+    dry_run: DryRunOption = False,
+    execute: ExecuteOption = False,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Add partitions to a topic. They cannot be removed again.
+
+    Records stay where they are, but most keys get another partition. A consumer can therefore
+    receive a key's new records before its old ones.
+
+    Examples:
+
+      ottla topic add-partitions orders --total 12
+
+      ottla topic add-partitions orders --add 2 --dry-run
+    """
+    from ottla.core.errors import OttlaError
+
+    execute = is_executed(dry_run, execute, by_default=True)
+    if (add is None) == (total is None):
+        raise typer.BadParameter("give either --add N for N more partitions, or --total N")
+    with common.admin(bootstrap) as admin:
+        found = admin.describe_topic(name)
+        before = len(found.partitions)
+        after = total or before + (add or 0)
+        if found.internal:
+            raise OttlaError(
+                f"topic '{name}' is internal: with more partitions, the brokers would not find "
+                "what they have stored in it"
+            )
+        if after < before:
+            raise OttlaError(
+                f"topic '{name}' has {before} partitions, and none can be removed; "
+                f"--add {after} adds {after} more"
+            )
+        if execute and after > before:
+            admin.create_partitions(name, after)
+    if json_output:
+        print_json(
+            {"name": name, "partitions_before": before, "partitions": after, "executed": execute}
+        )
+    elif after == before:
+        say(f"Topic {name} has {before} partition{'' if before == 1 else 's'} already.")
+    else:
+        verb = "has" if execute else "would have"
+        say(f"Topic {name} {verb} {after} partitions instead of {before}.")
+        note("Records stay where they are. New records of a key may go to another partition.")
+
+
+delete = app.command()(topic_deletion.delete)
+delete_records = app.command(name="delete-records")(topic_deletion.delete_records)
+app.command()(topic_deletion.undelete)
+
+
+def _config(text: str) -> tuple[str, str]:
+    name, separator, value = text.partition("=")
+    if not separator or not name.strip():
+        raise typer.BadParameter(f"expected KEY=VALUE, not '{text}'", param_hint="--config")
+    name = name.strip()
+    return name, setting_value(name, value.strip())
+
+
+def _exists_as(admin: Admin, new: NewTopic) -> bool:
+    found = admin.describe_topic(new.name)
+    settings = {one.name: one.value for one in _own_configs(admin, found)} if new.configs else {}
+    return (
+        new.partitions in (-1, len(found.partitions))
+        and new.replication_factor in (-1, found.replication_factor)
+        and new.configs.items() <= settings.items()
+    )
+
+
+def _numbers(created: CreatedTopic) -> str:
+    if created.partitions < 0:
+        return ""  # an old broker does not report them
+    noun = "partition" if created.partitions == 1 else "partitions"
+    return f": {created.partitions} {noun}, replication factor {created.replication_factor}"
+
+
+def _ids(brokers: tuple[int, ...]) -> str:
+    return ", ".join(str(broker) for broker in brokers) or "none"
+
+
+def _health(found: TopicDescription) -> str:
+    leaderless = sum(partition.leader_id is None for partition in found.partitions)
+    behind = sum(partition.under_replicated for partition in found.partitions)
+    if leaderless:
+        return f"{leaderless} of {len(found.partitions)} without leader"
+    if behind:
+        return f"{behind} of {len(found.partitions)} under-replicated"
+    return "in sync"
+
+
+def _ends(admin: Admin, found: TopicDescription) -> dict[int, tuple[int | None, int | None]]:
+    """The first and the next offset of each partition that has a leader."""
+    from ottla.client.model import OffsetSpec
+
+    led = [p.index for p in found.partitions if p.leader_id is not None]
+    if not led:
+        return {}
+    first = admin.list_offsets({(found.name, index): OffsetSpec.EARLIEST for index in led})
+    last = admin.list_offsets({(found.name, index): OffsetSpec.LATEST for index in led})
+    return {
+        index: (first[found.name, index].offset, last[found.name, index].offset) for index in led
+    }
+
+
+def _own_configs(admin: Admin, found: TopicDescription) -> list[ConfigEntry]:
+    """The settings that are set for this topic itself."""
+    from ottla.client.configs import ConfigResource, ResourceKind
+
+    entries = admin.describe_configs(ConfigResource(ResourceKind.TOPIC, found.name))
+    return [entry for entry in entries if entry.source == "topic"]
+
+
+def _topic_json(found: TopicDescription) -> dict[str, Any]:
+    from ottla.core.identifiers import uuid_text
+
+    return {
+        "name": found.name,
+        "topic_id": uuid_text(found.topic_id),
+        "internal": found.internal,
+        "partition_count": len(found.partitions),
+        "replication_factor": found.replication_factor,
+        "leaderless_partitions": sum(p.leader_id is None for p in found.partitions),
+        "under_replicated_partitions": sum(p.under_replicated for p in found.partitions),
+    }
+
+
+def _partition_json(
+    partition: PartitionDescription, ends: tuple[int | None, int | None] | None
+) -> dict[str, Any]:
+    first, last = ends or (None, None)
+    return {
+        "partition": partition.index,
+        "leader": partition.leader_id,
+        "leader_epoch": partition.leader_epoch,
+        "replicas": list(partition.replicas),
+        "isr": list(partition.isr),
+        "log_start_offset": first,
+        "end_offset": last,
+    }

@@ -1,0 +1,486 @@
+"""`ottla topic delete | delete-records | undelete`, and `ottla topic list --deleted`."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import TYPE_CHECKING, Annotated, Any, Final
+
+import typer
+
+from ottla.cli.options import common, units
+from ottla.cli.options.common import BootstrapOption, JsonOption, TopicArgument
+from ottla.cli.options.safeguards import (
+    DryRunOption,
+    ExecuteOption,
+    YesOption,
+    confirm,
+    is_executed,
+    must_ask,
+)
+from ottla.cli.terminal.output import fail, note, print_json, print_table, say
+from ottla.core.text.positions import time_text
+
+if TYPE_CHECKING:
+    from ottla.client.admin import Admin
+    from ottla.client.connections.leaders import TopicPartition
+    from ottla.core.extensions.deleted_topics import UndeletableTopic
+
+LOOK_SECONDS: Final = 3.0
+"""For requests that only add to a question or a check."""
+LEADERS_SECONDS: Final = 10.0
+"""How long an undeletion waits until all partitions can be read."""
+_INTERNAL_TOPICS: Final = {
+    "__consumer_offsets": "all groups and their committed offsets",
+    "__transaction_state": "the state of all transactions",
+    "__share_group_state": "the progress of all share groups",
+}
+_SCHEMAS: Final = "the schema registry, whose ids the records of other topics need"
+
+IdOption = Annotated[
+    str | None,
+    typer.Option(
+        "--id",
+        metavar="ID",
+        help="Which deleted topic of this name, as 'ottla topic list --deleted' shows it.",
+    ),
+]
+NamesArgument = Annotated[list[str], typer.Argument(metavar="TOPIC", help="One or more topics.")]
+
+
+def delete(
+    names: NamesArgument,
+    if_exists: Annotated[
+        bool, typer.Option("--if-exists", help="Do nothing if the topic does not exist.")
+    ] = False,
+    dry_run: DryRunOption = False,
+    execute: ExecuteOption = False,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+    purge: Annotated[
+        bool,
+        typer.Option(
+            "--purge",
+            help="Keep nothing for an undeletion. Also for a topic that is deleted already.",
+        ),
+    ] = False,
+    topic_id: IdOption = None,
+    yes: YesOption = False,
+) -> None:
+    """Delete topics with all their records.
+
+    On a terminal, the command shows what it deletes and asks first. Internal topics, the audit
+    topic and the schema registry's topic need --execute.
+
+    Examples:
+
+      ottla topic delete orders
+
+      ottla topic delete orders payments --if-exists --yes
+
+      ottla topic delete orders --purge
+    """
+    from ottla.core.errors import ErrorCode, ProtocolError
+
+    if topic_id is not None and not (purge and len(names) == 1):
+        raise typer.BadParameter("--id needs --purge and one topic")
+    is_explicit, execute = execute, is_executed(dry_run, execute, by_default=True)
+    results: list[dict[str, Any]] = []
+    failure: ProtocolError | None = None
+    with common.admin(bootstrap) as admin:
+        if execute and not is_explicit:
+            _refuse_internal(bootstrap, names)
+        deleted = _deleted_already(admin, names, topic_id) if purge else {}
+        if not execute or must_ask(yes):
+            _note_stopped_copies(bootstrap, names)
+        if execute and must_ask(yes):
+            confirm(_topics_to_go(admin, bootstrap, names, deleted), "Purge" if purge else "Delete")
+        for name in names:
+            try:
+                if not execute:
+                    if name not in deleted:
+                        admin.describe_topic(name)
+                        _check_policy(bootstrap, name, only_records=False)
+                elif name in deleted:
+                    admin.purge_topic(deleted[name])
+                else:
+                    _delete(admin, name, purge=purge)
+            except ProtocolError as error:
+                missing = error.code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+                if not (missing and if_exists):
+                    failure = error
+                    break
+                results.append({"name": name, "deleted": False})
+                if not json_output:
+                    say(f"Topic {name} does not exist.")
+                continue
+            results.append({"name": name, "deleted": execute})
+            if not json_output:
+                done = "purged" if purge else "deleted"
+                say(
+                    f"{done.title()} topic {name}." if execute else f"Topic {name} would be {done}."
+                )
+        if execute and not (purge or json_output):
+            _note_undeletable(bootstrap, {one["name"] for one in results if one["deleted"]})
+    if json_output:
+        print_json(results)
+    if failure is not None:
+        raise failure
+
+
+def _delete(admin: Admin, name: str, *, purge: bool) -> None:
+    topic_id = admin.describe_topic(name).topic_id if purge else None
+    admin.delete_topic(name)
+    for topic in admin.list_deleted_topics() if purge else ():
+        if topic.topic_id == topic_id:
+            admin.purge_topic(topic)
+
+
+def _deleted_already(
+    admin: Admin, names: Sequence[str], topic_id: str | None
+) -> dict[str, UndeletableTopic]:
+    """The deleted topics that --purge means. Without an id, a name means the topic that exists."""
+    deleted = admin.list_deleted_topics()
+    if topic_id is not None:
+        return {names[0]: _chosen(deleted, names[0], topic_id)}
+    gone = {topic.name for topic in deleted} - {t.name for t in admin.list_topics(internal=True)}
+    return {name: _chosen(deleted, name, None) for name in names if name in gone}
+
+
+def _topics_to_go(
+    admin: Admin,
+    bootstrap: str | None,
+    names: Sequence[str],
+    deleted: Mapping[str, UndeletableTopic],
+) -> Iterator[str]:
+    existing = {topic.name: topic for topic in admin.list_topics(internal=True)}
+    for name in names:
+        if name in deleted:
+            yield f"Topic {name}, deleted at {_time(deleted[name].deleted_timestamp_ms)}"
+        elif name in existing:
+            count, size = len(existing[name].partitions), "an unknown number of records"
+            with _looking(bootstrap) as quick:
+                size = f"up to {_counted(_record_count(quick, name, count), 'record')}"
+            yield f"Topic {name}: {_counted(count, 'partition')}, {size}, and the groups' offsets"
+
+
+def _note_stopped_copies(bootstrap: str | None, names: Sequence[str]) -> None:
+    from ottla.core.mirror import STOPPED
+
+    for name in names:
+        with _looking(bootstrap) as admin:
+            if (mirror := admin.mirror_of(name)) and mirror.state == STOPPED:
+                note(f"Topic {name} is a stopped copy. Its source may no longer have its records.")
+
+
+def _note_undeletable(bootstrap: str | None, names: set[str]) -> None:
+    with _looking(bootstrap) as admin:
+        for name, topic in {one.name: one for one in admin.list_deleted_topics()}.items():
+            if name in names:
+                until = _time(topic.until_timestamp_ms)
+                note(
+                    f"'ottla topic undelete {name}' brings it back until {until}, unless a disk "
+                    "is full or becomes full."
+                )
+
+
+def delete_records(
+    name: TopicArgument,
+    before: Annotated[
+        str,
+        typer.Option(
+            "--before",
+            metavar="OFFSET|TIME",
+            help="The first offset to keep, or a time such as -7d or '2026-01-31 12:00' (UTC). "
+            "'end' deletes all committed records.",
+        ),
+    ],
+    partition: Annotated[
+        list[int] | None,
+        typer.Option(
+            "--partition",
+            min=0,
+            help="Repeatable. Default: all partitions, if --before is a time or 'end'.",
+        ),
+    ] = None,
+    dry_run: DryRunOption = False,
+    execute: ExecuteOption = False,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+    yes: YesOption = False,
+) -> None:
+    """Delete the oldest records of a topic, but keep the topic.
+
+    This cannot be undone. On a terminal, the command shows what it deletes and asks first.
+
+    Examples:
+
+      ottla topic delete-records orders --before end
+
+      ottla topic delete-records orders --partition 2 --before 1000
+
+      ottla topic delete-records orders --before -7d --dry-run
+    """
+    from ottla.client.model import OffsetSpec
+
+    is_explicit, execute = execute, is_executed(dry_run, execute, by_default=True)
+    place = units.end_position(before, "--before")
+    whole = place.kind == "latest"
+    if place.kind == "offset" and not partition:
+        raise typer.BadParameter("an offset belongs to one partition: choose it with --partition")
+    if place.moment is not None:
+        units.note_reading(before, place.moment)
+        if units.is_future(place.moment):
+            raise typer.BadParameter(f"'{before}' is in the future; 'end' deletes all records")
+    offset = OffsetSpec.LATEST if place.offset is None else place.offset
+    with common.admin(bootstrap) as admin:
+        indexes = partition or [p.index for p in admin.describe_topic(name).partitions]
+        wanted: dict[TopicPartition, int] = {(name, index): offset for index in indexes}
+        if place.moment is not None:
+            # The ends come first, so that a record that arrives after the search is kept.
+            ends = admin.deletable_ends(wanted)
+            found = admin.list_offsets(dict.fromkeys(wanted, place.moment.timestamp_ms))
+            wanted = {
+                key: ends[key] if one.offset is None else min(one.offset, ends[key])
+                for key, one in found.items()
+            }
+        if execute and not is_explicit and name not in _INTERNAL_TOPICS:  # brokers refuse those
+            _refuse_internal(bootstrap, [name])
+        if execute and must_ask(yes):
+            ranges = _ranges(admin, wanted)
+            lines = (
+                f"Partition {index} of {name}: offsets {one.start} to {one.stop - 1}"
+                for (_, index), one in sorted(ranges.items())
+                if one
+            )
+            confirm(lines, "Delete these records for good")
+            if whole:  # records that arrive during the question were not shown
+                wanted = {key: one.stop for key, one in ranges.items()}
+        if execute:
+            kept = admin.delete_records(wanted)
+        else:
+            kept = {key: one.stop for key, one in _ranges(admin, wanted).items()}
+            _check_policy(bootstrap, name, only_records=True)
+            if beyond := [key[1] for key, end in kept.items() if wanted[key] > end]:
+                fail(f"offset {offset} is beyond the end of partition {beyond[0]} of {name}")
+                raise typer.Exit(1)
+    if json_output:
+        print_json(
+            [
+                {"topic": name, "partition": index, "low_watermark": kept[name, index]}
+                for index in sorted(indexes)
+            ]
+        )
+        return
+    for index in sorted(indexes):
+        begins = "begins" if execute else "would begin"
+        say(f"Partition {index} of {name} {begins} at offset {kept[name, index]}.")
+
+
+def _check_policy(bootstrap: str | None, name: str, *, only_records: bool) -> None:
+    """The dry run, which Kafka's deletions lack. It needs the right to describe the settings."""
+    from ottla.client.configs import ConfigResource, ResourceKind
+    from ottla.core.configs.topic_configs import DELETION_PROTECTION
+    from ottla.core.errors import ErrorCode, ProtocolError
+    from ottla.core.extensions.archive_names import MIRROR_SETTING
+
+    values = None
+    with _looking(bootstrap) as admin:
+        keys = [DELETION_PROTECTION, "cleanup.policy", MIRROR_SETTING]
+        entries = admin.describe_configs(ConfigResource(ResourceKind.TOPIC, name), keys)
+        values = {one.name: (one.value or "").strip().lower() for one in entries}
+    reason = None
+    if values is None:
+        note(f"warning: the settings of {name} cannot be read, and may forbid the deletion.")
+    elif values.get(DELETION_PROTECTION) == "true":
+        reason = f"is protected by {DELETION_PROTECTION}"
+    elif only_records and MIRROR_SETTING in values:
+        reason = "is a mirror's read-only copy"
+    elif only_records and values.get("cleanup.policy") == "compact":
+        reason = "has a cleanup.policy without delete"
+    if reason is not None:
+        raise ProtocolError(ErrorCode.POLICY_VIOLATION, f"topic '{name}' {reason}")
+
+
+def _ranges(admin: Admin, before: Mapping[TopicPartition, int]) -> dict[TopicPartition, range]:
+    """The offsets that each partition has below those in `before`."""
+    from ottla.client.model import OffsetSpec
+
+    first = admin.list_offsets(dict.fromkeys(before, OffsetSpec.EARLIEST))
+    last = admin.deletable_ends(before)
+    ranges = {}
+    for key, offset in before.items():
+        start, end = first[key].offset or 0, last[key]
+        stop = end if offset == OffsetSpec.LATEST else min(max(offset, start), end)
+        ranges[key] = range(start, stop)
+    return ranges
+
+
+def _record_count(admin: Admin, name: str, partition_count: int) -> int:
+    """The number of offsets, which includes transaction markers and compacted records."""
+    from ottla.client.model import OffsetSpec
+
+    everything = {(name, index): OffsetSpec.LATEST for index in range(partition_count)}
+    return sum(map(len, _ranges(admin, everything).values()))
+
+
+def undelete(
+    name: TopicArgument,
+    topic_id: IdOption = None,
+    new_name: Annotated[
+        str | None,
+        typer.Option("--as", metavar="NAME", help="Another name, if a new topic has the old one."),
+    ] = None,
+    dry_run: DryRunOption = False,
+    execute: ExecuteOption = False,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Bring back a deleted topic with its records, its settings and the offsets of its groups.
+
+    This is possible for the time that the controllers' setting ottla.topic.undelete.ms gives. The
+    exit code is 1 if a partition cannot be read afterwards.
+
+    Examples:
+
+      ottla topic undelete orders
+
+      ottla topic undelete orders --as orders-before
+    """
+    from ottla.core.identifiers import uuid_text
+
+    execute = is_executed(dry_run, execute, by_default=True)
+    with common.admin(bootstrap) as admin:
+        topic = _chosen(admin.list_deleted_topics(), name, topic_id)
+        name = new_name or name
+        created = admin.undelete_topic(topic, name, validate_only=not execute)
+        # After a lost response, the client accepts "exists already", also for another topic.
+        is_assumed = execute and created.topic_id != topic.topic_id
+        if is_assumed and admin.describe_topic(name).topic_id != topic.topic_id:
+            fail(f"another topic has the name '{name}'; choose a new name with --as")
+            raise typer.Exit(1)
+        fault = _check_undeleted(admin, bootstrap, name, topic.partition_count) if execute else None
+    if json_output:
+        print_json({"name": name, "topic_id": uuid_text(topic.topic_id), "undeleted": execute})
+    else:
+        done = f"Undeleted topic {name}" if execute else f"Topic {name} could be undeleted"
+        say(f"{done}: {_counted(topic.partition_count, 'partition')}.")
+    if fault is not None:
+        fail(fault)
+        raise typer.Exit(1)
+
+
+def _check_undeleted(admin: Admin, bootstrap: str | None, name: str, count: int) -> str | None:
+    """Wait until the partitions can be read. Returns why some cannot, or None."""
+    with _looking(bootstrap, LEADERS_SECONDS) as patient:
+        _record_count(patient, name, count)
+        _note_open_transactions(bootstrap, name, count)
+        return None
+    leaderless = [
+        one.index for one in admin.describe_topic(name).partitions if one.leader_id is None
+    ]
+    if not leaderless:
+        return f"the leaders of {name} do not respond yet: see 'ottla topic describe {name}'"
+    return (
+        f"the partitions {leaderless} of {name} have no leader, because no live broker has all "
+        "their records. Start the brokers that are down. If all run, the folders are gone, for "
+        "example because a disk filled; to continue with what is left, run 'ottla leader elect "
+        f"--topic {name} --unclean'"
+    )
+
+
+def _note_open_transactions(bootstrap: str | None, name: str, count: int) -> None:
+    with _looking(bootstrap) as admin:
+        producers = admin.describe_producers([(name, index) for index in range(count)])
+        if admin.find_hanging_transactions(producers, 0):
+            note(
+                f"Transactions are open in {name} that no coordinator will end. Consumers "
+                "with read_committed wait for them: run 'ottla txn find-hanging --topic "
+                f"{name} --older-than 0'."
+            )
+
+
+def list_deleted(admin: Admin, *, json_output: bool) -> None:
+    from ottla.core.identifiers import uuid_text
+
+    topics = admin.list_deleted_topics()
+    if json_output:
+        print_json([topic.as_json() for topic in topics])
+    elif topics:
+        print_table(
+            ["Topic", "Id", "#Partitions", "Deleted", "Kept until"],
+            [
+                [
+                    topic.name,
+                    uuid_text(topic.topic_id),
+                    str(topic.partition_count),
+                    _time(topic.deleted_timestamp_ms),
+                    _time(topic.until_timestamp_ms),
+                ]
+                for topic in topics
+            ],
+        )
+    else:
+        say("No topic can be undeleted.")
+
+
+def _chosen(
+    deleted: Iterable[UndeletableTopic], name: str, topic_id: str | None
+) -> UndeletableTopic:
+    from ottla.core.errors import ErrorCode, ProtocolError
+    from ottla.core.identifiers import uuid_text
+
+    by_id = {uuid_text(topic.topic_id): topic for topic in deleted if topic.name == name}
+    found = [topic for text, topic in by_id.items() if topic_id in (None, text)]
+    if len(found) == 1:
+        return found[0]
+    if not by_id:
+        raise ProtocolError(
+            ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
+            f"no deleted topic '{name}' is kept: the cluster keeps one only for the time in the "
+            "controllers' setting ottla.topic.undelete.ms, and only if it is not purged",
+        )
+    choices = ", ".join(
+        f"--id {text} (deleted at {_time(topic.deleted_timestamp_ms)})"
+        for text, topic in by_id.items()
+    )
+    raise ProtocolError(ErrorCode.INVALID_REQUEST, f"choose a deleted topic '{name}': {choices}")
+
+
+def _refuse_internal(bootstrap: str | None, names: Sequence[str]) -> None:
+    from ottla.client.configs import ConfigResource, ResourceKind
+
+    contents = {**_INTERNAL_TOPICS, "_schemas": _SCHEMAS}
+    with _looking(bootstrap) as admin:
+        for broker in admin.describe_cluster().brokers[:1]:
+            for entry in admin.describe_configs(
+                ConfigResource(ResourceKind.BROKER, str(broker.broker_id))
+            ):
+                if entry.name == "audit.log.topic" and entry.value:
+                    contents[entry.value] = "the audit log"
+                elif entry.name == "http.schemas.topic" and entry.value:
+                    contents[entry.value] = _SCHEMAS
+    for name in names:
+        if name in contents:
+            fail(f"topic '{name}' contains {contents[name]}: nothing is deleted without --execute")
+            raise typer.Exit(1)
+
+
+@contextlib.contextmanager
+def _looking(bootstrap: str | None, seconds: float = LOOK_SECONDS) -> Iterator[Admin]:
+    """An admin client for requests that may fail: the block then ends without an error."""
+    from ottla.core.errors import OttlaError
+
+    with contextlib.suppress(OttlaError), common.admin(bootstrap, seconds) as admin:
+        yield admin
+
+
+def _counted(count: int, noun: str) -> str:
+    return f"{count:,} {noun}{'' if count == 1 else 's'}"
+
+
+def _time(timestamp_ms: int) -> str:
+    return time_text(timestamp_ms // 1000 * 1000)
+
+
+NameArgument = TopicArgument  # its name in 0.3.0

@@ -1,0 +1,301 @@
+"""`ottla txn list | describe | producers | find-hanging | abort`."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from ottla.cli.options import common
+from ottla.cli.options.common import BootstrapOption, JsonOption
+from ottla.cli.options.safeguards import DryRunOption, ExecuteOption, is_executed
+from ottla.cli.options.units import offset, seconds
+from ottla.cli.terminal.output import print_json, print_table, say, suggest, visible
+
+if TYPE_CHECKING:
+    from ottla.client.admin import Admin
+    from ottla.client.transactions import ActiveProducer
+
+app = typer.Typer(no_args_is_help=True)
+
+OLDER_SECONDS = 900.0
+"""The longest time for which a transaction may be open by default (transaction.max.timeout.ms)."""
+
+TopicOption = Annotated[
+    str | None, typer.Option("--topic", metavar="TOPIC", help="Default: all topics.")
+]
+PartitionOption = Annotated[
+    int | None, typer.Option("--partition", min=0, help="Default: all partitions of the topic.")
+]
+RequiredTopicOption = Annotated[str, typer.Option("--topic", metavar="TOPIC")]
+
+
+@app.callback()
+def txn() -> None:
+    """Show transactions, and abort hanging ones."""
+
+
+@app.command(name="list")
+def list_(
+    state: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--state",
+            metavar="STATE",
+            help="Only transactions in this state, for example Ongoing. Repeatable.",
+        ),
+    ] = None,
+    longer_than: Annotated[
+        float,
+        typer.Option(
+            "--longer-than",
+            parser=seconds,
+            metavar="SECONDS",
+            help="Only transactions open for longer than this, for example 60 or 15m.",
+        ),
+    ] = 0,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """List the transactional ids of all brokers.
+
+    Examples:
+
+      ottla txn list
+
+      ottla txn list --state Ongoing --longer-than 60
+    """
+    duration_ms = round(longer_than * 1000) or -1
+    with common.admin(bootstrap) as admin:
+        found = admin.list_transactions(state or [], duration_ms)
+    if json_output:
+        print_json(
+            [
+                {
+                    "transactional_id": one.transactional_id,
+                    "coordinator": one.coordinator_id,
+                    "producer_id": one.producer_id,
+                    "state": one.state,
+                }
+                for one in found
+            ]
+        )
+        return
+    print_table(
+        ["Transactional id", "#Coordinator", "#Producer id", "State"],
+        [
+            [one.transactional_id, str(one.coordinator_id), str(one.producer_id), one.state]
+            for one in found
+        ],
+    )
+
+
+@app.command()
+def describe(
+    transactional_id: Annotated[str, typer.Argument(metavar="TRANSACTIONAL_ID")],
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Show the transaction of a transactional id.
+
+    Example:
+
+      ottla txn describe transfers-1
+    """
+    with common.admin(bootstrap) as admin:
+        one = admin.describe_transaction(transactional_id)
+    if json_output:
+        print_json(
+            {
+                "transactional_id": one.transactional_id,
+                "coordinator": one.coordinator_id,
+                "producer_id": one.producer_id,
+                "producer_epoch": one.producer_epoch,
+                "state": one.state,
+                "timeout_ms": one.timeout_ms,
+                "start_timestamp_ms": one.start_timestamp_ms,
+                "partitions": [{"topic": t, "partition": p} for t, p in one.partitions],
+            }
+        )
+        return
+    since = "" if one.start_timestamp_ms is None else f" since {_time(one.start_timestamp_ms)}"
+    say(
+        f"{visible(transactional_id)} is {one.state}{since}; producer {one.producer_id}, epoch "
+        f"{one.producer_epoch}; time-out {one.timeout_ms} ms; broker {one.coordinator_id} "
+        "is the coordinator."
+    )
+    if one.partitions:
+        print_table(["Topic", "#Partition"], [[t, str(p)] for t, p in sorted(one.partitions)])
+
+
+@app.command()
+def producers(
+    topic: RequiredTopicOption,
+    partition: PartitionOption = None,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Show the producers that the leaders of a topic's partitions know.
+
+    Example:
+
+      ottla txn producers --topic orders --partition 0
+    """
+    with common.admin(bootstrap) as admin:
+        found = _producers(admin, topic, partition)
+    _print_producers(found, json_output=json_output)
+
+
+@app.command(name="find-hanging")
+def find_hanging(
+    topic: TopicOption = None,
+    partition: PartitionOption = None,
+    older_than: Annotated[
+        float,
+        typer.Option(
+            "--older-than",
+            parser=seconds,
+            metavar="SECONDS",
+            help=(
+                "Only transactions without a record for this long. Use at least the "
+                "longest transaction timeout."
+            ),
+        ),
+    ] = OLDER_SECONDS,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Find open transactions that no coordinator will end.
+
+    Consumers with read_committed wait for them.
+
+    Example:
+
+      ottla txn find-hanging --topic orders
+    """
+    with common.admin(bootstrap) as admin:
+        found = _producers(admin, topic, partition)
+        hanging = admin.find_hanging_transactions(found, round(older_than * 1000))
+    _print_producers(hanging, json_output=json_output)
+    if not json_output:
+        suggest(
+            f"{len(hanging)} hang; 'ottla txn abort' ends one."
+            if hanging
+            else "No transaction hangs."
+        )
+
+
+@app.command()
+def abort(
+    topic: RequiredTopicOption,
+    partition: Annotated[int, typer.Option("--partition", min=0)],
+    start_offset: Annotated[
+        int,
+        typer.Option(
+            "--start-offset",
+            metavar="OFFSET",
+            parser=offset,
+            help="First offset of the transaction, as 'ottla txn find-hanging' shows it.",
+        ),
+    ],
+    dry_run: DryRunOption = False,
+    execute: ExecuteOption = False,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Abort a hanging transaction in one partition.
+
+    Example:
+
+      ottla txn abort --topic orders --partition 0 --start-offset 17 --execute
+    """
+    from ottla.client.transactions import has_hidden_owner
+    from ottla.core.errors import ErrorCode, ProtocolError
+
+    execute = is_executed(dry_run, execute, by_default=False)
+    with common.admin(bootstrap) as admin:
+        found = [
+            producer
+            for producer in _producers(admin, topic, partition)
+            if producer.transaction_start_offset == start_offset
+        ]
+        if not found:
+            raise ProtocolError(
+                ErrorCode.INVALID_TXN_STATE,
+                f"no open transaction of {topic}-{partition} begins at offset {start_offset}; "
+                "'ottla txn producers' shows those that are open",
+            )
+        if mirror := admin.mirror_of(topic):
+            raise ProtocolError(
+                ErrorCode.INVALID_TXN_STATE,
+                f"the link '{mirror.link}' has copied this transaction; end it at the source",
+            )
+        if not admin.find_hanging_transactions(found, 0):
+            raise ProtocolError(
+                ErrorCode.INVALID_TXN_STATE,
+                f"producer {found[0].producer_id}'s coordinator knows this transaction and will "
+                "end it; this command only aborts hanging ones",
+            )
+        if has_hidden_owner(admin.cluster, found[0].producer_id):
+            raise ProtocolError(
+                ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
+                f"producer {found[0].producer_id} may still commit this transaction; to check "
+                "that it hangs, you need the right to describe its transactional id",
+            )
+        if execute:
+            admin.abort_transaction(found[0])
+    _print_producers(found, json_output=json_output)
+    if not json_output:
+        say("Aborted." if execute else "Nothing is changed yet: add --execute to abort it.")
+
+
+def _producers(admin: Admin, topic: str | None, partition: int | None) -> list[ActiveProducer]:
+    if partition is not None and topic is None:
+        raise typer.BadParameter("a partition belongs to a topic: name it with --topic")
+    topics = admin.list_topics(internal=True) if topic is None else [admin.describe_topic(topic)]
+    wanted = [
+        (one.name, p.index)
+        for one in topics
+        for p in one.partitions
+        if partition is None or p.index == partition
+    ]
+    return admin.describe_producers(wanted)
+
+
+def _print_producers(found: list[ActiveProducer], *, json_output: bool) -> None:
+    if json_output:
+        print_json([_json(one) for one in found])
+        return
+    print_table(
+        ["Topic", "#Partition", "#Producer id", "#Epoch", "#Open since offset", "Last record"],
+        [
+            [
+                one.topic,
+                str(one.partition),
+                str(one.producer_id),
+                str(one.producer_epoch),
+                "-" if one.transaction_start_offset is None else str(one.transaction_start_offset),
+                _time(one.last_timestamp_ms),
+            ]
+            for one in found
+        ],
+    )
+
+
+def _json(one: ActiveProducer) -> dict[str, Any]:
+    return {
+        "topic": one.topic,
+        "partition": one.partition,
+        "producer_id": one.producer_id,
+        "producer_epoch": one.producer_epoch,
+        "coordinator_epoch": one.coordinator_epoch,
+        "last_timestamp_ms": one.last_timestamp_ms,
+        "transaction_start_offset": one.transaction_start_offset,
+    }
+
+
+def _time(timestamp_ms: int) -> str:
+    if timestamp_ms < 0:
+        return "-"
+    return datetime.fromtimestamp(timestamp_ms / 1000, UTC).isoformat(timespec="seconds")

@@ -1,0 +1,1 @@
+"""The commands for users, rights, quotas and certificates."""

@@ -1,0 +1,436 @@
+"""`ottla acl allow | deny | list | remove | test`."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from typing import TYPE_CHECKING, Annotated, Final
+
+import typer
+
+from ottla.cli.options import common
+from ottla.cli.options.common import BootstrapOption, JsonOption
+from ottla.cli.options.safeguards import DryRunOption, ExecuteOption, is_executed
+from ottla.cli.terminal.output import note, print_json, print_table, say, suggest, visible
+from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
+
+if TYPE_CHECKING:
+    from ottla.client.admin import Admin
+    from ottla.core.security.acls import Acl, AclPermission
+    from ottla.core.security.authorization import AccessRules, Decision
+
+app = typer.Typer(no_args_is_help=True)
+
+DENIED: Final = 1
+GROUPS_SHOWN_MAX: Final = 10
+
+PrincipalArgument = Annotated[
+    str,
+    typer.Argument(
+        metavar="PRINCIPAL",
+        help="User:NAME, Group:NAME for the members of a group of users, or User:* for everyone.",
+    ),
+]
+OperationsArgument = Annotated[
+    str,
+    typer.Argument(
+        metavar="OPERATION",
+        help="read, write, create, delete, alter, describe, alter-configs and so on, several with "
+        "commas, or all. 'produce' and 'consume' mean what a producer or a consumer needs.",
+    ),
+]
+ResourcesArgument = Annotated[
+    list[str],
+    typer.Argument(
+        metavar="RESOURCE…",
+        help="topic:NAME, group:NAME, transactional-id:NAME, subject:NAME, cluster, "
+        "delegation-token:ID or user:NAME. The name * means all.",
+    ),
+]
+PrefixOption = Annotated[
+    bool, typer.Option("--prefix", help="For all resources whose name begins with NAME.")
+]
+HostsOption = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--host",
+        metavar="ADDRESS",
+        help="Only for clients from this address or range, such as 10.0.0.0/8. Repeatable.",
+    ),
+]
+
+
+@app.callback()
+def acl() -> None:
+    """Control what each user may do.
+
+    An entry that denies comes before all that allow. Nobody may do what no entry allows, except for
+    the super users of the brokers.
+    """
+
+
+@app.command()
+def allow(
+    principal: PrincipalArgument,
+    operations: OperationsArgument,
+    resources: ResourcesArgument,
+    prefix: PrefixOption = False,
+    host: HostsOption = None,
+    dry_run: DryRunOption = False,
+    execute: ExecuteOption = False,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Allow operations on resources.
+
+    Examples:
+
+      ottla acl allow User:alice read topic:orders
+
+      ottla acl allow User:alice produce topic:orders
+
+      ottla acl allow User:alice consume topic:orders group:billing
+
+      ottla acl allow User:alice produce topic:orders subject:orders-value
+
+      ottla acl allow Group:payments produce topic:payments- --prefix
+
+      ottla acl allow User:shop produce topic:orders transactional-id:shop- --prefix
+    """
+    from ottla.core.security.acls import AclPermission
+
+    execute = is_executed(dry_run, execute, by_default=True)
+    added = _entries(AclPermission.ALLOW, principal, operations, resources, host, prefix=prefix)
+    _add(added, execute, bootstrap, json_output)
+
+
+@app.command()
+def deny(
+    principal: PrincipalArgument,
+    operations: OperationsArgument,
+    resources: ResourcesArgument,
+    prefix: PrefixOption = False,
+    host: HostsOption = None,
+    dry_run: DryRunOption = False,
+    execute: ExecuteOption = False,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Deny operations on resources, whatever other entries allow.
+
+    Example:
+
+      ottla acl deny User:alice write topic:orders
+    """
+    from ottla.core.security.acl_words import CONSUME, PRODUCE
+    from ottla.core.security.acls import AclPermission
+
+    execute = is_executed(dry_run, execute, by_default=True)
+    if operations in (PRODUCE, CONSUME):
+        raise typer.BadParameter("deny single operations, such as write or read")
+    added = _entries(AclPermission.DENY, principal, operations, resources, host, prefix=prefix)
+    _add(added, execute, bootstrap, json_output)
+
+
+@app.command(name="list")
+def list_acls(
+    principal: Annotated[
+        str | None, typer.Option("--principal", metavar="PRINCIPAL", help="Only of this principal.")
+    ] = None,
+    resource: Annotated[
+        str | None,
+        typer.Option(
+            "--resource",
+            metavar="RESOURCE",
+            help="Only entries that apply to this resource, such as topic:orders.",
+        ),
+    ] = None,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """List access control entries.
+
+    Examples:
+
+      ottla acl list
+
+      ottla acl list --resource topic:orders
+    """
+    from ottla.core.security.acl_words import Resource, as_json, parse_principal, parse_resource
+    from ottla.core.security.acls import AclFilter, PatternType
+
+    try:
+        who = None if principal is None else parse_principal(principal)
+        of = None if resource is None else parse_resource(resource)
+    except ValueError as error:
+        raise typer.BadParameter(str(error)) from None
+    wanted = AclFilter(principal=who)
+    if of is not None:
+        wanted = AclFilter(of.type, PatternType.MATCH, of.name, who)
+    with common.admin(bootstrap) as admin:
+        entries = admin.describe_acls(wanted)
+    if json_output:
+        print_json([as_json(one) for one in entries])
+    elif entries:
+        entries.sort(key=lambda one: (one.principal, one.resource, one.name, one.operation))
+        print_table(
+            ["Principal", "Permission", "Operation", "Resource", "Pattern", "Host"],
+            [
+                [
+                    one.principal,
+                    as_json(one)["permission"],
+                    as_json(one)["operation"],
+                    str(Resource(one.resource, one.name)),
+                    as_json(one)["pattern"],
+                    one.host,
+                ]
+                for one in entries
+            ],
+        )
+    else:
+        suggest("There are no such entries; 'ottla acl allow' adds one.")
+
+
+@app.command()
+def remove(
+    principal: Annotated[
+        str,
+        typer.Argument(
+            metavar="PRINCIPAL", help="User:NAME, Group:NAME, or 'any' for all principals."
+        ),
+    ],
+    operations: Annotated[
+        str, typer.Argument(metavar="[OPERATION]", help="As for 'allow'. Default: any.")
+    ] = "any",
+    resources: Annotated[
+        list[str] | None,
+        typer.Argument(metavar="[RESOURCE…]", help="As for 'allow'. Default: all resources."),
+    ] = None,
+    prefix: Annotated[
+        bool, typer.Option("--prefix", help="Remove entries that were added with --prefix.")
+    ] = False,
+    host: HostsOption = None,
+    dry_run: DryRunOption = False,
+    execute: ExecuteOption = False,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Remove entries, both those that allow and those that deny, and show them.
+
+    Examples:
+
+      ottla acl remove User:alice read topic:orders
+
+      ottla acl remove User:alice --dry-run
+
+      ottla acl remove any any topic:orders
+    """
+    from ottla.core.security.acl_words import ANY, as_json, command, filters, parse_resource
+
+    execute = is_executed(dry_run, execute, by_default=True)
+    if not resources and (operations != ANY or principal == ANY or prefix):
+        raise typer.BadParameter("name the resources, such as topic:orders")
+    try:
+        chosen = [parse_resource(text) for text in resources or ()]
+        wanted = filters(principal, operations, chosen, host or [], prefix=prefix)
+    except ValueError as error:
+        raise typer.BadParameter(str(error)) from None
+    with common.admin(bootstrap) as admin:
+        if execute:
+            found = admin.delete_acls(wanted)
+        else:
+            found = [one for one in admin.describe_acls() if any(f.matches(one) for f in wanted)]
+    if not found:
+        raise ConfigError("no entry matches; 'ottla acl list' shows all")
+    if json_output:
+        print_json({"removed" if execute else "would_remove": [as_json(one) for one in found]})
+    for one in () if json_output else found:
+        say(f"{'Removed' if execute else 'Would remove'}: {visible(command(one))}")
+
+
+@app.command(name="test")
+def decide(
+    principal: PrincipalArgument,
+    operations: OperationsArgument,
+    resources: ResourcesArgument,
+    host: Annotated[
+        str,
+        typer.Option(
+            "--host",
+            metavar="ADDRESS",
+            help="Address of the client. Default: an address that no entry names.",
+        ),
+    ] = "*",
+    token_groups: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--member-of",
+            metavar="GROUP",
+            help="A group that the user's OAuth token names. Repeatable. The groups that the "
+            "cluster assigns to the user always count.",
+        ),
+    ] = None,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Say whether a user may do something, and which entry or group decides.
+
+    The exit code is 0 if everything is allowed, else 1.
+
+    Examples:
+
+      ottla acl test User:alice read topic:orders
+
+      ottla acl test User:alice consume topic:orders group:billing --host 10.0.0.7
+
+      ottla acl test User:alice write topic:payments --member-of payments
+    """
+    from ottla.core.security.acl_words import as_json, command, each_operation, question
+    from ottla.core.security.acls import GROUP_PREFIX, AclPermission
+    from ottla.core.security.authorization import Decision, Rule
+
+    asked = each_operation(
+        _entries(AclPermission.ALLOW, principal, operations, resources, [host], prefix=False)
+    )
+    with common.admin(bootstrap) as admin:
+        rules = _rules(admin)
+        kind, _, name = asked[0].principal.partition(":")
+        accounts = admin.describe_accounts([name]) if kind == "User" else []
+    groups = {one.removeprefix(GROUP_PREFIX) for one in token_groups or ()}
+    groups.update(*(one.groups for one in accounts))
+    if any(one.is_cut_off for one in accounts):
+        decisions = [(one, Decision(False, Rule.CUT_OFF)) for one in asked]
+    else:
+        decisions = [(one, _decide(rules, one, groups)) for one in asked]
+    if json_output:
+        print_json(
+            [
+                {
+                    **as_json(one),
+                    "permission": "allow" if decision.is_allowed else "deny",
+                    "rule": decision.rule.name.lower().replace("_", "-"),
+                    "entry": None if decision.acl is None else as_json(decision.acl),
+                    "group": decision.group,
+                }
+                for one, decision in decisions
+            ]
+        )
+    else:
+        for one, decision in decisions:
+            result = "allowed" if decision.is_allowed else "denied"
+            reason = decision.reason if decision.acl is None else command(decision.acl)
+            say(visible(f"{result}: {question(one)} ({reason})"))
+        if rules is not None and kind == "User":
+            _note_other_groups(rules, decisions, groups)
+    if not all(decision.is_allowed for _, decision in decisions):
+        raise typer.Exit(DENIED)
+
+
+def _note_other_groups(
+    rules: AccessRules, decisions: Sequence[tuple[Acl, Decision]], groups: set[str]
+) -> None:
+    """Name the groups that would change a decision. Only a token tells whether it has them."""
+    from ottla.core.security.authorization import Rule
+
+    for verb, is_allowed in (("deny", True), ("allow", False)):
+        asked = [
+            one
+            for one, decision in decisions
+            if decision.is_allowed == is_allowed and decision.rule is not Rule.CUT_OFF
+        ]
+        others = [
+            f"'{group}'"
+            for group in sorted(rules.named_groups() - groups)
+            if any(_decide(rules, one, groups | {group}).is_allowed != is_allowed for one in asked)
+        ]
+        if others:
+            names = ", ".join(others[:GROUPS_SHOWN_MAX])
+            names += ", …" if len(others) > GROUPS_SHOWN_MAX else ""
+            note(
+                visible(
+                    f"These groups would {verb} it: {names}. If the user's token names one, "
+                    "letter by letter, add --member-of."
+                )
+            )
+
+
+def _rules(admin: Admin) -> AccessRules | None:
+    """The rules by which the brokers decide. None: they have no authorizer."""
+    from ottla.client.configs import ConfigResource, ResourceKind
+    from ottla.core.security.authorization import AccessRules
+
+    try:
+        acls = admin.describe_acls()
+    except ProtocolError as error:
+        if error.code is ErrorCode.SECURITY_DISABLED:
+            return None
+        raise
+    try:
+        broker = admin.describe_cluster().brokers[0]
+        entries = admin.describe_configs(ConfigResource(ResourceKind.BROKER, str(broker.broker_id)))
+    except ProtocolError:
+        note("The settings of the brokers cannot be read: super.users is ignored.")
+        entries = []
+    settings = {entry.name: entry.value or "" for entry in entries}
+    return AccessRules(
+        acls,
+        super_users=[one.strip() for one in settings.get("super.users", "").split(";")],
+        allow_if_no_acl=settings.get("allow.everyone.if.no.acl.found") == "true",
+    )
+
+
+def _decide(rules: AccessRules | None, asked: Acl, groups: Collection[str]) -> Decision:
+    from ottla.core.security.acls import CLUSTER_NAME, Operation, ResourceType
+    from ottla.core.security.authorization import Decision, Rule
+
+    if rules is None:
+        return Decision(True, Rule.NO_AUTHORIZER)
+    client = rules.client(asked.principal, asked.host, groups)
+    if asked.operation is Operation.CREATE and asked.resource is ResourceType.TOPIC:
+        # A client that may create in the cluster may create every topic.
+        decision = client.decide(Operation.CREATE, ResourceType.CLUSTER, CLUSTER_NAME)
+        if decision.is_allowed:
+            return decision
+    return client.decide(asked.operation, asked.resource, asked.name)
+
+
+def _entries(
+    permission: AclPermission,
+    principal: str,
+    operations: str,
+    resources: Sequence[str],
+    hosts: Sequence[str] | None,
+    *,
+    prefix: bool,
+) -> list[Acl]:
+    from ottla.core.security.acl_words import entries, parse_principal, parse_resource
+    from ottla.core.security.acls import WILDCARD
+    from ottla.core.security.authorization import host_fault
+
+    for host in hosts or ():
+        if fault := host_fault(host):
+            raise typer.BadParameter(fault, param_hint="--host")
+    try:
+        return entries(
+            permission,
+            parse_principal(principal),
+            operations,
+            [parse_resource(text) for text in resources],
+            hosts or [WILDCARD],
+            prefix=prefix,
+        )
+    except ValueError as error:
+        raise typer.BadParameter(str(error)) from None
+
+
+def _add(acls: list[Acl], execute: bool, bootstrap: str | None, json_output: bool) -> None:
+    from ottla.core.security.acl_words import as_json, command, never_matches
+
+    for reason in dict.fromkeys(filter(None, map(never_matches, acls))):
+        note(f"warning: {reason}.")
+    if execute:
+        with common.admin(bootstrap) as admin:
+            admin.create_acls(acls)
+    if json_output:
+        print_json({"added" if execute else "would_add": [as_json(one) for one in acls]})
+    for one in () if json_output else acls:
+        say(f"{'Added' if execute else 'Would add'}: {command(one)}")

@@ -1,0 +1,314 @@
+"""`ottla certs create | renew | revoke | list`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any, TypeVar
+
+import typer
+
+from ottla.cli.options.common import JsonOption
+from ottla.cli.options.safeguards import DryRunOption, ExecuteOption, is_executed
+from ottla.cli.terminal.output import print_json, print_table, say
+from ottla.core.addresses import Address
+from ottla.core.certificates.names import (
+    CLIENT_AUTHORITY,
+    NODE_AUTHORITY,
+    REVOKED,
+    NodeNames,
+    first_duplicate,
+    parse_client,
+    parse_node,
+)
+from ottla.core.errors import ConfigError
+from ottla.core.system.operating_system import require_posix
+
+if TYPE_CHECKING:
+    from ottla.core.certificates.folder import CertificateFolder
+
+app = typer.Typer(no_args_is_help=True)
+
+CLIENT_PORT = 9092
+DAYS_MAX = 36_500
+Parsed = TypeVar("Parsed")
+
+OutOption = Annotated[
+    Path, typer.Option("--out", "-o", help="Folder of the authority and its certificates.")
+]
+DaysOption = Annotated[
+    int,
+    typer.Option("--days", min=1, max=DAYS_MAX, help="Days for which certificates are valid."),
+]
+AuthorityDaysOption = Annotated[
+    int,
+    typer.Option(
+        "--authority-days", min=1, max=DAYS_MAX, help="Days for which an authority is valid."
+    ),
+]
+
+
+@app.callback()
+def certs() -> None:
+    """Create, renew, revoke and list the certificates of nodes and clients."""
+
+
+@app.command()
+def create(
+    node: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--node",
+            metavar="[ID=]NAME[,NAME…]",
+            help="A node with the DNS names and IP addresses at which others connect to it. ID is "
+            "its node.id. Default: the number at the end of the first name.",
+        ),
+    ] = None,
+    client: Annotated[
+        list[str] | None, typer.Option("--client", metavar="NAME", help="A client.")
+    ] = None,
+    out: OutOption = Path("certs"),
+    days: DaysOption = 365,
+    authority_days: AuthorityDaysOption = 3650,
+    dry_run: DryRunOption = False,
+    execute: ExecuteOption = False,
+    json_output: JsonOption = False,
+) -> None:
+    """Create certificates for nodes and clients, and print the settings that use them.
+
+    The first call also creates the authority. Later calls add certificates to it.
+
+    Examples:
+
+      ottla certs create --node broker-1 --node broker-2 --client alice
+
+      ottla certs create --node 3=kafka-c.example.com,10.0.0.3
+    """
+    execute = is_executed(dry_run, execute, by_default=True)
+    nodes = [_parse(parse_node, text, "--node") for text in node or ()]
+    clients = [_parse(parse_client, text, "--client") for text in client or ()]
+    if name := first_duplicate([*(one.names[0] for one in nodes), *clients]):
+        raise typer.BadParameter(f"the name {name} is given twice")
+    folder = _folder(out)
+    from ottla.core.certificates.issuing import create as create_certificates
+    from ottla.core.certificates.issuing import would_create
+
+    if not execute:
+        created = would_create(folder, nodes, clients)
+        if json_output:
+            print_json({"would_create": created})
+        else:
+            say(f"Would create in {folder.path}: {', '.join(created) or 'nothing'}")
+        return
+    created = create_certificates(
+        folder,
+        nodes,
+        clients,
+        datetime.now(UTC),
+        valid=timedelta(days=days),
+        authority_valid=timedelta(days=authority_days),
+    )
+    settings = {one.names[0]: node_settings(folder.path, one) for one in nodes}
+    properties = {name: client_properties(folder.path, name) for name in clients}
+    if json_output:
+        print_json({"created": created, "nodes": settings, "clients": properties})
+    elif created:
+        say(f"Created in {folder.path}: {', '.join(created)}")
+        _say_settings(settings, properties)
+    else:
+        say("The authority exists already; --node and --client add certificates.")
+
+
+@app.command()
+def renew(
+    out: OutOption = Path("certs"),
+    everyone: Annotated[
+        bool, typer.Option("--all", help="Renew the certificates of all nodes and clients.")
+    ] = False,
+    within: Annotated[
+        int,
+        typer.Option(
+            "--within", min=0, max=DAYS_MAX, help="Renew what expires within this many days."
+        ),
+    ] = 30,
+    days: DaysOption = 365,
+    authority_days: AuthorityDaysOption = 3650,
+    dry_run: DryRunOption = False,
+    execute: ExecuteOption = False,
+    json_output: JsonOption = False,
+) -> None:
+    """Renew the certificates that expire soon. Names and keys stay the same.
+
+    Copy the new files to their nodes and clients. Nodes use them without a restart.
+
+    Examples:
+
+      ottla certs renew
+
+      ottla certs renew --all --days 90
+    """
+    execute = is_executed(dry_run, execute, by_default=True)
+    folder = _folder(out)
+    from ottla.core.certificates.issuing import renew as renew_certificates
+
+    renewed = renew_certificates(
+        folder,
+        datetime.now(UTC),
+        within=timedelta(days=within),
+        everyone=everyone,
+        valid=timedelta(days=days),
+        authority_valid=timedelta(days=authority_days),
+        execute=execute,
+    )
+    if json_output:
+        print_json({"renewed" if execute else "would_renew": renewed})
+    elif renewed:
+        files = ", ".join(f"{name}.pem" for name in renewed)
+        say(f"{'Renewed' if execute else 'Would renew'} in {folder.path}: {files}")
+        if execute and NODE_AUTHORITY in renewed:
+            say(f"Copy {NODE_AUTHORITY}.pem to all nodes and clients.")
+        if execute and CLIENT_AUTHORITY in renewed:
+            say(f"Copy {CLIENT_AUTHORITY}.pem to all nodes.")
+    else:
+        say(f"No certificate expires within {within} days; --all renews them anyway.")
+
+
+@app.command()
+def revoke(
+    names: Annotated[
+        list[str], typer.Argument(metavar="NAME…", help="Nodes or clients, as 'list' shows them.")
+    ],
+    out: OutOption = Path("certs"),
+    dry_run: DryRunOption = False,
+    execute: ExecuteOption = False,
+    json_output: JsonOption = False,
+) -> None:
+    """Revoke the certificates of nodes or clients, and delete their files from the folder.
+
+    Without --execute, it only shows what it would do. Copy revoked.crl to all nodes afterwards.
+    They close the connections of these certificates within seconds.
+
+    Example:
+
+      ottla certs revoke alice --execute
+    """
+    execute = is_executed(dry_run, execute, by_default=False)
+    folder = _folder(out)
+    from ottla.core.certificates.issuing import revoke as revoke_certificates
+
+    revoke_certificates(folder, names, datetime.now(UTC), execute=execute)
+    if json_output:
+        print_json({"revoked" if execute else "would_revoke": names})
+    elif execute:
+        say(f"Revoked: {', '.join(names)}")
+        say(
+            f"Copy {folder.path / REVOKED} to all nodes, as the file of ssl.crl.location and "
+            "internal.ssl.crl.location."
+        )
+    else:
+        say(f"Would revoke: {', '.join(names)}. This cannot be undone; --execute does it.")
+
+
+@app.command(name="list")
+def list_(out: OutOption = Path("certs"), json_output: JsonOption = False) -> None:
+    """List all certificates with their end and their names."""
+    folder = _folder(out)
+    from ottla.core.certificates.issuing import certificates
+
+    found = certificates(folder)
+    if json_output:
+        print_json(
+            [
+                {
+                    "name": one.name,
+                    "kind": one.kind,
+                    "expires": one.expires.isoformat(),
+                    "names": one.names,
+                }
+                for one in found
+            ]
+        )
+        return
+    now = datetime.now(UTC)
+    print_table(
+        ["Name", "Kind", "Valid until", "#Days left", "Valid for"],
+        [
+            [
+                one.name,
+                one.kind,
+                f"{one.expires:%Y-%m-%d}",
+                str(max(0, (one.expires - now).days)) if one.expires > now else "expired",
+                ", ".join(one.names),
+            ]
+            for one in found
+        ],
+    )
+
+
+def node_settings(folder: Path, node: NodeNames) -> dict[str, Any]:
+    """The settings of a node that uses its certificate for clients and for other nodes."""
+    certificate, key = (str(folder / f"{node.names[0]}.{ending}") for ending in ("pem", "key"))
+    return {
+        "node.id": node.node_id,
+        "listeners": [f"SSL://{Address(node.names[0], CLIENT_PORT)}"],
+        "ssl.certificate.location": certificate,
+        "ssl.key.location": key,
+        "ssl.ca.location": str(folder / f"{CLIENT_AUTHORITY}.pem"),
+        "ssl.crl.location": str(folder / REVOKED),
+        "ssl.client.auth": "required",
+        "internal.ssl.certificate.location": certificate,
+        "internal.ssl.key.location": key,
+        "internal.ssl.ca.location": str(folder / f"{NODE_AUTHORITY}.pem"),
+        "internal.ssl.crl.location": str(folder / REVOKED),
+    }
+
+
+def client_properties(folder: Path, name: str) -> dict[str, str]:
+    """The properties of a client that uses librdkafka."""
+    return {
+        "security.protocol": "ssl",
+        "ssl.ca.location": str(folder / f"{NODE_AUTHORITY}.pem"),
+        "ssl.certificate.location": str(folder / f"{name}.pem"),
+        "ssl.key.location": str(folder / f"{name}.key"),
+    }
+
+
+def _say_settings(nodes: dict[str, dict[str, Any]], clients: dict[str, dict[str, str]]) -> None:
+    from ottla.tools.local.plan import to_toml
+
+    for name, settings in nodes.items():
+        say(f"\n# Settings file of {name}\n{to_toml(settings).rstrip()}")
+    for name, properties in clients.items():
+        lines = "\n".join(f"{key}={value}" for key, value in properties.items())
+        say(f"\n# Properties of {name} (librdkafka)\n{lines}")
+    if nodes or clients:
+        say(
+            "\nCopy to each machine only the files that its settings name. Keep "
+            f"{NODE_AUTHORITY}.key and {CLIENT_AUTHORITY}.key here."
+        )
+
+
+def _folder(path: Path) -> CertificateFolder:
+    require_cryptography("'ottla certs'")
+    from ottla.core.certificates.folder import CertificateFolder
+
+    return CertificateFolder(path)
+
+
+def require_cryptography(command: str) -> None:
+    """ConfigError: the library that makes certificates is missing."""
+    require_posix(command)
+    try:
+        import cryptography  # noqa: F401
+    except ImportError:
+        raise ConfigError(
+            f'{command} needs the library cryptography; install it with pip install "ottla[certs]"'
+        ) from None
+
+
+def _parse(parse: Callable[[str], Parsed], text: str, option: str) -> Parsed:
+    try:
+        return parse(text)
+    except ValueError as error:
+        raise typer.BadParameter(str(error), param_hint=option) from None

@@ -1,0 +1,588 @@
+"""`ottla user add | list | remove | password | join | leave | cut-off | readmit`."""
+
+from __future__ import annotations
+
+import shlex
+import sys
+from dataclasses import replace
+from typing import TYPE_CHECKING, Annotated, Final
+
+import typer
+
+from ottla.cli.options import common
+from ottla.cli.options.common import BootstrapOption, JsonOption
+from ottla.cli.options.safeguards import (
+    DryRunOption,
+    ExecuteOption,
+    YesOption,
+    confirm,
+    is_executed,
+    must_ask,
+)
+from ottla.cli.terminal.output import note, print_json, print_table, say, suggest
+from ottla.core.errors import ConfigError, OttlaError
+
+if TYPE_CHECKING:
+    from collections.abc import Collection
+
+    from ottla.client.admin import Admin
+    from ottla.core.security.accounts import Account, CutOffEffect
+    from ottla.core.security.scram import ScramMechanism
+
+app = typer.Typer(no_args_is_help=True)
+
+ITERATIONS_MIN: Final = 4096
+ITERATIONS_MAX: Final = 16384
+GENERATED_BYTES: Final = 24
+UserArgument = Annotated[
+    str, typer.Argument(metavar="USER", help="The name, as in access control entries.")
+]
+GroupsArgument = Annotated[list[str], typer.Argument(metavar="GROUP…", help="One or more groups.")]
+GenerateOption = Annotated[
+    bool, typer.Option("--generate", help="Generate a password, and show it once.")
+]
+
+
+@app.callback()
+def user() -> None:
+    """Manage users: their passwords (SCRAM), their groups, and cutting them off."""
+
+
+@app.command()
+def add(
+    name: Annotated[str, typer.Argument(metavar="USER")],
+    new_password_file: Annotated[
+        str | None,
+        typer.Option(
+            "--new-password-file",
+            metavar="FILE",
+            help="File with the user's password. Default: ask for it.",
+        ),
+    ] = None,
+    generate: GenerateOption = False,
+    mechanism: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--mechanism",
+            metavar="NAME",
+            help="SCRAM-SHA-256 or SCRAM-SHA-512. Repeatable. Default: both. The password of "
+            "any other mechanism is removed.",
+        ),
+    ] = None,
+    iterations: Annotated[
+        int,
+        typer.Option(
+            "--iterations",
+            min=ITERATIONS_MIN,
+            max=ITERATIONS_MAX,
+            help="How often the password is hashed.",
+        ),
+    ] = ITERATIONS_MIN,
+    password_file: Annotated[str | None, typer.Option("--password-file", hidden=True)] = None,
+    dry_run: DryRunOption = False,
+    execute: ExecuteOption = False,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Add a user, or give an existing user another password.
+
+    Examples:
+
+      ottla user add alice
+
+      ottla user add alice --generate
+
+      ottla user add alice --new-password-file alice.password
+    """
+    from ottla.core.security.scram import ScramMechanism
+
+    if password_file is not None:
+        # It could be either. A wrong guess would give the new user the administrator's password.
+        raise typer.BadParameter(
+            f"use --new-password-file for the password of {name}, and write --password-file with "
+            "your own password before 'user'"
+        )
+    execute = is_executed(dry_run, execute, by_default=True)
+    mechanisms = [_mechanism(text) for text in mechanism or ()] or list(ScramMechanism)
+    if generate and new_password_file is not None:
+        raise typer.BadParameter("--generate and --new-password-file exclude each other")
+    password = _new_password(name, new_password_file, generate=generate) if execute else None
+    if password is not None:
+        _warn_if_unusual(password)
+    with common.admin(bootstrap) as admin:
+        before = admin.describe_users([name])
+        accounts = admin.describe_accounts([name])
+        if password is not None:
+            admin.set_password(name, password, mechanisms=mechanisms, iterations=iterations)
+    exists = bool(before)
+    if name.startswith("User:"):
+        note(
+            f"warning: 'User:' is part of this name: the user logs in as {name}, and its rights "
+            f"are those of User:{name}. You probably mean {name.removeprefix('User:')}."
+        )
+    for old in (key for one in before for key in one.iterations if key not in mechanisms):
+        note(f"{name} {'loses' if execute else 'would lose'} the password for {old.sasl_name}.")
+    for account in accounts:
+        if account.is_cut_off:
+            note(f"{name} is cut off, and cannot log in before {_hint('readmit', name)}.")
+        if account.groups and not exists:
+            note(f"{name} is in groups already: {', '.join(account.groups)}.")
+    if json_output:
+        shown = {"password": password} if generate and execute else {}
+        names = [one.sasl_name for one in mechanisms]
+        result = "changed" if exists else "added"
+        print_json(
+            {"user": name, "result": result if execute else None, "mechanisms": names, **shown}
+        )
+        return
+    if not execute:
+        say(f"The password of {name} would change." if exists else f"{name} would be added.")
+        return
+    say(f"Changed the password of {name}." if exists else f"Added user {name}.")
+    if generate:
+        say(f"Password: {password}")
+
+
+@app.command(name="list")
+def list_users(bootstrap: BootstrapOption = None, json_output: JsonOption = False) -> None:
+    """List the users who have a password or groups, or are cut off.
+
+    Example:
+
+      ottla user list
+    """
+    from ottla.core.security.accounts import Account
+
+    with common.admin(bootstrap) as admin:
+        passwords = {one.name: one.iterations for one in admin.describe_users()}
+        accounts = {one.name: one for one in admin.describe_accounts()}
+    accounts = {name: one for name, one in accounts.items() if one.groups or one.is_cut_off}
+    found = [
+        replace(accounts.get(name, Account(name)), iterations=passwords.get(name, {}))
+        for name in sorted({*passwords, *accounts})
+    ]
+    if json_output:
+        print_json(
+            [
+                {
+                    "user": one.name,
+                    "mechanisms": {key.sasl_name: count for key, count in one.iterations.items()},
+                    "groups": list(one.groups),
+                    "cut_off": one.is_cut_off,
+                }
+                for one in found
+            ]
+        )
+    elif found:
+        rows = [
+            [
+                one.name,
+                ", ".join(key.sasl_name for key in one.iterations) or "-",
+                ", ".join(one.groups) or "-",
+                "cut off" if one.is_cut_off else "active",
+            ]
+            for one in found
+        ]
+        columns = 4 if accounts else 2
+        titles = ["User", "Mechanisms", "Groups", "State"]
+        print_table(titles[:columns], [row[:columns] for row in rows])
+    else:
+        suggest("There are no users; 'ottla user add NAME' adds one.")
+
+
+@app.command()
+def remove(
+    names: Annotated[list[str], typer.Argument(metavar="USER…", help="One or more users.")],
+    yes: YesOption = False,
+    dry_run: DryRunOption = False,
+    execute: ExecuteOption = False,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Remove users. They cannot connect any more; open connections stay until their session ends.
+
+    'ottla user cut-off' closes those at once. A user's access control entries and groups stay:
+    'ottla acl remove' and 'ottla user leave' remove them.
+
+    Example:
+
+      ottla user remove alice bob
+    """
+    from ottla.client.settings.target import find_target
+
+    execute = is_executed(dry_run, execute, by_default=True)
+    target = find_target(bootstrap)
+    with common.admin(target) as admin:
+        names = [_user_name(admin, name) for name in names]
+        known = {one.name for one in admin.describe_users(names)}
+        if missing := [name for name in names if name not in known]:
+            raise ConfigError(f"there is no user '{missing[0]}'; 'ottla user list' shows all")
+        for one in admin.describe_accounts(names):
+            if one.groups:
+                hint = _hint("leave", one.name, *one.groups)
+                note(f"{one.name} stays in its groups; {hint} takes it out.")
+        risks = _lockout(admin, removed=names)
+        if target.security and target.security.user in names:
+            risks.append(f"You are logged in as {target.security.user}, and lose your password.")
+        _warn_or_ask(risks, f"Remove {', '.join(names)}", asks=execute and must_ask(yes))
+        for name in dict.fromkeys(names) if execute else ():
+            admin.delete_user(name)
+    if json_output:
+        print_json([{"user": name, "removed": execute} for name in names])
+    else:
+        verb = "Removed" if execute else "Would remove"
+        say(f"{verb} {', '.join(names)}.")
+
+
+@app.command(name="password")
+def change_password(
+    new_password_file: Annotated[
+        str | None,
+        typer.Option(
+            "--new-password-file",
+            metavar="FILE",
+            help="File with your new password. Default: ask for it.",
+        ),
+    ] = None,
+    generate: GenerateOption = False,
+    dry_run: DryRunOption = False,
+    execute: ExecuteOption = False,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Change your own password. It needs no right.
+
+    Example:
+
+      ottla --user alice user password
+    """
+    execute = is_executed(dry_run, execute, by_default=True)
+    if generate and new_password_file is not None:
+        raise typer.BadParameter("--generate and --new-password-file exclude each other")
+    from ottla.client.settings.target import find_target
+
+    target = find_target(bootstrap)
+    security = target.security
+    name, current = (security.user, security.password) if security else (None, None)
+    if not name or not current:
+        raise ConfigError("log in with your current password: ottla --user NAME user password")
+    shown = {}
+    with common.admin(target) as admin:
+        admin.describe_accounts([name])  # a wrong login fails before the question
+        if execute:
+            password = _new_password(name, new_password_file, generate=generate)
+            _warn_if_unusual(password)
+            admin.change_password(name, current, password)
+            shown = {"password": password} if generate else {}
+    if json_output:
+        print_json({"user": name, "result": "changed" if execute else None, **shown})
+        return
+    say(f"Changed the password of {name}." if execute else f"The password of {name} would change.")
+    if shown:
+        say(f"Password: {password}")
+    if execute:
+        suggest("Put it into the files and programs that have the old one.")
+
+
+@app.command()
+def join(
+    name: UserArgument,
+    groups: GroupsArgument,
+    dry_run: DryRunOption = False,
+    execute: ExecuteOption = False,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Put a user into groups. The rights of Group:NAME then apply to it, also on open connections.
+
+    Example:
+
+      ottla user join alice payments oncall
+    """
+    execute = is_executed(dry_run, execute, by_default=True)
+    _alter_groups(bootstrap, name, groups, joins=True, execute=execute, json_output=json_output)
+
+
+@app.command()
+def leave(
+    name: UserArgument,
+    groups: GroupsArgument,
+    yes: YesOption = False,
+    dry_run: DryRunOption = False,
+    execute: ExecuteOption = False,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Take a user out of groups. The groups in its OAuth token stay.
+
+    Example:
+
+      ottla user leave alice oncall
+    """
+    execute = is_executed(dry_run, execute, by_default=True)
+    _alter_groups(
+        bootstrap, name, groups, joins=False, execute=execute, yes=yes, json_output=json_output
+    )
+
+
+def _alter_groups(
+    bootstrap: str | None,
+    name: str,
+    groups: list[str],
+    *,
+    joins: bool,
+    execute: bool,
+    json_output: bool,
+    yes: bool = False,
+) -> None:
+    from ottla.client.administration.accounts import alter_groups
+
+    named = {one.removeprefix("Group:") for one in groups}
+    with common.admin(bootstrap) as admin:
+        account = _account(admin, name)
+        name = account.name
+        _warn_if_unknown(admin, account)
+        if not joins:
+            risks = _lockout(admin, leaver=name, left=named)
+            _warn_or_ask(risks, f"Take {name} out", asks=execute and must_ask(yes))
+        if not joins and (unknown := sorted(named.difference(account.groups))):
+            note(f"warning: {name} was not in {', '.join(unknown)}.")
+        if joins and (listed := sorted(one for one in named if "," in one)):
+            note(f"warning: '{listed[0]}' is one group; separate several groups with spaces.")
+        if execute:
+            added, removed = (named, ()) if joins else ((), named)
+            _check_confirmed(admin, alter_groups(admin.cluster, name, added, removed))
+    after = sorted(named.union(account.groups) if joins else set(account.groups) - named)
+    if json_output:
+        print_json({"user": name, "groups": after, "changed": execute})
+    else:
+        say(f"{name} {'is' if execute else 'would be'} in {', '.join(after) or 'no group'}.")
+
+
+@app.command(name="cut-off")
+def cut_off(
+    name: UserArgument,
+    dry_run: DryRunOption = False,
+    execute: ExecuteOption = False,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Close a user's connections and sessions on all brokers, and end its delegation tokens.
+
+    The user cannot log in, by any means, until 'ottla user readmit'. The exit code is 1 if a broker
+    has not confirmed it.
+
+    Example:
+
+      ottla user cut-off mallory
+    """
+    execute = is_executed(dry_run, execute, by_default=True)
+    with common.admin(bootstrap) as admin:
+        account = _account(admin, name)
+        name = account.name
+        unconfirmed = admin.cut_off_user(name) if execute else []
+        effect = admin.describe_cut_off(name) if execute and not unconfirmed else None
+        if not (effect and (effect.connections or effect.sessions)):
+            _warn_if_unknown(admin, account)
+            if effect and effect.similar_users:
+                note(f"Still logged in: {', '.join(effect.similar_users)}. Did you mean that?")
+    if json_output:
+        print_json(
+            {
+                "user": name,
+                "cut_off": execute,
+                "unconfirmed_brokers": unconfirmed,
+                "ended_connections": effect.connections if effect else None,
+                "ended_sessions": effect.sessions if effect else None,
+            }
+        )
+    elif not execute:
+        say(f"Would cut off {name}.")
+    elif not unconfirmed:
+        say(f"Cut off {name} on all brokers.{_ended(effect)}")
+    if unconfirmed:
+        note(
+            f"{name} is cut off, but these brokers have not confirmed it: "
+            f"{', '.join(map(str, unconfirmed))}. A stopped broker applies it when it starts. One "
+            "that runs may still serve the user: stop it, or run this command again."
+        )
+        raise typer.Exit(1)
+
+
+@app.command()
+def readmit(
+    name: UserArgument,
+    dry_run: DryRunOption = False,
+    execute: ExecuteOption = False,
+    bootstrap: BootstrapOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Let a user who is cut off log in again. Earlier sessions and tokens stay ended.
+
+    Its password and its certificate work again. If one has leaked, replace it first.
+
+    Example:
+
+      ottla user readmit mallory
+    """
+    from ottla.client.administration.accounts import set_cut_off
+
+    execute = is_executed(dry_run, execute, by_default=True)
+    with common.admin(bootstrap) as admin:
+        name = _user_name(admin, name)
+        was_cut_off = any(one.is_cut_off for one in admin.describe_accounts([name]))
+        if execute:
+            _check_confirmed(admin, set_cut_off(admin.cluster, name, is_cut_off=False))
+    if json_output:
+        print_json({"user": name, "readmitted": execute and was_cut_off})
+    elif was_cut_off:
+        say(f"Readmitted {name}." if execute else f"Would readmit {name}.")
+    else:
+        say(f"{name} is not cut off.")
+
+
+def _check_confirmed(admin: Admin, unconfirmed: list[int]) -> None:
+    """Fail if a live broker lacks a change. Any other broker applies it before it joins again."""
+    if not unconfirmed:
+        return
+    brokers = ", ".join(map(str, unconfirmed))
+    sentence = f"the change is stored, but these brokers have not confirmed it: {brokers}"
+    if any(one.broker_id in unconfirmed for one in admin.describe_cluster().brokers):
+        raise OttlaError(f"{sentence}; run this command again")
+    note(f"warning: {sentence}. They are stopped or fenced, and apply it when they return.")
+
+
+def _user_name(admin: Admin, text: str) -> str:
+    """User:zed means zed, unless a user has that whole name."""
+    short = text.removeprefix("User:")
+    if short == text:
+        return text
+    if admin.describe_users([text]) or any(
+        one.groups or one.is_cut_off for one in admin.describe_accounts([text])
+    ):
+        note(f"warning: this applies to the user with the name '{text}', not to '{short}'.")
+        return text
+    return short
+
+
+def _account(admin: Admin, text: str) -> Account:
+    found = admin.describe_accounts([_user_name(admin, text)])
+    if not found:
+        raise ConfigError("groups of users and cut-offs need Ottla 0.3 or later")
+    return found[0]
+
+
+def _warn_if_unknown(admin: Admin, account: Account) -> None:
+    """A mistyped name, or one without its prefix, would look like a success."""
+    if account.iterations or account.groups:
+        return
+    name, settings = account.name, _broker_settings(admin)
+    prefixes = {settings.get("ottla.oauthbearer.name.prefix", "")}
+    if settings.get("http.oidc.issuer"):
+        prefixes.add(settings.get("http.oidc.user.prefix", ""))
+    used = sorted(filter(None, prefixes))
+    advice = (
+        f"Users of an identity provider have a prefix: {' or '.join(one + name for one in used)}."
+        if used and not name.startswith(tuple(used))
+        else "Check that it is exactly the name in the user's certificate or token, after the "
+        "prefix of its issuer, if any."
+    )
+    note(f"warning: {name} has no password here. {advice}")
+
+
+def _ended(effect: CutOffEffect | None) -> str:
+    if effect is None:
+        return ""
+    if not (effect.connections or effect.sessions):
+        return " Nobody with this name had a connection or a console session."
+    counts = (effect.connections, "connection"), (effect.sessions, "console session")
+    ended = [f"{count} {noun}{'' if count == 1 else 's'}" for count, noun in counts]
+    return f" Ended {' and '.join(ended)}."
+
+
+def _broker_settings(admin: Admin) -> dict[str, str]:
+    """Empty if they cannot be read, since they only serve warnings."""
+    from ottla.client.configs import ConfigResource, ResourceKind
+
+    try:
+        broker = admin.describe_cluster().brokers[0]
+        entries = admin.describe_configs(ConfigResource(ResourceKind.BROKER, str(broker.broker_id)))
+    except OttlaError:
+        return {}
+    return {entry.name: entry.value or "" for entry in entries}
+
+
+def _lockout(
+    admin: Admin, *, removed: Collection[str] = (), leaver: str = "", left: Collection[str] = ()
+) -> list[str]:
+    """A warning if the change leaves no super user who can log in with a password."""
+    supers = {one.strip() for one in _broker_settings(admin).get("super.users", "").split(";")}
+    if not any(supers):
+        return []
+    accounts = {one.name: one for one in admin.describe_accounts()}
+
+    def is_super(name: str, without: Collection[str] = ()) -> bool:
+        account = accounts.get(name)
+        groups = [f"Group:{one}" for one in account.groups if one not in without] if account else []
+        return not (account and account.is_cut_off) and bool(supers & {f"User:{name}", *groups})
+
+    before = [one.name for one in admin.describe_users() if is_super(one.name)]
+    if not before or any(
+        name not in removed and is_super(name, left if name == leaver else ()) for name in before
+    ):
+        return []
+    return [f"After this, no super user can log in with a password. Now: {', '.join(before)}."]
+
+
+def _warn_or_ask(risks: list[str], action: str, *, asks: bool) -> None:
+    if asks:
+        confirm(risks, action)
+        return
+    for risk in risks:
+        note(f"warning: {risk}")
+
+
+def _hint(verb: str, *names: str) -> str:
+    """A command to suggest. A single quote would end it, so names get double quotes."""
+    words = [one if shlex.quote(one) == one else f'"{one}"' for one in names]
+    if any(one.startswith("-") or not set(one).isdisjoint("'\"$`\\!\n") for one in names):
+        words = ["USER", "GROUP"][: len(names)]
+    return f"'ottla user {verb} {' '.join(words)}'"
+
+
+def _mechanism(text: str) -> ScramMechanism:
+    from ottla.core.security.scram import ScramMechanism
+
+    for one in ScramMechanism:
+        if one.sasl_name == text.upper():
+            return one
+    known = " or ".join(one.sasl_name for one in ScramMechanism)
+    raise typer.BadParameter(f"expected {known}, not '{text}'", param_hint="--mechanism")
+
+
+def _warn_if_unusual(password: str) -> None:
+    from ottla.client.administration.users import is_portable
+
+    if not is_portable(password):
+        note("warning: Some clients cannot use this password, because of its special characters.")
+
+
+def _new_password(name: str, file: str | None, *, generate: bool) -> str:
+    """The new password: generated, from a file, or typed twice at the terminal."""
+    if generate:
+        import secrets
+
+        return secrets.token_urlsafe(GENERATED_BYTES)
+    if file is not None:
+        from ottla.client.settings.cluster_settings import read_secret
+        from ottla.client.settings.target import warn_once
+
+        return read_secret(file, warn_once)
+    if not (sys.stdin.isatty() and sys.stderr.isatty()):
+        raise ConfigError(f"{name} needs a password: add --generate or --new-password-file FILE")
+    from getpass import getpass
+
+    password = getpass(f"New password of {name}: ")
+    if getpass("The same again: ") != password:
+        raise ConfigError("the two passwords differ; nothing was changed")
+    return password

@@ -1,0 +1,1 @@
+"""The output that commands share: tables, JSON, errors and progress."""

@@ -1,0 +1,133 @@
+"""What `ottla backup` and `ottla restore` print for people."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import UTC, datetime, timedelta
+from itertools import groupby
+from typing import TYPE_CHECKING, Final
+
+from ottla.cli.terminal.output import print_table, say, suggest
+from ottla.core.text.units import bytes_text, time_text
+
+if TYPE_CHECKING:
+    from ottla.core.backup import BackupStatus, Expired, RestorePlan, RestorePoint, TopicProgress
+
+NEWEST_SHOWN: Final = 10
+_DAY_MS: Final = 86_400_000
+_EPOCH: Final = datetime.fromtimestamp(0, UTC)
+
+
+def moment(timestamp_ms: int) -> str:
+    """A time with milliseconds: as the value of `--time`, it chooses the point that has it."""
+    time = _EPOCH + timedelta(milliseconds=timestamp_ms)
+    return time.isoformat(timespec="milliseconds").replace("+00:00", "Z")
+
+
+def counted(count: int, noun: str) -> str:
+    return f"{count:,} {noun}{'' if count == 1 else 's'}"
+
+
+def print_status(status: BackupStatus, restores: Sequence[TopicProgress]) -> None:
+    latest = "none yet"
+    if (point := status.latest_point) is not None:
+        age_ms = max(status.timestamp_ms - point.timestamp_ms, 0)
+        latest = f"{moment(point.timestamp_ms)}, {_duration(age_ms)} ago"
+    kept = f"{status.point_count:,}"
+    if status.oldest_point is not None:
+        kept += f", since {moment(status.oldest_point.timestamp_ms)}"
+    if status.retention_ms >= 0:
+        kept += f"; those without a name expire after {_duration(status.retention_ms)}"
+    say(f"archive         {status.url}")
+    say(f"cluster         {status.cluster_id}")
+    say(f"latest point    {latest} (ottla.archive.lag.max.ms: {_duration(status.lag_ms_max)})")
+    say(f"restore points  {kept}")
+    if status.expired_points:
+        say(f"expired points  {len(status.expired_points):,} can still be undeleted")
+    say(f"topics          {status.topic_count:,} backed up, {status.tiered_topic_count:,} tiered")
+    say(f"records         {bytes_text(status.records_bytes)}")
+    if status.lag_offsets:
+        say(f"not uploaded    {counted(status.lag_offsets, 'offset')}")
+    if status.obstacle is not None and not status.problems:
+        say(f"waiting         {status.obstacle}")
+    for sentence in status.notes:
+        say(sentence)
+    if restores:
+        print_table(("restored topic", "state"), [(one.name, _state(one)) for one in restores])
+        suggest("Their retention is suspended until you run 'ottla backup release'.")
+    for problem in status.problems:
+        say(f"problem: {problem}")
+
+
+def _state(topic: TopicProgress) -> str:
+    if topic.is_finished:
+        return "serves"
+    done = f"{bytes_text(topic.downloaded_bytes)} of {bytes_text(topic.total_bytes)} downloaded"
+    return done if topic.error is None else f"{done}; {topic.error}"
+
+
+def expiry_text(expired: Expired | None) -> str:
+    if expired is None:
+        return "the brokers do not report what retention deletes"
+    text = "retention deletes nothing now"
+    if expired.expired_offsets:
+        offsets = f"{expired.expired_offsets:,} of {counted(expired.total_offsets, 'offset')}"
+        text = f"retention deletes {offsets}, {bytes_text(expired.expired_bytes)}"
+    if (unknown := expired.partition_count - expired.examined_count) > 0:
+        text += f", but no leader reports on {counted(unknown, 'partition')}"
+    return f"{text} ({', '.join(expired.settings) or 'no limit'})"
+
+
+def _duration(duration_ms: int) -> str:
+    if duration_ms >= 2 * _DAY_MS:
+        return f"{duration_ms / _DAY_MS:.0f} days"
+    return f"{duration_ms} ms" if duration_ms < 1000 else time_text(duration_ms / 1000)
+
+
+def print_points(points: Sequence[RestorePoint], *, shows_all: bool) -> None:
+    """Unless `shows_all`, each cluster shows its oldest point, the named ones and the newest."""
+    if not points:
+        say("The archive has no restore point yet.")
+        return
+    shown: list[RestorePoint] = []
+    for _, group in groupby(points, lambda point: point.cluster_id):
+        own = list(group)
+        complete = [point for point in own if not point.lacks][-1:]
+        shown += [
+            point
+            for number, point in enumerate(own)
+            if shows_all
+            or point.name
+            or point in complete
+            or not 0 < number < len(own) - NEWEST_SHOWN
+        ]
+    columns = 5 if any(point.lacks for point in shown) else 4
+    print_table(
+        ("cluster", "time", "name", "#generation", "partial, because")[:columns],
+        [
+            (p.cluster_id, moment(p.timestamp_ms), p.name, str(p.generation), p.lacks)[:columns]
+            for p in shown
+        ],
+    )
+    if len(shown) < len(points):
+        say(f"--all also shows the {counted(len(points) - len(shown), 'point')} in between.")
+
+
+def print_plan(plan: RestorePlan) -> None:
+    name = f"'{plan.point_name}' " if plan.point_name else ""
+    say(f"Restore point {name}of {moment(plan.timestamp_ms)}, from cluster {plan.cluster_id}:")
+    print_table(
+        ("topic", "#partitions", "#replicas", "#size", "records"),
+        [
+            (
+                one.name if one.name == one.source_name else f"{one.source_name} as {one.name}",
+                str(one.partition_count),
+                str(one.replication_factor),
+                bytes_text(one.records_bytes),
+                "downloaded" if one.is_download else "read from the archive",
+            )
+            for one in plan.topics
+        ],
+    )
+    for sentence in plan.notes:
+        say(sentence)

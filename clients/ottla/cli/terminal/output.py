@@ -1,0 +1,159 @@
+"""What commands print: tables for people, JSON for programs, errors as one sentence.
+
+Results go to standard output, progress and errors to standard error. If the reader of the
+output ends (``| head``), the command ends without an error.
+
+Clients choose names, and a name must not control the terminal of an administrator. Every function
+here except `write` therefore prints control characters as escapes.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import re
+import sys
+import time
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+import typer
+
+from ottla.cli.terminal.next_steps import with_cluster
+from ottla.core.text.redaction import without_secrets
+
+_WIDTH_MAX = 10_000
+_COLUMN_EDGE = 3
+"""Maximum width of the blanks and lines beside a column."""
+_REPORT_AFTER_SECONDS = 1.0
+_REPORT_EVERY_SECONDS = 5.0
+_CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069\ud800-\udfff]")
+"""Control characters, line separators, overrides of the writing direction, and surrogates."""
+
+
+def visible(text: str, keep: str = "") -> str:
+    """`text` with its control characters as escapes, except those in `keep`.
+
+    JSON stays JSON: the characters that it allows unescaped get escapes of the form \\u009b.
+    """
+
+    def escaped(found: re.Match[str]) -> str:
+        one = found[0]
+        return one if one in keep else ascii(one)[1:-1] if one < " " else f"\\u{ord(one):04x}"
+
+    return _CONTROL.sub(escaped, text)
+
+
+def fail(message: str) -> None:
+    """Print an error to standard error."""
+    note("error: " + (" ".join(message.split()) if "\n" not in message else message))
+
+
+def write(data: bytes) -> None:
+    """Write bytes to standard output unchanged, without a flush."""
+    with _reader_may_leave():
+        sys.stdout.buffer.write(data)
+
+
+def flush() -> None:
+    with _reader_may_leave():
+        sys.stdout.flush()
+
+
+def say(text: str) -> None:
+    """Print plain text to standard output. Line ends stay, so pass names through `visible`."""
+    with _reader_may_leave():
+        sys.stdout.write(visible(text, keep="\n\t") + "\n")
+        sys.stdout.flush()
+
+
+def suggest(text: str) -> None:
+    """Like `say`, for a sentence that suggests a command as 'ottla …'."""
+    say(with_cluster(text))
+
+
+def note(text: str) -> None:
+    """Print one line for people to standard error, in addition to the result."""
+    with contextlib.suppress(OSError):
+        sys.stderr.write(visible(without_secrets(with_cluster(text)), keep="\n\t") + "\n")
+        sys.stderr.flush()
+
+
+def print_json(value: Any) -> None:
+    """Print a value as indented JSON to standard output."""
+    say(json.dumps(value, indent=2, ensure_ascii=False))
+
+
+def print_table(columns: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
+    """Print a table. Columns whose name begins with '#' have numbers and are aligned to the
+    right."""
+    from rich import box
+    from rich.cells import cell_len
+    from rich.console import Console
+    from rich.table import Table
+    from rich.text import Text
+
+    table = Table(box=box.SIMPLE_HEAD, pad_edge=False)
+    rows = [[visible(cell) for cell in row] for row in rows]
+    least = 0
+    for index, name in enumerate(columns):
+        right = name.startswith("#")
+        cells = [name.lstrip("#"), *(row[index] for row in rows)]
+        words = cells if right else " ".join(cells).split()
+        longest = max(map(cell_len, words), default=0)
+        table.add_column(
+            name.lstrip("#"),
+            justify="right" if right else "left",
+            no_wrap=right,
+            min_width=longest,
+        )
+        least += longest + _COLUMN_EDGE
+    for row in rows:
+        # Cells are data: brackets in them are not markup.
+        table.add_row(*(Text(cell) for cell in row))
+    console = Console()
+    if console.is_terminal:
+        # Sentences are wrapped. Words that do not fit make longer lines, which the terminal folds:
+        # no id, address or port is cut off.
+        console = Console(width=max(console.width, least))
+    else:
+        # A pipe has no width: cutting cells to 80 columns would lose what a script looks for.
+        console = Console(width=Console(width=_WIDTH_MAX).measure(table).maximum)
+    with _reader_may_leave():
+        console.print(table)
+
+
+@contextlib.contextmanager
+def _reader_may_leave() -> Iterator[None]:
+    try:
+        yield
+    except BrokenPipeError:
+        # Discard the buffered rest, which would raise the error again when the interpreter ends.
+        with contextlib.suppress(OSError, ValueError, AttributeError):
+            os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
+        raise ReaderGone from None
+
+
+class ReaderGone(typer.Exit):
+    """The reader of standard output has ended. The command ends too, but this is not a failure."""
+
+    def __init__(self) -> None:
+        super().__init__(0)
+
+
+class RetryReporter:
+    """Reports retries to standard error: first after one second, then every five seconds."""
+
+    def __init__(self) -> None:
+        self._first: float | None = None
+        self._last = 0.0
+
+    def __call__(self, message: str) -> None:
+        now = time.monotonic()
+        if self._first is None or now - self._last > 10 * _REPORT_EVERY_SECONDS:
+            self._first = now
+            self._last = now - _REPORT_EVERY_SECONDS + _REPORT_AFTER_SECONDS
+        if now - self._last >= _REPORT_EVERY_SECONDS:
+            self._last = now
+            note(message)

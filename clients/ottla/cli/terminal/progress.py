@@ -1,0 +1,63 @@
+"""The progress of a long command, on standard error."""
+
+from __future__ import annotations
+
+import contextlib
+import sys
+import time
+from collections.abc import Callable, Iterator
+from typing import Final
+
+from ottla.cli.terminal.output import visible
+from ottla.core.text.units import bytes_text
+
+LINE_EVERY_SECONDS: Final = 5.0
+"""Interval of the progress lines if standard error is not a terminal."""
+_BAR: Final = 30
+
+
+def bar(share: float) -> str:
+    filled = round(share * _BAR)
+    return f"[{'#' * filled}{'.' * (_BAR - filled)}] {share:4.0%}"
+
+
+def bytes_bar(done_bytes: int, total_bytes: int) -> str:
+    share = min(done_bytes / total_bytes, 1.0) if total_bytes else 1.0
+    return f"{bar(share)}  {bytes_text(done_bytes)} of {bytes_text(total_bytes)}"
+
+
+class ProgressLine:
+    """Replaces the last line on a terminal. Elsewhere, it prints a line at intervals."""
+
+    def __init__(self) -> None:
+        self._is_terminal = sys.stderr.isatty()
+        self._width = 0
+        self._next = 0.0
+        self._last = ""
+
+    def __call__(self, line: str) -> None:
+        self._last = line = visible(line)
+        if self._is_terminal:
+            sys.stderr.write("\r" + line.ljust(self._width))
+            self._width = len(line)
+        elif time.monotonic() >= self._next:
+            self._next = time.monotonic() + LINE_EVERY_SECONDS
+            sys.stderr.write(line + "\n")
+            self._last = ""
+        sys.stderr.flush()
+
+    def end(self) -> None:
+        """Leave the latest line, so that other text can follow."""
+        sys.stderr.write("\n" if self._width else f"{self._last}\n" if self._last else "")
+        sys.stderr.flush()
+        self._width, self._last = 0, ""
+
+
+@contextlib.contextmanager
+def bytes_progress(doing: str) -> Iterator[Callable[[int, int], None]]:
+    """Yield a function that shows (done bytes, total bytes)."""
+    line = ProgressLine()
+    try:
+        yield lambda done, total: line(f"{doing} {bytes_bar(done, total)}")
+    finally:
+        line.end()

@@ -1,0 +1,252 @@
+"""What the commands of a local cluster print: tables, lines of JSON, a spinner."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from ottla.cli.terminal.next_steps import with_cluster
+from ottla.cli.terminal.output import say, visible
+
+if TYPE_CHECKING:
+    from rich.console import Console, ConsoleOptions, RenderableType, RenderResult
+    from rich.table import Table
+
+    from ottla.tools.local.doctor import ClusterFacts, Finding
+    from ottla.tools.local.health import ClusterStatus
+
+_TOPICS_SHOWN = 20
+_LEADERS_SHOWN = 12
+_WIDTH_MAX = 10_000
+
+
+def status_view(
+    seen: ClusterStatus,
+    rates: Mapping[str, float],
+    problem: str | None = None,
+    hint: str | None = None,
+) -> RenderableType:
+    from rich.console import Group
+    from rich.text import Text
+
+    lines: list[RenderableType] = [
+        Text(visible(f"cluster {seen.cluster_id} at {seen.bootstrap}")),
+        _brokers_table(seen),
+    ]
+    if seen.controller_id is None:
+        advice = with_cluster("No controller is active. 'ottla doctor' says what to do.")
+        lines.append(Text(advice, style="red"))
+    elif all(row.broker_id != seen.controller_id for row in seen.brokers):
+        lines.append(Text(f"Node {seen.controller_id} is the active controller."))
+    if seen.topics:
+        lines.append(_topics_table(seen, rates))
+    if problem:
+        lines.append(Text(visible(with_cluster(problem)), style="red"))
+    if hint:
+        lines.append(Text(hint, style="dim"))
+    return Group(*lines)
+
+
+class _Fitting:
+    """A table that leaves out columns, the least important first, until it fits the terminal.
+
+    A name or an address that is still too long is folded. Nothing is cut off, so that an address
+    can be copied from every terminal.
+    """
+
+    def __init__(self, columns: Sequence[_Column], rows: Sequence[Sequence[str]]) -> None:
+        self._columns = columns
+        self._rows = rows
+
+    def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
+        wide = options.update(max_width=_WIDTH_MAX)
+        table = self._table(0)
+        for level in range(1, 1 + max(column.left_out for column in self._columns)):
+            if console.measure(table, options=wide).maximum <= options.max_width:
+                break
+            table = self._table(level)
+        yield table
+
+    def _table(self, level: int) -> Table:
+        """The table without the columns that are left out at this level."""
+        from rich import box
+        from rich.table import Table
+
+        shown = [
+            index for index, column in enumerate(self._columns) if not 0 < column.left_out <= level
+        ]
+        table = Table(box=box.SIMPLE_HEAD, pad_edge=False, padding=(0, 1, 0, 0))
+        for column in (self._columns[index] for index in shown):
+            table.add_column(
+                column.name,
+                justify="right" if column.right else "left",
+                no_wrap=not column.folds,
+                overflow="fold",
+            )
+        for row in self._rows:
+            table.add_row(*(row[index] for index in shown if index < len(row)))
+        return table
+
+
+class _Column(NamedTuple):
+    name: str
+    right: bool = False
+    folds: bool = False
+    left_out: int = 0
+    """The order in which columns are left out of a narrow table. 0: the column always stays."""
+
+
+def _brokers_table(seen: ClusterStatus) -> _Fitting:
+    columns = (
+        _Column("id", right=True),
+        _Column("broker", folds=True),
+        _Column("metrics", left_out=1),
+        _Column("state"),
+        _Column("leads", right=True, left_out=3),
+        _Column("replicas", right=True, left_out=2),
+        _Column("behind", right=True, left_out=4),
+    )
+    rows = []
+    for row in seen.brokers:
+        colour = "green" if row.state == "up" else "red"
+        rows.append(
+            (
+                str(row.broker_id),
+                escape(row.address),
+                escape(row.http or ""),
+                f"[{colour}]{row.state}[/{colour}]"
+                + (", controller" if row.controller else "")
+                + (", demoted" if row.demoted else ""),
+                str(row.leads),
+                str(row.replicas),
+                f"[red]{row.out_of_sync}[/red]" if row.out_of_sync else "0",
+            )
+        )
+    return _Fitting(columns, rows)
+
+
+def _topics_table(seen: ClusterStatus, rates: Mapping[str, float]) -> _Fitting:
+    columns = (
+        _Column("topic", folds=True),
+        _Column("partitions", right=True, left_out=2),
+        _Column("leaders", left_out=1),
+        _Column("in sync", right=True, left_out=3),
+        # Not "records": transaction markers and compacted records have offsets too.
+        _Column("offsets", right=True),
+        *([_Column("records/s", right=True)] if rates else []),
+    )
+    rows: list[Sequence[str]] = []
+    for topic in seen.topics[:_TOPICS_SHOWN]:
+        replicas = sum(len(partition.replicas) for partition in topic.partitions)
+        in_sync = sum(len(partition.isr) for partition in topic.partitions)
+        leaders = [partition.leader_id for partition in topic.partitions]
+        shown = " ".join(
+            "[red]none[/red]" if n is None else str(n) for n in leaders[:_LEADERS_SHOWN]
+        )
+        rate = rates.get(topic.name)
+        shown_rate = [] if not rates else ["" if rate is None else f"{rate:,.0f}"]
+        rows.append(
+            (
+                escape(topic.name),
+                str(len(topic.partitions)),
+                shown + (" …" if len(leaders) > _LEADERS_SHOWN else ""),
+                f"{in_sync}/{replicas}"
+                if in_sync == replicas
+                else f"[red]{in_sync}/{replicas}[/red]",
+                f"{seen.records.get(topic.name, 0):,}",
+                *shown_rate,
+            )
+        )
+    if len(seen.topics) > _TOPICS_SHOWN:
+        rows.append((f"… and {len(seen.topics) - _TOPICS_SHOWN} more ('ottla topic list')",))
+    return _Fitting(columns, rows)
+
+
+def status_json(seen: ClusterStatus) -> dict[str, Any]:
+    return {
+        "cluster_id": seen.cluster_id,
+        "bootstrap": seen.bootstrap,
+        "controller_id": seen.controller_id,
+        "brokers": [
+            {
+                "id": row.broker_id,
+                "address": row.address,
+                "state": row.state,
+                "leads": row.leads,
+                "replicas": row.replicas,
+                "out_of_sync": row.out_of_sync,
+                "http": row.http,
+                "demoted": row.demoted,
+            }
+            for row in seen.brokers
+        ],
+        "topics": [
+            {
+                "name": topic.name,
+                "records": seen.records.get(topic.name, 0),
+                "partitions": [
+                    {
+                        "index": partition.index,
+                        "leader": partition.leader_id,
+                        "replicas": list(partition.replicas),
+                        "isr": list(partition.isr),
+                    }
+                    for partition in topic.partitions
+                ],
+            }
+            for topic in seen.topics
+        ],
+    }
+
+
+def finding_json(finding: Finding) -> dict[str, str]:
+    check = {"check": finding.check} if finding.check else {}
+    procedure = {"procedure": finding.procedure} if finding.procedure else {}
+    remedy = with_cluster(finding.remedy)
+    return {"problem": finding.problem, "remedy": remedy, **check, **procedure}
+
+
+def all_is_well(facts: ClusterFacts, *, has_risks: bool = False) -> str:
+    """The message of `ottla doctor` if it has found no problem."""
+    brokers = len({broker for known in facts.addresses for broker in known.brokers_seen})
+    brokers_text = "1 broker answers" if brokers == 1 else f"all {brokers} brokers answer"
+    verdict = "The cluster runs, but is not safe for production" if has_risks else "All is well"
+    if not facts.partitions:
+        return f"{verdict}: {brokers_text}; there are no topics yet."
+    count = len(facts.partitions)
+    each = "the one partition has" if count == 1 else f"each of {count} partitions has"
+    return f"{verdict}: {brokers_text}; {each} a leader and all its replicas in sync."
+
+
+def print_json_line(value: object) -> None:
+    say(json.dumps(value))
+
+
+def escape(text: str) -> str:
+    from rich.markup import escape
+
+    return escape(visible(with_cluster(text)))
+
+
+def console() -> Console:
+    from rich.console import Console
+
+    found = Console(highlight=False, emoji=False)
+    # A pipe has no width: a program that reads the output needs whole lines.
+    return found if found.is_terminal else Console(highlight=False, emoji=False, width=_WIDTH_MAX)
+
+
+@contextlib.contextmanager
+def spinner(text: str, *, quiet: bool) -> Iterator[Callable[[str], None]]:
+    """Show a spinner on a terminal, and nothing elsewhere. Yield a function that changes its
+    text."""
+    from rich.console import Console
+
+    console = Console(stderr=True)
+    if quiet or not console.is_terminal:
+        yield lambda _: None
+        return
+    with console.status(text) as shown:
+        yield shown.update
