@@ -59,6 +59,26 @@ class Deadlines:
         return [*due]
 
 
+class ProducerEntries:
+    """The sum of the numbers of producers that the logs remember."""
+
+    def __init__(self) -> None:
+        self.total = 0
+        self.uncounted: set[Log] = set()
+        """The logs whose part of `total` may be outdated."""
+        self._counts: dict[Log, int] = {}
+
+    def count(self, log: Log) -> None:
+        if log in self.uncounted:
+            self.forget(log)
+            self._counts[log] = len(log.producers)
+            self.total += self._counts[log]
+
+    def forget(self, log: Log) -> None:
+        self.uncounted.discard(log)
+        self.total -= self._counts.pop(log, 0)
+
+
 class Agenda:
     """`is_open` returns whether a log is still one of the broker's."""
 
@@ -78,6 +98,7 @@ class Agenda:
         self.producers = Deadlines()
         """Its deadlines lack `producer.id.expiration.ms`, which may change at any time."""
         self.replays: Backlog[Log] = Backlog()
+        self.producer_entries = ProducerEntries()
         self._is_open = is_open
 
     def collect(self) -> None:
@@ -99,6 +120,7 @@ class Agenda:
         self.retention.void(paths)
         self.producers.void(paths)
         self.replays.add(paths)
+        self.producer_entries.uncounted.update(paths)
 
     def _note_change(self, log: Log) -> None:
         paths = {log: log.active_segment.file_path(names.LOG_SUFFIX)}
@@ -114,3 +136,4 @@ class Agenda:
             logs.pop(log, None)
         for schedule in (self.retention, self.rolls, self.producers, self.replays):
             schedule.forget(log)
+        self.producer_entries.forget(log)

@@ -301,8 +301,22 @@ class Housekeeping:
 
     def _expire_producers(self, log: Log) -> int:
         log.expire_producers(expiry_timestamp_ms(self._clock), self.producer_expiration_ms)
+        self.note_forgotten_producers(log)
         seen_ms = log.producers.oldest_seen_ms()
         return NEVER if seen_ms is None else seen_ms
+
+    def note_forgotten_producers(self, log: Log) -> None:
+        if self._logs.holds(log):
+            self._logs.agendas[log.directory].producer_entries.uncounted.add(log)
+
+    async def count_producers(self) -> int:
+        """The entries of all logs' producer states. This visits only the logs with news."""
+        total = 0
+        for directory in self._logs.agendas:
+            entries = self._agenda(directory).producer_entries
+            await for_each([*entries.uncounted], entries.count)
+            total += entries.total
+        return total
 
     def _delete_old(self, log: Log, timestamp_ms: int) -> None:
         before, hold = log.size_bytes, self._logs.hold(log)

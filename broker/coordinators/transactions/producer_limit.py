@@ -27,11 +27,13 @@ from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.slicing import for_each
 from ottla.record.batch import read_header
-from storage.producers.state import Producer, ProducerState
+from storage.producers.state import Producer
 
 if TYPE_CHECKING:
     from broker.coordinators.transactions.settings import TransactionSettings
     from broker.replication.partition import Partition
+    from storage.log.log import Log
+    from storage.manager.housekeeping import Housekeeping
 
 logger = logging.getLogger(__name__)
 
@@ -53,10 +55,12 @@ class ProducerLimit:
     def __init__(
         self,
         partitions: Callable[[], Sequence[Partition]],
+        housekeeping: Housekeeping,
         settings: TransactionSettings,
         clock: Clock,
     ) -> None:
         self._partitions = partitions
+        self._housekeeping = housekeeping
         self._idle_ms_min = settings.producer_idle_ms_min
         self._clock = clock
         self._search_due_ms = 0
@@ -113,6 +117,13 @@ class ProducerLimit:
 
     async def enforce(self) -> None:
         """Count the entries, and forget idle ones if the limit is reached."""
+        self.entries = await self._housekeeping.count_producers()
+        if self.entries >= self.entries_max:
+            await self._reduce()
+        self.is_full = self.entries >= self.entries_max
+
+    async def _reduce(self) -> None:
+        """Count again by partition, since an open log may have no replica."""
         sizes: dict[Partition, int] = {}
 
         def count(partition: Partition) -> None:
@@ -127,7 +138,6 @@ class ProducerLimit:
             self._reached_ms = self._clock.now_ms()
             if self._reached_ms >= self._search_due_ms:
                 await self._forget_idle([*sizes])
-        self.is_full = self.entries >= self.entries_max
 
     async def _forget_idle(self, partitions: Sequence[Partition]) -> None:
         wanted = self.entries - self.entries_max * 9 // 10
@@ -145,9 +155,10 @@ class ProducerLimit:
         if not found:
             return
         count = 0
-        async for state, producer_id, idle_ms in self._idle_entries(partitions, timestamp_ms):
+        async for log, producer_id, idle_ms in self._idle_entries(partitions, timestamp_ms):
             if idle_ms // 1000 >= idle_s_min:
-                state.forget(producer_id)
+                log.producers.forget(producer_id)
+                self._housekeeping.note_forgotten_producers(log)
                 count += 1
         self.entries -= count
         self.forgotten += count
@@ -160,22 +171,21 @@ class ProducerLimit:
 
     async def _idle_entries(
         self, partitions: Sequence[Partition], timestamp_ms: int
-    ) -> AsyncIterator[tuple[ProducerState, int, int]]:
-        """Yield (state, producer id, idle time) of each entry that may be forgotten right now."""
+    ) -> AsyncIterator[tuple[Log, int, int]]:
+        """Yield (log, producer id, idle time) of each entry that may be forgotten right now."""
         checked = 0
         for partition in partitions:
-            if partition.log is None:
+            if (log := partition.log) is None:
                 continue
-            state = partition.log.producers
-            for producer_id in state.producer_ids():
+            for producer_id in log.producers.producer_ids():
                 checked += 1
                 if checked % _ENTRIES_PER_TURN == 0:
                     await asyncio.sleep(0)
-                producer = state.get(producer_id)
+                producer = log.producers.get(producer_id)
                 if producer is not None and producer.transaction_first_offset is None:
                     idle_ms = timestamp_ms - _used_ms(partition, producer)
                     if idle_ms >= self._idle_ms_min:
-                        yield state, producer_id, idle_ms
+                        yield log, producer_id, idle_ms
 
 
 def _used_ms(partition: Partition, producer: Producer) -> int:

@@ -180,7 +180,10 @@ class BrokerRole:
         self._parts.readiness.add_problems(broker.mirror.problems)
         self._start_scrubber(group, broker, logs)
         producer_limit = broker.services.producer_limit = ProducerLimit(
-            lambda: broker.replicas.partitions, self._parts.settings.transactions, self._parts.clock
+            lambda: broker.replicas.partitions,
+            logs.housekeeping,
+            self._parts.settings.transactions,
+            self._parts.clock,
         )
         self._parts.start(group, producer_limit.run())
         self._parts.readiness.add_problems(producer_limit.problems)

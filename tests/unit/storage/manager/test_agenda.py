@@ -48,6 +48,10 @@ def idle_log(config: LogConfig = SMALL, high_watermark: int = 12) -> tuple[Disk,
     return disk, log
 
 
+def count_producers(disk: Disk) -> int:
+    return asyncio.run(disk.manager.housekeeping.count_producers())
+
+
 def idle_lines(count: int) -> Counter[str]:
     """By function. Every tenth log has two segments and a producer."""
     disk = Disk()
@@ -57,8 +61,10 @@ def idle_lines(count: int) -> Counter[str]:
             append(log, batch(size=600, producer_id=1, sequence=sequence))
     settle(disk)
     compactor = Compactor(disk.manager, disk.vfs, disk.clock)
+    count_producers(disk)
 
     def work() -> None:
+        count_producers(disk)
         disk.keep_house(1_000)
         check_everything(disk)
         asyncio.run(compactor.compact_one())
@@ -72,6 +78,18 @@ def test_an_idle_log_costs_only_the_check_that_its_file_exists() -> None:
     more = idle_lines(1_000) - idle_lines(10)
     assert more.keys() <= {"find_missing"}
     assert more.total() <= 990
+
+
+def test_the_count_of_producers_follows_appends_truncations_and_expiry() -> None:
+    disk, log = idle_log()
+    assert count_producers(disk) == 1
+    append(log, batch(producer_id=2, sequence=0))
+    assert count_producers(disk) == 2
+    log.truncate_to(12)
+    settle(disk)
+    assert count_producers(disk) == 1
+    check_everything(disk, 2 * DAY_MS)
+    assert count_producers(disk) == 0
 
 
 def test_an_idle_broker_writes_no_checkpoints() -> None:

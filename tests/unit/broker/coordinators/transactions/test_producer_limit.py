@@ -45,7 +45,13 @@ class Broker:
         self.clock = ManualClock()
         self.replicas: list[Any] = [Replica(0), Replica(1)]
         settings = TransactionSettings(producer_entries_max=100)
-        self.limit = ProducerLimit(lambda: self.replicas, settings, self.clock)
+        self.limit = ProducerLimit(lambda: self.replicas, self, settings, self.clock)
+
+    async def count_producers(self):
+        return sum(len(replica.producers) for replica in self.replicas)
+
+    def note_forgotten_producers(self, log):
+        assert log in self.replicas
 
     def write(self, index: int, producer_ids: range, **fields: Any) -> None:
         for producer_id in producer_ids:
