@@ -1,25 +1,23 @@
 """The one way to talk to the source of a link: `ottla.client` in a thread, limited to reading.
 
-The limit applies to the bytes of each request, so it holds for every function of the client.
-FindCoordinator does not count as reading, because it makes a cluster create an internal topic.
+A source may be far away. A function therefore asks all brokers at once (`Cluster.for_brokers`), and
+sends many requests before it waits (`Connection.request_all`).
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import socket
 import ssl
 import tempfile
-import threading
-import weakref
 from collections.abc import Callable, Collection, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
-from struct import Struct
 from typing import TYPE_CHECKING, Concatenate, Final, ParamSpec, TypeVar, cast
 
+from broker.mirror.source_network import ReadingNetwork, Sockets
+from broker.mirror.source_network import SourceError as SourceError
 from ottla.client.connections.cluster import Cluster, describe_topic
 from ottla.client.connections.connection import Connection
 from ottla.client.connections.leaders import TopicPartition
@@ -33,16 +31,13 @@ from ottla.client.errors import (
     sentence,
 )
 from ottla.client.model import IsolationLevel, OffsetSpec, TopicDescription
-from ottla.client.network import CLOSED, SocketNetwork, SocketTransport
+from ottla.client.network import CLOSED
 from ottla.client.options import ClientOptions
 from ottla.client.security import Mechanism, Security, client_context
 from ottla.core.addresses import Address
-from ottla.core.checks import check
 from ottla.core.errors import ConfigError, DecodeError, ErrorCode, ProtocolError
-from ottla.protocol.api import ApiKey, request_header_version
-from ottla.protocol.header import RequestHeader
+from ottla.protocol.api import ApiKey
 from ottla.protocol.message import Message
-from ottla.protocol.messages.incremental_alter_configs_request import IncrementalAlterConfigsRequest
 from ottla.protocol.messages.metadata_request import MetadataRequest
 from ottla.protocol.messages.metadata_response import MetadataResponse
 
@@ -56,20 +51,7 @@ Response = TypeVar("Response", bound=Message)
 RETRIES_MS_MAX: Final = 5_000
 _FETCH_VERSION_MIN: Final = 10
 """That of Kafka 2.1, which has leader epochs (KIP-320) and zstd."""
-_KEY_AND_VERSION: Final = Struct(">4xhh")
-_READING: Final = frozenset(
-    {
-        *(ApiKey.API_VERSIONS, ApiKey.SASL_HANDSHAKE, ApiKey.SASL_AUTHENTICATE),
-        *(ApiKey.FETCH, ApiKey.OFFSET_FETCH, ApiKey.OFFSET_FOR_LEADER_EPOCH),
-        *(key for key in ApiKey if "DESCRIBE" in key.name or key.name.startswith("LIST_")),
-    }
-)
-
-
-class SourceError(ProtocolError):
-    """A call to the source failed. The message is a sentence for the user, without the secret."""
-
-    message: str
+_BROKERS_AT_ONCE_MAX: Final = 64
 
 
 def lacks_right(operation: str, resource: str) -> str:
@@ -95,8 +77,17 @@ class Source:
         self._link = link
         self._timeout_ms = timeout_ms
         self._thread = ThreadPoolExecutor(1, "mirror-source")
-        self._sockets = _Sockets()
+        self._sockets = Sockets(link.name)
         self._cluster: Cluster | None = None
+
+    @property
+    def received_bytes(self) -> int:
+        return self._sockets.received_bytes
+
+    @property
+    def response_bytes(self) -> int:
+        """How much a fetch may request without delaying the link's other calls."""
+        return self._sockets.response_bytes
 
     def fits(self, link: MirrorLink) -> bool:
         """Whether `link` still has this source's address and credentials."""
@@ -154,6 +145,7 @@ class Source:
 
         def read(cluster: Cluster) -> dict[TopicPartition, int]:
             read_topics(cluster, {name for name, _ in wanted})
+            cluster.stale = False  # saves a second request for the same leaders
             found = {}
             for key, listed in list_offsets(cluster, wanted, isolation).items():
                 if listed.offset is None:
@@ -180,7 +172,7 @@ class Source:
         return ClientOptions(
             client_id=f"ottla-mirror-{self._link.name}",
             timeout_ms=self._timeout_ms,
-            network=_ReadingNetwork(_tls_context(security), self._sockets),
+            network=ReadingNetwork(_tls_context(security), self._sockets),
             security=Security(
                 user=security.user or None,
                 password=security.password or None,
@@ -248,12 +240,33 @@ class _SourceCluster(Cluster):
         super().__init__(",".join(link.bootstrap), options)
         self._cluster_id = link.source_cluster_id
         self._is_tls = link.security.is_tls
+        self._has_threads = False
+        """While it is set, nothing may use the control connection."""
 
     def connection(self, node_id: int) -> Connection:
-        known = self._connections.get(node_id)
-        if known is None or known.closed:  # the broker may have another address after a restart
-            self.metadata([])
+        if not self._has_threads:
+            self._find_addresses([node_id])
         return super().connection(node_id)
+
+    def for_brokers(self, node_ids: Iterable[int], function: Callable[[int], T]) -> list[T]:
+        """Each broker has a thread, so neither round trips nor time-outs add up."""
+        node_ids = [*node_ids]
+        if len(node_ids) < 2:
+            return super().for_brokers(node_ids, function)
+        with contextlib.suppress(ClientError):  # `function` reports each unreachable broker
+            self._find_addresses(node_ids)
+        self._has_threads = True
+        try:
+            with ThreadPoolExecutor(_BROKERS_AT_ONCE_MAX, "mirror-source") as threads:
+                futures = [threads.submit(function, node_id) for node_id in node_ids]
+        finally:
+            self._has_threads = False
+        return [one.result() for one in futures]
+
+    def _find_addresses(self, node_ids: Iterable[int]) -> None:
+        """A broker without a connection may have restarted with another address."""
+        if any(one is None or one.closed for one in map(self._connections.get, node_ids)):
+            self.metadata([])
 
     def _connect(self, address: Address) -> Connection:
         connection = super()._connect(address)
@@ -286,87 +299,3 @@ class _SourceCluster(Cluster):
                 else "if the port uses TLS, add --from-tls-ca"
             )
         return NoClusterError(f"it is unreachable at {addresses} ({text}); {remedy}")
-
-
-class _Sockets:
-    """The sockets of a thread, which another thread can interrupt."""
-
-    def __init__(self) -> None:
-        self.is_closed = False
-        self._lock = threading.Lock()
-        self._open: weakref.WeakSet[socket.socket] = weakref.WeakSet()
-
-    def check_open(self) -> None:
-        if self.is_closed:
-            raise SourceError(ErrorCode.NETWORK_EXCEPTION, "the connection to the source is closed")
-
-    def add(self, connected: socket.socket) -> None:
-        with self._lock:
-            if self.is_closed:
-                connected.close()
-            self._open.add(connected)
-
-    def remove(self, connected: socket.socket) -> None:
-        with self._lock:  # or `close` could hit another socket that reuses the descriptor
-            connected.close()
-
-    def close(self) -> None:
-        with self._lock:
-            self.is_closed = True
-            for one in self._open:
-                with contextlib.suppress(OSError):
-                    # The method of a TLS socket would let the other thread send in plain text.
-                    socket.socket.shutdown(one, socket.SHUT_RDWR)
-
-
-class _ReadingNetwork(SocketNetwork):
-    def __init__(self, context: ssl.SSLContext | None, sockets: _Sockets) -> None:
-        super().__init__(context)
-        self._sockets = sockets
-
-    def connect(self, host: str, port: int, timeout_ms: int) -> SocketTransport:
-        self._sockets.check_open()
-        try:
-            return _ReadingTransport(super().connect(host, port, timeout_ms).socket, self._sockets)
-        except UnicodeError as error:
-            raise socket.gaierror from error
-
-
-class _ReadingTransport(SocketTransport):
-    def __init__(self, connected: socket.socket, sockets: _Sockets) -> None:
-        super().__init__(connected)
-        self._sockets = sockets
-        sockets.add(connected)
-
-    def send(self, frame: bytes | bytearray, timeout_ms: int) -> None:
-        check(_only_reads(frame), "a mirror only reads its source", api_key=frame[5])
-        super().send(frame, timeout_ms)
-
-    def receive(self, timeout_ms: int) -> bytearray:
-        self.socket.settimeout(timeout_ms / 1000)
-        return super().receive(timeout_ms)
-
-    def _read(self, size: int, deadline: float) -> bytearray:
-        """Only silence times out. A slow network would otherwise never deliver a large response."""
-        data = bytearray(size)
-        view = memoryview(data)
-        while view:
-            if not (count := self.socket.recv_into(view)):
-                raise ConnectionResetError(CLOSED)
-            view = view[count:]
-        return data
-
-    def close(self) -> None:
-        self._sockets.remove(self.socket)
-
-
-def _only_reads(frame: bytes | bytearray) -> bool:
-    key, version = _KEY_AND_VERSION.unpack_from(frame)
-    if key in _READING:
-        return True
-    _, body = RequestHeader.decode_from(frame, 4, request_header_version(key, version))
-    if key == ApiKey.METADATA:
-        return not MetadataRequest.decode(frame, version, body).allow_auto_topic_creation
-    if key == ApiKey.INCREMENTAL_ALTER_CONFIGS:  # it carries Ottla's own calls
-        return IncrementalAlterConfigsRequest.decode(frame, version, body).validate_only
-    return False

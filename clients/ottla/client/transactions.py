@@ -100,18 +100,17 @@ def list_transactions(
             raise ClientError(f"'{state}' is not a transaction state; use {', '.join(STATES)}")
     state_filters = [known[state.lower()] for state in states]
 
+    request = ListTransactionsRequest(state_filters=state_filters, duration_filter=duration_ms)
+
+    def ask(broker_id: int) -> tuple[int, ListTransactionsResponse]:
+        return broker_id, cluster.connection(broker_id).request(
+            ApiKey.LIST_TRANSACTIONS, request, ListTransactionsResponse
+        )
+
     def attempt() -> list[TransactionListing]:
         cluster.metadata([])
         found: dict[str, TransactionListing] = {}
-        for broker_id in sorted(cluster.brokers):
-            response = cluster.connection(broker_id).request(
-                ApiKey.LIST_TRANSACTIONS,
-                ListTransactionsRequest(
-                    state_filters=state_filters,
-                    duration_filter=duration_ms,
-                ),
-                ListTransactionsResponse,
-            )
+        for broker_id, response in cluster.for_brokers(sorted(cluster.brokers), ask):
             check_code(response.error_code, f"the transactions of broker {broker_id}")
             for one in response.transaction_states:
                 if duration_ms >= 0 and one.transaction_state in _NOT_OPEN:

@@ -35,6 +35,7 @@ Result = TypeVar("Result")
 Response = TypeVar("Response", bound=Message)
 
 DEFAULT_PORT = 9092
+_METADATA_WITH_CURRENT_EPOCHS = 9
 
 
 class ClientContext:
@@ -102,6 +103,7 @@ class Cluster(ClientContext):
         self._connections: dict[int, Connection] = {}
         self._rotation = 0
         self._was_connected = False
+        self._has_current_epochs = True
 
     def _finish(self, *, has_failed: bool) -> None:
         self.close()
@@ -169,6 +171,24 @@ class Cluster(ClientContext):
         self._connections[node_id] = opened
         return opened
 
+    def for_brokers(
+        self, node_ids: Iterable[int], function: Callable[[int], Result]
+    ) -> list[Result]:
+        """Call `function` with each of these different ids. Raises the first error.
+
+        A subclass may run the calls in parallel. Each may therefore use only `connection`, and only
+        with its own id.
+        """
+        return [function(node_id) for node_id in node_ids]
+
+    def fencing_epoch(self, leader_epoch: int) -> int:
+        """What a request names as the current leader epoch, given that of the metadata.
+
+        Before Kafka 2.4, the metadata can keep an old epoch during a reassignment. The leader would
+        reject every request that names it (KAFKA-9212).
+        """
+        return leader_epoch if self._has_current_epochs else -1
+
     def open(self, address: Address) -> Connection:
         """Open a new connection, which the caller has to close. The message of a
         ConnectionLostError is a whole sentence."""
@@ -200,6 +220,8 @@ class Cluster(ClientContext):
         wanted = None if topics is None else [MetadataRequestTopic(name=name) for name in topics]
         request = MetadataRequest(wanted, allow_auto_topic_creation=create)
         response = self.ask(ApiKey.METADATA, request, MetadataResponse)
+        version = self.control().version_of(ApiKey.METADATA)
+        self._has_current_epochs = version >= _METADATA_WITH_CURRENT_EPOCHS
         self.brokers = {
             broker.node_id: Address(broker.host, broker.port) for broker in response.brokers
         }

@@ -8,6 +8,7 @@ are kept. After any failure the connection is closed for good, and its owner ope
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Iterable
 from dataclasses import dataclass
 from struct import Struct
 from typing import TypeVar, cast
@@ -57,6 +58,10 @@ _VERSION_MAX: dict[ApiKey, int] = {
     ApiKey.ADD_PARTITIONS_TO_TXN: 3,
     ApiKey.TXN_OFFSET_COMMIT: 5,
 }
+_PIPELINED_BYTES_MAX = 64 << 10
+"""A broker may not read while its response waits. The socket buffers must hold the requests in
+flight, or both sides would block in a write."""
+_HEADER_BYTES = 15  # with the frame's length, and without the client id
 _LENGTH = Struct(">i")
 _INT16 = Struct(">h")
 
@@ -145,6 +150,29 @@ class Connection:
         version = None if version_max is None else min(self.version_of(key), version_max)
         pending = self.send(key, message, version=version, timeout_ms=timeout_ms)
         return self.receive(pending, response_type, timeout_ms)
+
+    def request_all(
+        self,
+        key: ApiKey,
+        messages: Iterable[Message],
+        response_type: type[Response],
+        version: int | None = None,
+    ) -> list[Response]:
+        """Like `request` for each message, but 64 KiB of requests share one round trip."""
+        responses: list[Response] = []
+        waiting: deque[tuple[Pending, int]] = deque()
+        waiting_bytes = 0
+        for message in messages:
+            if version is None:
+                version = self.version_of(key)
+            size = _HEADER_BYTES + len(self.options.client_id) + len(message.encode(version))
+            while waiting and waiting_bytes + size > _PIPELINED_BYTES_MAX:
+                oldest, oldest_size = waiting.popleft()
+                responses.append(self.receive(oldest, response_type))
+                waiting_bytes -= oldest_size
+            waiting.append((self.send(key, message, version=version), size))
+            waiting_bytes += size
+        return responses + [self.receive(pending, response_type) for pending, _ in waiting]
 
     def send(
         self,

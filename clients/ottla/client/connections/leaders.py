@@ -51,10 +51,9 @@ def ask_leaders(
                 cluster.stale = True
                 raise protocol_error(ErrorCode.LEADER_NOT_AVAILABLE, subject)
             by_leader[partition.leader_id][topic].append(partition)
-        for leader_id, topics in by_leader.items():
-            cluster.stale = True  # if `ask` fails, the leader may have moved
-            ask(leader_id, topics)
-            cluster.stale = False
+        cluster.stale = True  # if `ask` fails, a leader may have moved
+        cluster.for_brokers(by_leader, lambda leader_id: ask(leader_id, by_leader[leader_id]))
+        cluster.stale = False
         return None
 
     failure = cluster.retry(what, attempt)

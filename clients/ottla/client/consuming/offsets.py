@@ -45,7 +45,9 @@ def list_offsets(
                 ListOffsetsTopic(
                     name,
                     [
-                        ListOffsetsPartition(p.index, p.leader_epoch, wanted[name, p.index])
+                        ListOffsetsPartition(
+                            p.index, cluster.fencing_epoch(p.leader_epoch), wanted[name, p.index]
+                        )
                         for p in partitions
                     ],
                 )

@@ -51,6 +51,16 @@ def bounds_of(
     found: dict[TopicPartition, range] = {}
     missing = set(partitions)
     silent: set[int] = set()
+
+    def ask(asked: Mapping[int, list[TopicPartition]], leader_id: int) -> None:
+        try:
+            starts = _list_offsets(cluster, leader_id, asked[leader_id], OffsetSpec.EARLIEST)
+            ends = _list_offsets(cluster, leader_id, asked[leader_id], OffsetSpec.LATEST)
+        except ConnectionLostError:
+            silent.add(leader_id)
+        else:
+            found.update({key: range(starts[key], ends[key]) for key in starts.keys() & ends})
+
     for pause_ms in _PAUSES_MS:
         if not missing:
             break
@@ -61,14 +71,7 @@ def bounds_of(
         asked = {k: v for k, v in _by_leader(cluster, missing).items() if k not in silent}
         if not asked:
             break
-        for leader_id, some in asked.items():
-            try:
-                starts = _list_offsets(cluster, leader_id, some, OffsetSpec.EARLIEST)
-                ends = _list_offsets(cluster, leader_id, some, OffsetSpec.LATEST)
-            except ConnectionLostError:
-                silent.add(leader_id)
-                continue
-            found |= {key: range(starts[key], ends[key]) for key in starts.keys() & ends.keys()}
+        cluster.for_brokers(asked, partial(ask, asked))
         missing -= found.keys()
     return found, missing
 

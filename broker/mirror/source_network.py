@@ -1,0 +1,206 @@
+"""The sockets of a source. They carry only reading requests, and only silence times out.
+
+The limit to reading applies to the bytes of each request, so it holds for every function of the
+client. FindCoordinator does not count as reading, because it makes a cluster create an internal
+topic.
+
+On a slow line, a large response fills the routers' queues, and the link's other connections wait
+behind it. Fetches therefore request what the line carries in a second. A single batch can be
+larger. While it arrives, the other connections wait beyond their time-outs.
+
+No socket sets its receive buffer: that would stop the kernel from adapting it to the distance.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import math
+import socket
+import ssl
+import threading
+import weakref
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import partial
+from struct import Struct
+from time import monotonic
+from typing import Final, TypeVar
+
+from ottla.client.network import CLOSED, SocketNetwork, SocketTransport
+from ottla.core.checks import check
+from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.protocol.api import ApiKey, request_header_version
+from ottla.protocol.header import RequestHeader
+from ottla.protocol.messages.incremental_alter_configs_request import IncrementalAlterConfigsRequest
+from ottla.protocol.messages.metadata_request import MetadataRequest
+
+T = TypeVar("T")
+
+SLOW_SECONDS: Final = 1.0
+"""A response is slow if its bytes arrive for longer."""
+QUEUED_MS_MAX: Final = 60_000
+"""How long a silent connection waits behind slow responses. It may be broken by itself."""
+FIRST_RESPONSE_BYTES: Final = 512 << 10
+RESPONSE_BYTES_MIN: Final = 32 << 10
+_GROWTH_MAX: Final = 4
+"""A traffic shaper lets a small burst pass at full speed, so a fast response proves little."""
+_SENT_BYTES_MAX: Final = 16 << 10
+"""For one write, because TLS applies a time-out to the whole write."""
+_KEY_AND_VERSION: Final = Struct(">4xhh")
+_READING: Final = frozenset(
+    {
+        *(ApiKey.API_VERSIONS, ApiKey.SASL_HANDSHAKE, ApiKey.SASL_AUTHENTICATE),
+        *(ApiKey.FETCH, ApiKey.OFFSET_FETCH, ApiKey.OFFSET_FOR_LEADER_EPOCH),
+        *(key for key in ApiKey if "DESCRIBE" in key.name or key.name.startswith("LIST_")),
+    }
+)
+
+
+class SourceError(ProtocolError):
+    """A call to the source failed. The message is a sentence for the user, without the secret."""
+
+    message: str
+
+
+@dataclass
+class _Line:
+    """The slow responses on all connections of a link in this process."""
+
+    slow_bytes: int = 0
+    arrived_seconds: float = -math.inf
+
+    def was_busy(self, within_ms: int) -> bool:
+        return monotonic() - self.arrived_seconds < within_ms / 1000
+
+
+_lines: weakref.WeakValueDictionary[str, _Line] = weakref.WeakValueDictionary()
+
+
+def slow_bytes(link_name: str) -> int:
+    """A count that grows while this process receives a slow response for the link."""
+    return _lines.get(link_name, _Line()).slow_bytes
+
+
+class Sockets:
+    """The sockets of one `Source`, which another thread can interrupt, and their traffic."""
+
+    def __init__(self, link_name: str) -> None:
+        self.is_closed = False
+        self.line = _lines.setdefault(link_name, _Line())
+        self.received_bytes = 0
+        self.response_bytes = FIRST_RESPONSE_BYTES
+        """The largest response that is not expected to be slow."""
+        self._lock = threading.Lock()
+        self._open: weakref.WeakSet[socket.socket] = weakref.WeakSet()
+
+    def note_response(self, size: int, seconds: float) -> None:
+        """`seconds` counts from the first byte, so a round trip or a long poll does not matter."""
+        fitting = int(size / max(seconds / SLOW_SECONDS, 1 / _GROWTH_MAX))
+        if seconds > SLOW_SECONDS or fitting > self.response_bytes:
+            self.response_bytes = max(fitting, RESPONSE_BYTES_MIN)
+
+    def check_open(self) -> None:
+        if self.is_closed:
+            raise SourceError(ErrorCode.NETWORK_EXCEPTION, "the connection to the source is closed")
+
+    def add(self, connected: socket.socket) -> None:
+        with self._lock:
+            if self.is_closed:
+                connected.close()
+            self._open.add(connected)
+
+    def remove(self, connected: socket.socket) -> None:
+        with self._lock:  # or `close` could hit another socket that reuses the descriptor
+            connected.close()
+
+    def close(self) -> None:
+        with self._lock:
+            self.is_closed = True
+            for one in self._open:
+                with contextlib.suppress(OSError):
+                    # The method of a TLS socket would let the other thread send in plain text.
+                    socket.socket.shutdown(one, socket.SHUT_RDWR)
+
+
+class ReadingNetwork(SocketNetwork):
+    def __init__(self, context: ssl.SSLContext | None, sockets: Sockets) -> None:
+        super().__init__(context)
+        self._sockets = sockets
+
+    def connect(self, host: str, port: int, timeout_ms: int) -> SocketTransport:
+        self._sockets.check_open()
+        try:
+            return _ReadingTransport(super().connect(host, port, timeout_ms).socket, self._sockets)
+        except UnicodeError as error:
+            raise socket.gaierror from error
+        except TimeoutError:
+            if 2 * timeout_ms > QUEUED_MS_MAX or not self._sockets.line.was_busy(timeout_ms):
+                raise
+        return self.connect(host, port, 2 * timeout_ms)
+
+
+class _ReadingTransport(SocketTransport):
+    def __init__(self, connected: socket.socket, sockets: Sockets) -> None:
+        super().__init__(connected)
+        self._sockets = sockets
+        self._timeout_ms = 0
+        sockets.add(connected)
+
+    def send(self, frame: bytes | bytearray, timeout_ms: int) -> None:
+        check(_only_reads(frame), "a mirror only reads its source", api_key=frame[5])
+        self._set_timeout(timeout_ms)
+        view = memoryview(frame)
+        while view:
+            count = self._unless_silent(partial(self.socket.send, view[:_SENT_BYTES_MAX]))
+            view = view[count:]
+
+    def receive(self, timeout_ms: int) -> bytearray:
+        self._set_timeout(timeout_ms)
+        return super().receive(timeout_ms)
+
+    def close(self) -> None:
+        self._sockets.remove(self.socket)
+
+    def _set_timeout(self, timeout_ms: int) -> None:
+        if timeout_ms != self._timeout_ms:
+            self.socket.settimeout(timeout_ms / 1000)
+            self._timeout_ms = timeout_ms
+
+    def _read(self, size: int, deadline: float) -> bytearray:
+        """Ignores the deadline. A slow line would otherwise never deliver a large response."""
+        sockets, line = self._sockets, self._sockets.line
+        data = bytearray(size)
+        view, first_seconds, seconds = memoryview(data), math.inf, 0.0
+        while view:
+            if not (count := self._unless_silent(partial(self.socket.recv_into, view))):
+                raise ConnectionResetError(CLOSED)
+            view, now_seconds = view[count:], monotonic()
+            first_seconds = min(first_seconds, now_seconds)
+            sockets.received_bytes += count
+            if (seconds := now_seconds - first_seconds) > SLOW_SECONDS:
+                line.slow_bytes += count
+                line.arrived_seconds = now_seconds
+        sockets.note_response(size, seconds)
+        return data
+
+    def _unless_silent(self, operation: Callable[[], T]) -> T:
+        waited_ms = 0
+        while True:
+            try:
+                return operation()
+            except TimeoutError:
+                waited_ms += self._timeout_ms
+                if waited_ms >= QUEUED_MS_MAX or not self._sockets.line.was_busy(self._timeout_ms):
+                    raise
+
+
+def _only_reads(frame: bytes | bytearray) -> bool:
+    key, version = _KEY_AND_VERSION.unpack_from(frame)
+    if key in _READING:
+        return True
+    _, body = RequestHeader.decode_from(frame, 4, request_header_version(key, version))
+    if key == ApiKey.METADATA:
+        return not MetadataRequest.decode(frame, version, body).allow_auto_topic_creation
+    if key == ApiKey.INCREMENTAL_ALTER_CONFIGS:  # it carries Ottla's own calls
+        return IncrementalAlterConfigsRequest.decode(frame, version, body).validate_only
+    return False
