@@ -15,6 +15,7 @@ from broker.control.commands import ask
 from broker.mirror.copying.partition_copy import MISSED_DELETIONS, CopyReport, PartitionCopy
 from broker.mirror.copying.routing import Router
 from broker.mirror.source import Source
+from broker.mirror.source_network import slow_bytes
 from broker.replication.leader.record_deletion import advance_start, needs_floor
 from broker.replication.throttle import UNLIMITED
 from controller.metadata.mirror_state import MirroredTopic, MirrorLink, MirrorState
@@ -52,7 +53,8 @@ class Copier:
 
     def reports(self, link: str) -> list[CopyReport]:
         """One for each partition that this broker leads, unless its topic is promoted."""
-        return [copy.report() for copy in self._of_link(link) if copy.partition.is_leader]
+        arriving = slow_bytes(link)
+        return [copy.report(arriving) for copy in self._of_link(link) if copy.partition.is_leader]
 
     def copied_bytes(self, link: str) -> int:
         """What this process has appended as a leader."""
@@ -71,6 +73,10 @@ class Copier:
                     self._assign(group)
                     await asyncio.sleep(_SETTLE_MS / 1000)
                     await self._has_changed.wait()
+        except Exception:
+            for copy, _ in self._copies.values():
+                copy.interrupt("copying has failed; the log of its leader here has the details")
+            raise
         finally:
             unsubscribe()
             self._routers.clear()

@@ -9,33 +9,29 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import groupby, islice
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from broker.mirror.copying.cursor import Span
+from broker.mirror.copying.follow_ups import add_divergences, add_starts
 from broker.mirror.copying.partition_copy import (
     COMPARED_BYTES,
     POLL_MS_MAX,
+    UNEXPECTED_RETRY_MS,
     Fetched,
     IdlePeriod,
     PartitionCopy,
+    unexpected_problem,
 )
 from broker.mirror.source import Source, SourceError, lacks_right
 from broker.replication.throttle import UNLIMITED, Throttle
 from ottla.client.errors import ConnectionLostError, check_code, protocol_error, sentence
-from ottla.client.model import OffsetSpec
 from ottla.core.errors import ErrorCode
 from ottla.core.slicing import for_each
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.fetch_request import FetchPartition, FetchRequest, FetchTopic
 from ottla.protocol.messages.fetch_response import FetchResponse, PartitionData
-from ottla.protocol.messages.list_offsets_request import (
-    ListOffsetsPartition,
-    ListOffsetsRequest,
-    ListOffsetsTopic,
-)
-from ottla.protocol.messages.list_offsets_response import ListOffsetsResponse
 from ottla.record.batch import LENGTH_OVERHEAD
 
 if TYPE_CHECKING:
@@ -51,6 +47,9 @@ are not committed."""
 RECENT_MS: Final = 2_000
 """An append that waits longer for its commit delays only its own partition."""
 WAIT_MS_MAX: Final = 500
+TIERED_WAIT_MS: Final = 8_000
+"""Kafka 3.6 and 3.7 cancel a read from tiered storage when the request's wait ends (KAFKA-15776).
+A request that must not wait for new records therefore has this wait, and a `min_bytes` of 0."""
 STEADY_INTERVAL_MS: Final = 50
 """Between the starts of requests while the copies keep up. Fewer and larger appends cost less."""
 BACKLOG_PARTITIONS_MAX: Final = 64
@@ -61,6 +60,7 @@ _IDLE_MS: Final = 100
 _OPEN_SESSION: Final = 0
 _NO_SESSION: Final = -1
 _QUOTA_MS_MAX: Final = 30_000
+_LAST_EPOCH_VERSION: Final = 12
 _TOPIC_ID_VERSION: Final = 13
 _PARTITIONS_PER_TURN: Final = 100
 
@@ -143,9 +143,11 @@ class Fetcher:
                 try:
                     wait_ms = await self._fetch()
                 except SourceError as error:
-                    for copy in [*self.routes]:
-                        self._fail(copy, error.message)
+                    self._fail_all(error.message)
                     wait_ms = _IDLE_MS
+                except Exception as error:  # it must not stop other fetchers and links
+                    self._fail_all(unexpected_problem(error))
+                    wait_ms = UNEXPECTED_RETRY_MS
                 await asyncio.sleep(wait_ms / 1000)
         finally:
             self._source.close()
@@ -165,14 +167,15 @@ class Fetcher:
         if not asked:
             return interval_ms if is_urgent else _IDLE_MS
         poll_ms = min(max(WAIT_MS_MAX, 2 * len(asked)), POLL_MS_MAX)
-        found, quota_ms = await self._source.call(
-            self._exchange,
-            asked,
-            0 if is_urgent or self._session_id else poll_ms,
-            limits.response_bytes,
-        )
+        bytes_max = min(limits.response_bytes, self._source.response_bytes)
+        request = FetchRequest(max_wait_ms=poll_ms, min_bytes=1, max_bytes=bytes_max)
+        if is_urgent or self._session_id:
+            request.max_wait_ms, request.min_bytes = TIERED_WAIT_MS, 0
+        elif any(one.copy.may_read_tiered for one in asked):
+            request.max_wait_ms = TIERED_WAIT_MS
+        found, quota_ms = await self._source.call(self._exchange, asked, request)
         self._idle.confirmed_ms = self._clock.now_ms()
-        size = await self._apply(asked, found, is_throttled=quota_ms > 0)
+        size = await self._apply(asked, found, bytes_max, is_throttled=quota_ms > 0)
         self._was_idle = (
             not (size or quota_ms or is_urgent)
             and len(found) == len(self.routes)
@@ -232,6 +235,7 @@ class Fetcher:
         self,
         asked: Sequence[_Asked],
         found: dict[TopicPartition, PartitionData],
+        bytes_max: int,
         *,
         is_throttled: bool,
     ) -> int:
@@ -240,11 +244,17 @@ class Fetcher:
             if number % _PARTITIONS_PER_TURN == 0:
                 await asyncio.sleep(0)
             if (data := found.get((name, request.partition))) is None:
+                if not (found or is_throttled):
+                    self._fail(copy, "the source's response to a fetch has no partitions")
                 continue
             if data.error_code not in (ErrorCode.NONE, ErrorCode.OFFSET_OUT_OF_RANGE):
                 self._fail(copy, source_problem(data.error_code, name))
                 continue
-            fetched = _fetched(data, had_room=not (size or is_throttled))
+            fetched = _fetched(
+                data,
+                had_room=not (size or is_throttled),
+                is_crowded_out=size + request.partition_max_bytes > bytes_max,
+            )
             if records := fetched.data:
                 size += len(records)
                 self._limits.throttle.take(len(records), self._clock.now_ms())
@@ -253,6 +263,10 @@ class Fetcher:
                     self.routes[copy] = self.routes.pop(copy)
             await copy.apply(request, fetched)
         return size
+
+    def _fail_all(self, problem: str) -> None:
+        for copy in [*self.routes]:
+            self._fail(copy, problem)
 
     def _fail(self, copy: PartitionCopy, problem: str) -> None:
         if self.routes.pop(copy, None) is not None:
@@ -278,7 +292,7 @@ class Fetcher:
         return response
 
     def _exchange(
-        self, cluster: Cluster, asked: Sequence[_Asked], wait_ms: int, bytes_max: int
+        self, cluster: Cluster, asked: Sequence[_Asked], request: FetchRequest
     ) -> tuple[dict[TopicPartition, PartitionData], int]:
         """Runs in the source's thread. Also returns the delay that the source's quota demands."""
         connection = self._take_connection(cluster)
@@ -289,7 +303,12 @@ class Fetcher:
         names = {topic.topic_id: topic.topic for topic in topics}
         # With ids, no response can come from a topic that was recreated under the same name.
         has_ids = all(map(any, names)) and connection.serves(ApiKey.FETCH, _TOPIC_ID_VERSION)
-        request = FetchRequest(max_wait_ms=wait_ms, min_bytes=1, max_bytes=bytes_max, topics=topics)
+        has_last_epochs = connection.serves(ApiKey.FETCH, _LAST_EPOCH_VERSION)
+        for one in asked:
+            one.request.current_leader_epoch = cluster.fencing_epoch(
+                one.request.current_leader_epoch
+            )
+        request.topics = topics if has_last_epochs else [*map(_without_last_epochs, topics)]
         request.session_id, self._session_id = self._session_id, 0  # this closes the session
         request.session_epoch = _OPEN_SESSION if self._was_idle and has_ids else _NO_SESSION
         sent = connection.send(
@@ -303,41 +322,28 @@ class Fetcher:
             for topic in response.responses
             for data in topic.partitions
         }
-        _add_starts(connection, asked, found)
+        add_starts(connection, topics, found)
+        if not has_last_epochs:
+            add_divergences(connection, topics, found)
         self._connection = connection
         return found, response.throttle_time_ms
 
 
-def _add_starts(
-    connection: Connection, asked: Sequence[_Asked], found: dict[TopicPartition, PartitionData]
-) -> None:
-    """A response with OFFSET_OUT_OF_RANGE does not say where the log starts."""
-    topics: dict[str, ListOffsetsTopic] = {}
-    refused: dict[TopicPartition, PartitionData] = {}
-    for _, (name, _), one in asked:
-        data = found.get((name, one.partition))
-        if data is not None and data.error_code == ErrorCode.OFFSET_OUT_OF_RANGE:
-            refused[name, one.partition], data.error_code = data, ErrorCode.OFFSET_NOT_AVAILABLE
-            topics.setdefault(name, ListOffsetsTopic(name)).partitions.append(
-                ListOffsetsPartition(one.partition, one.current_leader_epoch, OffsetSpec.EARLIEST)
-            )
-    if not topics:
-        return
-    request = ListOffsetsRequest(replica_id=-1, topics=[*topics.values()])
-    for topic in connection.request(ApiKey.LIST_OFFSETS, request, ListOffsetsResponse).topics:
-        for listed in topic.partitions:
-            data = refused.get((topic.name, listed.partition_index))
-            if data is not None and (listed.error_code or listed.offset >= 0):
-                data.error_code = listed.error_code or ErrorCode.OFFSET_OUT_OF_RANGE
-                data.log_start_offset = listed.offset
+def _without_last_epochs(topic: FetchTopic) -> FetchTopic:
+    partitions = [
+        one if one.last_fetched_epoch < 0 else replace(one, last_fetched_epoch=-1)
+        for one in topic.partitions
+    ]
+    return replace(topic, partitions=partitions)
 
 
-def _fetched(data: PartitionData, *, had_room: bool) -> Fetched:
+def _fetched(data: PartitionData, *, had_room: bool, is_crowded_out: bool) -> Fetched:
     records, diverging = data.records, data.diverging_epoch
     return Fetched(
         Span(max(data.log_start_offset, 0), data.high_watermark),
         memoryview(records if isinstance(records, (memoryview, bytes, bytearray)) else b""),
         had_room=had_room,
+        is_crowded_out=is_crowded_out,
         is_out_of_range=bool(data.error_code),
         diverging_offset=diverging.end_offset if diverging and diverging.end_offset >= 0 else None,
     )

@@ -37,7 +37,11 @@ PARTITION_BYTES: Final = 2 << 20
 UNCOMMITTED_BYTES_MAX: Final = 4 << 20
 """A partition with so much is not fetched. Followers read that much from the leader's memory."""
 COMPARED_BYTES: Final = 256 << 10
+LAST_BATCH_BYTES_MIN: Final = 4 << 10
+"""The first guess at the size of a copy's last batch. With small parts, one response has the last
+batches of all partitions. The guess grows until the batch fits."""
 RETRY_MS: Final = 500
+UNEXPECTED_RETRY_MS: Final = 5_000
 POLL_MS_MAX: Final = 2_000
 """How long an idle source may delay its response to a request for many partitions."""
 MISSED_DELETIONS: Final = "the copy fell behind by more than delete.retention.ms"
@@ -67,6 +71,8 @@ class CopyReport:
     open_transactions: int
     copied_bytes: int
     problem: str
+    arriving_bytes: int = 0
+    """Changes while a response for the link has been arriving at this broker for over a second."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,6 +86,8 @@ class Fetched:
     is_out_of_range: bool = False
     """Then only the source's start is known."""
     diverging_offset: int | None = None
+    is_crowded_out: bool = False
+    """Whether other partitions have left less of the response than this one requested."""
 
 
 @dataclass(slots=True)
@@ -124,6 +132,8 @@ class PartitionCopy:
         self._request: FetchPartition | None = None
         self._end_offset = 0  # the log end that the response to `_request` continues
         self._retry_at_ms = 0
+        self._last_batch_bytes = LAST_BATCH_BYTES_MIN
+        self._has_cleared_problem = False  # since the copy last advanced
         self._contact_ms: int | None = None
         self._appends: list[tuple[int, int, int]] = []  # uncommitted: end offset, size, time
 
@@ -134,6 +144,12 @@ class PartitionCopy:
     @property
     def has_backlog(self) -> bool:
         return self.cursor.source is not None and self.cursor.source.end > self._end_offset
+
+    @property
+    def may_read_tiered(self) -> bool:
+        """Whether the next records may be in Kafka's tiered storage, which cannot compact."""
+        log = self.partition.log
+        return self.has_backlog and log is not None and not log.config.compacts
 
     @property
     def is_complete(self) -> bool:
@@ -212,12 +228,18 @@ class PartitionCopy:
             self.interrupt()
         copy = self._span
         offset, self._end_offset = self.cursor.fetch_offset(copy), copy.end
+        if offset >= copy.end:
+            bytes_max, self._last_batch_bytes = PARTITION_BYTES, LAST_BATCH_BYTES_MIN
+        elif offset == copy.end - 1:
+            bytes_max = self._last_batch_bytes
+        else:
+            bytes_max = max(COMPARED_BYTES, self._last_batch_bytes)
         self._request = FetchPartition(
             partition=self.partition.index,
             current_leader_epoch=source_leader_epoch,
             fetch_offset=offset,
             last_fetched_epoch=self.cursor.last_fetched_epoch(copy, offset),
-            partition_max_bytes=COMPARED_BYTES if offset < copy.end else PARTITION_BYTES,
+            partition_max_bytes=bytes_max,
         )
         return self._request
 
@@ -237,7 +259,9 @@ class PartitionCopy:
             return
         self._contact_ms = now_ms = self._clock.now_ms()
         try:
-            match self._decide(request.fetch_offset, fetched, now_ms):
+            match action := self._decide(request.fetch_offset, fetched, now_ms):
+                case None if not fetched.is_crowded_out:
+                    self._last_batch_bytes = min(4 * self._last_batch_bytes, PARTITION_BYTES)
                 case Wait(problem):
                     self._retry_later(problem)
                     return
@@ -256,9 +280,12 @@ class PartitionCopy:
             self._retry_later(f"the source sends damaged records: {error}")
         except ProtocolError as error:
             self._retry_later(f"its log in this cluster is not available: {error}")
+        except Exception as error:
+            self.interrupt()
+            self._retry_later(unexpected_problem(error), UNEXPECTED_RETRY_MS)
         else:
             if request is self._request:
-                self.problem = ""
+                self._clear_problem(has_advanced=isinstance(action, Append | FillGap))
             if self.is_verified:
                 source_end = fetched.source.end
                 self.lag.note(position=self._end_offset, source_end=source_end, now_ms=now_ms)
@@ -274,7 +301,7 @@ class PartitionCopy:
         offset = min(source.start, partition.high_watermark)
         return offset if offset > partition.start_offset else None
 
-    def report(self) -> CopyReport:
+    def report(self, arriving_bytes: int) -> CopyReport:
         """Raises KAFKA_STORAGE_ERROR if the replica is offline."""
         self._note_idle(is_over=False)
         partition, source, now_ms = self.partition, self.cursor.source, self._clock.now_ms()
@@ -299,10 +326,16 @@ class PartitionCopy:
             open_transactions=len(partition.usable_log.producers.open_producers()),
             copied_bytes=self.copied_bytes,
             problem=self.stop_reason or self.problem,
+            arriving_bytes=arriving_bytes,
         )
 
-    def _retry_later(self, problem: str) -> None:
-        self.problem, self._retry_at_ms = problem, self._clock.now_ms() + RETRY_MS
+    def _retry_later(self, problem: str, delay_ms: int = RETRY_MS) -> None:
+        self.problem, self._retry_at_ms = problem, self._clock.now_ms() + delay_ms
+
+    def _clear_problem(self, *, has_advanced: bool) -> None:
+        """A problem that returns stays until the copy advances, although comparisons succeed."""
+        if has_advanced or (self.problem and not self._has_cleared_problem):
+            self.problem, self._has_cleared_problem = "", not has_advanced
 
     def _decide(self, offset: int, fetched: Fetched, now_ms: int) -> Action:
         copy = self._span
@@ -372,7 +405,7 @@ class PartitionCopy:
             raise CannotCopy(
                 f"{MISSED_DELETIONS}, and the source has compacted records after offset "
                 f"{self._end_offset}. The copy could keep deleted keys or aborted records. Accept "
-                f"that with 'ottla mirror resume', or {COPY_ANEW}"
+                f"that with 'ottla mirror resume NAME --topic TOPIC', or {COPY_ANEW}"
             )
         append_copied(self.partition, piece.batches, piece.record_count)
         self._end_offset, size = piece.end_offset, len(piece.batches)
@@ -381,6 +414,12 @@ class PartitionCopy:
         if len(self._appends) == _APPENDS_KEPT:
             size += self._appends.pop()[1]
         self._appends.append((piece.end_offset, size, now_ms))
+
+
+def unexpected_problem(error: Exception) -> str:
+    """Log an error that no rule expects, and return its sentence for the status."""
+    logger.error("a mirror failed to copy, and retries", exc_info=error)
+    return f"copying fails with {type(error).__name__}; the log of its leader here has the details"
 
 
 async def read_local(

@@ -40,7 +40,7 @@ class Router:
         for copy in self._copies.keys() - copies.keys():
             self._remove(copy)
         for copy in copies.keys() - self._copies.keys():
-            copy.interrupt()
+            copy.interrupt(copy.problem)
             self._is_stale.set()
         self._copies = copies
         for fetcher in self._fetchers.values():

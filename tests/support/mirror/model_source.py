@@ -14,6 +14,7 @@ from controller.metadata.mirror_state import MirroredTopic, MirrorLink, MirrorSt
 from controller.metadata.state import TOPIC, ConfigsChanged, PartitionsChanged
 from ottla.client.model import PartitionDescription, TopicDescription
 from ottla.core.errors import ErrorCode
+from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.fetch_response import (
     EpochEndOffset,
     FetchableTopicResponse,
@@ -24,6 +25,7 @@ from ottla.record.batch import iter_headers, iter_records, patch_offset_and_epoc
 from ottla.record.build import build_batch
 from ottla.record.control import end_transaction_batch
 from tests.support.broker.replica_manager import partition, running, topic
+from tests.support.kafka.api_versions import served_by
 from tests.support.storage.memory_vfs import MemoryVfs
 from tests.unit.broker.replication.replication_support import TOPIC_ID
 
@@ -79,14 +81,17 @@ class ModelLog:
         self.epoch_starts.append(self.end)
         self.leader_id = 3 - self.leader_id
 
+    def epoch_end(self, leader_epoch):
+        return [*self.epoch_starts, self.end][leader_epoch + 1]
+
     def records(self):
         return records_of(b"".join(self.batches.values()), self.start)
 
     def respond(self, asked, bytes_max, is_first):
         end = self.end if self.high_watermark is None else self.high_watermark
         data, offset = PartitionData(asked.partition, 0, end, -1, self.start), asked.fetch_offset
-        epoch_end = [*self.epoch_starts, self.end][asked.last_fetched_epoch + 1]
-        if self.error or asked.current_leader_epoch != self.leader_epoch:
+        epoch_end = self.epoch_end(asked.last_fetched_epoch)
+        if self.error or asked.current_leader_epoch not in (-1, self.leader_epoch):
             return PartitionData(asked.partition, self.error or ErrorCode.FENCED_LEADER_EPOCH, -1)
         if asked.last_fetched_epoch >= 0 and epoch_end < offset:
             data.diverging_epoch = EpochEndOffset(asked.last_fetched_epoch, epoch_end)
@@ -113,6 +118,12 @@ class ModelSource:
         self.sessions = {}
         """By id: the full request, its response, and the epochs to come."""
         self.sessions_max = 10
+        self.response_bytes = 1 << 30
+        self.versions = served_by("4.4")
+        self.epoch_lag = 0
+        """By how much the metadata's leader epochs are too low."""
+        self.tiered_read_ms = 0
+        """If set, only one partition gets records, and only if the request waits so long."""
         self._wait_ms = 0
 
     def fits(self, link):
@@ -124,7 +135,9 @@ class ModelSource:
     async def topics(self, names):
         self._check_up()
         partitions = tuple(
-            PartitionDescription(index, log.leader_id, log.leader_epoch, (), (), ())
+            PartitionDescription(
+                index, log.leader_id, log.leader_epoch - self.epoch_lag, (), (), ()
+            )
             for index, log in enumerate(self.logs)
         )
         found = TopicDescription("topic", self.topic_id, False, partitions)
@@ -139,10 +152,14 @@ class ModelSource:
         self._check_up()
         return self
 
+    def fencing_epoch(self, leader_epoch):
+        return leader_epoch if self.serves(ApiKey.METADATA, 9) else -1
+
     def serves(self, key, version):
-        return True
+        return version <= self.versions[key]
 
     def send(self, key, request, version):
+        request.encode(version or min(self.versions[key], 12))
         self.requests.append(request)
         return request
 
@@ -170,15 +187,30 @@ class ModelSource:
         for one in asked.partitions:
             left = min(request.max_bytes, self.bytes_max) - size
             found.append(self.logs[one.partition].respond(one, left, not size))
+            if self.tiered_read_ms and (size or request.max_wait_ms < self.tiered_read_ms):
+                found[-1].records = b""
             size += len(found[-1].records or b"")
         if asked.topic_id != self.topic_id:
             found = [
                 PartitionData(one.partition_index, ErrorCode.UNKNOWN_TOPIC_ID) for one in found
             ]
-        self._wait_ms = 0 if size or any(one.error_code for one in found) else request.max_wait_ms
+        is_due = size >= request.min_bytes or any(one.error_code for one in found)
+        self._wait_ms = 0 if is_due else request.max_wait_ms
         return FetchResponse(responses=[FetchableTopicResponse("", asked.topic_id, found)])
 
     def request(self, key, request, response_type):
+        request.encode(self.versions[key])
+        if key is ApiKey.OFFSET_FOR_LEADER_EPOCH:
+            ends = [
+                SimpleNamespace(
+                    partition=one.partition,
+                    error_code=0,
+                    leader_epoch=one.leader_epoch,
+                    end_offset=self.logs[one.partition].epoch_end(one.leader_epoch),
+                )
+                for one in request.topics[0].partitions
+            ]
+            return SimpleNamespace(topics=[SimpleNamespace(topic="topic", partitions=ends)])
         starts = [
             SimpleNamespace(partition_index=index, error_code=0, offset=log.start)
             for index, log in enumerate(self.logs)

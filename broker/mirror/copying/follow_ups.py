@@ -1,0 +1,91 @@
+"""Adds to a Fetch response what it does not report, with one request for all its partitions.
+
+The functions run in the source's thread. `asked` are the topics of the fetch.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import TypeAlias
+
+from ottla.client.connections.connection import Connection
+from ottla.client.connections.leaders import TopicPartition
+from ottla.client.model import OffsetSpec
+from ottla.core.errors import ErrorCode
+from ottla.protocol.api import ApiKey
+from ottla.protocol.messages.fetch_request import FetchPartition, FetchTopic
+from ottla.protocol.messages.fetch_response import EpochEndOffset, PartitionData
+from ottla.protocol.messages.list_offsets_request import (
+    ListOffsetsPartition,
+    ListOffsetsRequest,
+    ListOffsetsTopic,
+)
+from ottla.protocol.messages.list_offsets_response import ListOffsetsResponse
+from ottla.protocol.messages.offset_for_leader_epoch_request import (
+    OffsetForLeaderEpochRequest,
+    OffsetForLeaderPartition,
+    OffsetForLeaderTopic,
+)
+from ottla.protocol.messages.offset_for_leader_epoch_response import OffsetForLeaderEpochResponse
+
+Found: TypeAlias = Mapping[TopicPartition, PartitionData]
+
+
+def add_starts(connection: Connection, asked: Sequence[FetchTopic], found: Found) -> None:
+    """A response with OFFSET_OUT_OF_RANGE does not say where the log starts."""
+    topics: dict[str, ListOffsetsTopic] = {}
+    refused: dict[TopicPartition, PartitionData] = {}
+    for name, one in _with_code(ErrorCode.OFFSET_OUT_OF_RANGE, asked, found):
+        refused[name, one.partition] = found[name, one.partition]
+        refused[name, one.partition].error_code = ErrorCode.OFFSET_NOT_AVAILABLE
+        topics.setdefault(name, ListOffsetsTopic(name)).partitions.append(
+            ListOffsetsPartition(one.partition, one.current_leader_epoch, OffsetSpec.EARLIEST)
+        )
+    if not topics:
+        return
+    request = ListOffsetsRequest(replica_id=-1, topics=[*topics.values()])
+    for topic in connection.request(ApiKey.LIST_OFFSETS, request, ListOffsetsResponse).topics:
+        for listed in topic.partitions:
+            data = refused.get((topic.name, listed.partition_index))
+            if data is not None and (listed.error_code or listed.offset >= 0):
+                data.error_code = listed.error_code or ErrorCode.OFFSET_OUT_OF_RANGE
+                data.log_start_offset = listed.offset
+
+
+def add_divergences(connection: Connection, asked: Sequence[FetchTopic], found: Found) -> None:
+    """Before Kafka 2.7, Fetch does not check the last fetched epoch, but another request does.
+
+    Before 2.3, that request needs the right ClusterAction. Without it, only records are compared.
+    """
+    key = ApiKey.OFFSET_FOR_LEADER_EPOCH
+    topics: dict[str, OffsetForLeaderTopic] = {}
+    offsets: dict[TopicPartition, int] = {}
+    for name, one in _with_code(ErrorCode.NONE, asked, found):
+        if one.last_fetched_epoch >= 0:
+            offsets[name, one.partition] = one.fetch_offset
+            topics.setdefault(name, OffsetForLeaderTopic(name)).partitions.append(
+                OffsetForLeaderPartition(
+                    one.partition, one.current_leader_epoch, one.last_fetched_epoch
+                )
+            )
+    if not (topics and connection.serves(key, 2)):
+        return
+    request = OffsetForLeaderEpochRequest(replica_id=-1, topics=[*topics.values()])
+    for topic in connection.request(key, request, OffsetForLeaderEpochResponse).topics:
+        for end in topic.partitions:
+            partition = topic.topic, end.partition
+            if partition not in offsets or end.error_code == ErrorCode.CLUSTER_AUTHORIZATION_FAILED:
+                continue
+            found[partition].error_code = end.error_code
+            if 0 <= end.end_offset < offsets[partition]:
+                found[partition].diverging_epoch = EpochEndOffset(end.leader_epoch, end.end_offset)
+
+
+def _with_code(
+    code: ErrorCode, asked: Sequence[FetchTopic], found: Found
+) -> Iterator[tuple[str, FetchPartition]]:
+    for topic in asked:
+        for one in topic.partitions:
+            data = found.get((topic.topic, one.partition))
+            if data is not None and data.error_code == code:
+                yield topic.topic, one
