@@ -24,6 +24,7 @@ from controller.decisions.decision import Decision, refused
 from controller.decisions.upgrades import THIS_RELEASE
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import decode_snapshot, encode_snapshot
+from controller.metadata.mirror_state import MirrorSecurity
 from controller.metadata.rules import rules_of
 from controller.metadata.state import ClusterState, Record
 from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
@@ -108,14 +109,21 @@ class MetadataStateMachine:
         self._crossing = crossing
         self._state = ClusterState()
         self._offset = 0
+        self.purge_index = 0
 
     @no_pauses
     def apply(self, index: int, term: int, command: bytes) -> bytes:
         """Decide `command` and apply its records. Returns the encoded Result."""
+        before, offered = self._link_secrets(), set[str]()
         with computing():
-            decision = self._decide(index, command)
+            decision = self._decide(index, command, offered)
             for record in decision.records:
                 self._state.replay(record)
+        kept = self._link_secrets()
+        if offered - kept:  # the log also keeps refused commands
+            self.purge_index = index
+        elif before - kept:
+            self.purge_index = index - 1
         self._check_level()
         if decision.records:
             self._offset = index
@@ -123,9 +131,16 @@ class MetadataStateMachine:
             self._crossing.send(Applied(index, tuple(decision.records)))
         return decision.result.SerializeToString()
 
-    def _decide(self, index: int, command: bytes) -> Decision:
+    def _link_secrets(self) -> set[str]:
+        links = self._state.mirror_links.values()
+        return {secret for link in links for secret in _secrets_of(link.security)}
+
+    def _decide(self, index: int, command: bytes, secrets: set[str]) -> Decision:
+        """Also adds the secrets in the command to `secrets`."""
         try:
-            return decide(self._state, index, pb.Command.FromString(command))
+            message = pb.Command.FromString(command)
+            secrets |= _secrets_of(message.change_mirror.link.security)
+            return decide(self._state, index, message)
         except ProtobufError as error:
             logger.error("the command at %d of the metadata log is unreadable: %s", index, error)
             fault = ProtocolError(ErrorCode.INVALID_REQUEST, "the command is unreadable")
@@ -158,3 +173,7 @@ class MetadataStateMachine:
         self._check_level()
         if self._crossing is not None:
             self._crossing.send(Restored(self._offset, tuple(self._state.to_records())))
+
+
+def _secrets_of(security: MirrorSecurity | pb.MirrorSecurity) -> set[str]:
+    return {security.password, security.token, security.key_pem} - {""}

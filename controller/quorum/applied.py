@@ -56,6 +56,10 @@ class AppliedState:
         """See `StateMachine.level`."""
         return self._machine.level
 
+    @property
+    def purge_index(self) -> int:
+        return self._machine.purge_index
+
     def snapshot(self, previous: Entry, last: Entry) -> Snapshot:
         """The state after `last`, the last applied entry."""
         kept = self._assembler

@@ -378,12 +378,11 @@ class Journal:
 
     # Compaction
 
-    def begin_compaction(self, first_index: int) -> Compaction:
-        """Start a new file that begins with the entry `first_index`, which the journal must
-        contain."""
-        first = self._entries[0][1]
-        check(first <= first_index, "compaction to an entry that is gone", index=first_index)
-        self._compaction = self._new_file(self._entries[first_index - first :])
+    def begin_compaction(self, first: Entry) -> Compaction:
+        """Start a new file that begins with `first`, in place of the entry with its index."""
+        position = first[1] - self._entries[0][1]
+        check(position >= 0, "compaction to an entry that is gone", index=first[1])
+        self._compaction = self._new_file([first, *self._entries[position + 1 :]])
         return self._compaction
 
     def finish_compaction(self, compaction: Compaction) -> None:
@@ -396,9 +395,10 @@ class Journal:
         self._append_tail(compaction)
         self._adopt(compaction)
         first = next(
-            layout.parse_entry(body)[1] for body in compaction.bodies if body[0] == RecordKind.ENTRY
+            layout.parse_entry(body) for body in compaction.bodies if body[0] == RecordKind.ENTRY
         )
-        del self._entries[: first - self._entries[0][1]]
+        del self._entries[: first[1] - self._entries[0][1]]
+        self._entries[0] = first
 
     def abandon_compaction(self) -> None:
         self._compaction = None

@@ -28,6 +28,12 @@ class StateMachine(Protocol):
         rejects the messages of a voter that does not support it."""
         ...
 
+    @property
+    def purge_index(self) -> int:
+        """Entries and snapshots up to this index (inclusive) may contain a secret that the state
+        lacks, so the voter removes them from its files. 0 if there is none."""
+        ...
+
     def apply(self, index: int, term: int, command: bytes) -> bytes:
         """Apply one committed command. If a command cannot be carried out, the result says so, and
         nothing is raised. The only exception is ConfigError, which ends the voter because the log

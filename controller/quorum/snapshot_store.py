@@ -6,8 +6,9 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable
 from concurrent.futures import Future
-from typing import Any
+from typing import Any, Final
 
+from controller.quorum import library
 from controller.quorum.applied import AppliedState
 from controller.quorum.journal import Compaction, Journal, damaged
 from controller.quorum.snapshot import (
@@ -24,6 +25,10 @@ from storage.runtime.descriptors import with_descriptors
 from storage.vfs import Vfs
 
 _log = logging.getLogger(__name__)
+
+_PURGED: Final = library.NO_OP + b"purged"
+"""Replaces the command of the entry before a snapshot's last one. As the first entry of a journal,
+that entry is never sent or applied."""
 
 
 def run_inline(task: Callable[[], None]) -> Future[None]:
@@ -63,6 +68,7 @@ class SnapshotStore:
         self._has_credit = has_credit
         self._index = 1
         self._bytes_after_compaction = 0
+        self._is_purge_unfinished = False
         self._retry_at = float("-inf")
         self._running: tuple[Future[None], Compaction, int] | None = None
         self._outgoing: dict[Any, OutgoingSnapshot] = {}
@@ -102,6 +108,8 @@ class SnapshotStore:
         except Exception as error:
             raise damaged(path, f"the controller cannot read its state: {error}") from error
         self._note(snapshot.index, journal)
+        if snapshot.previous[0] == _PURGED and journal[0] != snapshot.previous:
+            self._is_purge_unfinished = True
         return snapshot.index
 
     # Compaction
@@ -126,10 +134,13 @@ class SnapshotStore:
             or grown >= self._timings.snapshot_bytes
         )
         position = applied - journal[0][1]
-        if not (due or self.is_rewrite_due) or position < 1 or now < self._retry_at:
+        is_purge = self._index <= state.purge_index < applied or self._is_purge_unfinished
+        if not (due or is_purge or self.is_rewrite_due) or position < 1 or now < self._retry_at:
             return
+        command, index, term = journal[position - 1]
+        previous = (_PURGED if is_purge else command, index, term)
         try:
-            snapshot = state.snapshot(journal[position - 1], journal[position])
+            snapshot = state.snapshot(previous, journal[position])
             content = snapshot.encode()
         except Exception:
             _log.critical(
@@ -137,7 +148,7 @@ class SnapshotStore:
             )
             self._retry_at = now + self._timings.snapshot_retry_ms / 1000
             return
-        compaction = journal.begin_compaction(snapshot.previous[1])
+        compaction = journal.begin_compaction(previous)
 
         def write() -> None:
             write_snapshot(self._vfs, self._folder, content)
@@ -170,7 +181,7 @@ class SnapshotStore:
 
     def _note(self, index: int, journal: Journal) -> None:
         self._index = index
-        self.is_rewrite_due = False
+        self.is_rewrite_due = self._is_purge_unfinished = False
         self._bytes_after_compaction = journal.bytes_used
 
     # Sending; called by the library

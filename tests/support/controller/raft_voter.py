@@ -44,6 +44,7 @@ class History:
     """A state machine that is the list of what was applied to it."""
 
     level = 25
+    purge_index = 0
 
     def __init__(self) -> None:
         self.applied: list[tuple[int, int, str]] = []

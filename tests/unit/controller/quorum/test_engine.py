@@ -307,6 +307,7 @@ def test_a_long_backlog_is_applied_in_slices(clock: Clock) -> None:
     class Slow:
         applied = 0
         level = 25
+        purge_index = 0
 
         def apply(self, index: int, term: int, command: bytes) -> bytes:
             clock.seconds += 0.004

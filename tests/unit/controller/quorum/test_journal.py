@@ -76,7 +76,7 @@ class Story:
 
     def compact(self, entries: list[Entry], term: int, vote: int | None) -> None:
         keep = self.random.randrange(1, len(entries) - 1)
-        compaction = self.journal.begin_compaction(entries[keep][1])
+        compaction = self.journal.begin_compaction(entries[keep])
         compaction.write()
         added = (b"meanwhile", entries[-1][1] + 1, term)
         self.possible.append((term, vote, [*entries, added]))
@@ -269,7 +269,7 @@ def test_a_full_disk_during_compaction_leaves_the_old_file_in_use() -> None:
     journal = _create(vfs)
     for index in range(1, 10):
         journal.add(bytes(100), index, 0)
-    compaction = journal.begin_compaction(5)
+    compaction = journal.begin_compaction(journal[4])
     vfs.capacity = PREALLOCATED + 100
     with pytest.raises(OSError, match="No space"):
         compaction.write()
@@ -285,7 +285,7 @@ def test_compaction_keeps_what_is_appended_and_truncated_meanwhile() -> None:
     journal = _create(vfs)
     for index in range(1, 10):
         journal.add(b"%d" % index, index, 1)
-    compaction = journal.begin_compaction(4)
+    compaction = journal.begin_compaction(journal[3])
     compaction.write()
     journal.deleteEntriesFrom(7)
     journal.add(b"other", 8, 2)
