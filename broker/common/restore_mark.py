@@ -9,5 +9,3 @@ The coordinator of transactions uses the same key for a mark of its own.
 from typing import Final
 
 RESTORE_MARK_KEY: Final = (30_000).to_bytes(2, "big")
-PRODUCER_ID_MARGIN: Final = 1_000_000_000
-"""The old cluster may have issued so many more producer ids after the restore point."""

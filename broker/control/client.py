@@ -11,6 +11,7 @@ from typing import Final
 
 import grpc
 
+from broker.common import producer_ranges
 from broker.control.admin import TopicAdmin
 from broker.control.archive_admin import ArchiveAdmin
 from broker.control.commands import Commands, in_parts
@@ -40,6 +41,7 @@ from controller.active.registrations import UNHEARD, problem_of
 from controller.generated import control_pb2
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import endpoint_messages, missed_marker_message
+from controller.metadata.rules import rules_of
 from controller.metadata.state import MissedMarker, PartitionMetadata
 from controller.tasks import single_error
 from controller.timeouts import UsualDelay
@@ -122,6 +124,8 @@ class ControllerClient:
         self._settings = settings
         self._ready = ready
         self._clock = clock
+        self._rng = rng
+        self._has_drawn_producer_ids = False
         self._refusal: Problem | None = None
         """Why the controller refuses the registration."""
         self._session: ControlSession | None = None
@@ -405,8 +409,19 @@ class ControllerClient:
         await self.logs_opened()
         return results
 
+    def must_draw_producer_ids(self) -> bool:
+        """Whether the next block needs a new range. Blocks from before must not be used then."""
+        can_draw = rules_of(self._cache.state) >= producer_ranges.DRAWING_LEVEL
+        return can_draw and not self._has_drawn_producer_ids
+
     async def allocate_producer_ids(self) -> tuple[int, int]:
         """Return (first, count) of a block of producer ids that no other broker receives."""
+        if self.must_draw_producer_ids():
+            drawn = producer_ranges.draw(self._cache.state.next_producer_id, self._rng)
+            # A restore without topics only raises the counter.
+            skip = pb.Command(restore_topics=pb.RestoreTopics(next_producer_id=drawn))
+            await self.commands.execute(skip, PRODUCER_IDS_MS, wait_for_brokers=False)
+            self._has_drawn_producer_ids = True
         command = pb.Command(
             allocate_producer_ids=pb.AllocateProducerIds(
                 broker_id=self._identity.broker_id, broker_epoch=self._epoch()

@@ -13,7 +13,7 @@ from collections import defaultdict
 from functools import partial
 from typing import TYPE_CHECKING
 
-from broker.common.restore_mark import PRODUCER_ID_MARGIN
+from broker.common.producer_ranges import end_of_history
 from broker.coordinators.groups.requests import FetchRequest
 from broker.coordinators.runtime.topic_settings import TRANSACTIONS
 from broker.coordinators.transactions import records
@@ -80,7 +80,7 @@ class RestoredCoordinators:
         manifest = await read_message(store, Manifest, manifest_key)
         outcomes = await read_outcomes(store, manifest)
         by_index = await Work(partial(self._by_index, outcomes))
-        mark = RestoreMark(manifest.next_producer_id + PRODUCER_ID_MARGIN, manifest_key)
+        mark = RestoreMark(end_of_history(manifest.next_producer_id), manifest_key)
         for index in indexes:
             new = [*by_index[index], Record("", None, mark)]
             for first in range(0, len(new), IDS_PER_TURN):

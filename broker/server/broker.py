@@ -167,7 +167,7 @@ class Broker:
         self.high_watermarks = HighWatermarkService(
             settings.node_id, settings.cluster_id, self.replicas
         )
-        producer_ids = ProducerIds()
+        producer_ids = ProducerIds(self.client.must_draw_producer_ids)
         self.transactions = TransactionCoordinator(
             self.replicas,
             cache,

@@ -37,7 +37,7 @@ from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.record.batch import TRANSACTIONAL_BIT, BatchHeader
 
 BATCHES_KEPT = 5
-MIRRORED_ID_MIN = 1 << 48  # controllers allocate ids from 0 on
+MIRRORED_ID_MIN = 1 << 48  # controllers allocate the ids below
 DERIVED_ID_MIN = 1 << 62
 DERIVED_KEPT = 10_000
 _SEQUENCE_MAX = 2**31 - 1

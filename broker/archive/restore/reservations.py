@@ -15,7 +15,7 @@ import logging
 from collections.abc import Collection, Iterator
 from typing import Final
 
-from broker.common.restore_mark import PRODUCER_ID_MARGIN
+from broker.common.producer_ranges import draw_after_history
 from broker.control.client import ControllerClient
 from broker.control.metadata_cache import MetadataCache
 from controller.metadata.rules import rules_of
@@ -115,7 +115,7 @@ class Reservations:
         if state.archive_head is None and rules_of(state) >= 27:
             self._names, self._topic_ids = set(names.values()), set(names)
             self._on_metadata(None)
-            await self._controller.archive.restore_topics([], next_producer_id + PRODUCER_ID_MARGIN)
+            await self._controller.archive.restore_topics([], draw_after_history(next_producer_id))
 
     async def _is_blind(self) -> bool:
         if self._metadata.state.archive_head or self._clock.now_ms() >= self._blind_until_ms:

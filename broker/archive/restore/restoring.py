@@ -39,7 +39,7 @@ from broker.archive.restore.restore_plan import plan_topic
 from broker.archive.restore.seeding import Seeder, records_bytes
 from broker.archive.view import ArchiveView
 from broker.common.internal.links import Transport
-from broker.common.restore_mark import PRODUCER_ID_MARGIN
+from broker.common.producer_ranges import draw_after_history
 from broker.control.client import ControllerClient
 from broker.control.metadata_cache import MetadataCache
 from broker.control.requests import RestoredTopic
@@ -199,8 +199,9 @@ class Restorer:
             next_producer_id = source.manifest.next_producer_id
             free = [topic for topic in topics if topic.name not in taken]
             await admin.restore_topics(free, next_producer_id, validate_only=True)
+            if request.topic is None or next_producer_id > state.next_producer_id:
+                next_producer_id = draw_after_history(next_producer_id)
             if request.topic is None and self._outcomes is not None:
-                next_producer_id += PRODUCER_ID_MARGIN
                 await self._outcomes.prepare(source.manifest, notes, is_dry_run=request.is_dry_run)
             is_download = all(topic.is_download for topic in topics)
             is_member = await self._maintenance.is_member()

@@ -391,12 +391,14 @@ class ProducerIds:
     """The rest of this broker's block.
 
     No producer id is used twice. A block is committed in the metadata before its first id is used.
-    The ids that a broker has not used when it stops are lost for ever.
+    The ids that a broker has not used when it stops are lost for ever. So is the rest of a block
+    while `is_outdated` returns True, which the next allocation must end.
     """
 
-    __slots__ = ("_end", "_lock", "_next", "before_block")
+    __slots__ = ("_end", "_is_outdated", "_lock", "_next", "before_block")
 
-    def __init__(self) -> None:
+    def __init__(self, is_outdated: Callable[[], bool] = lambda: False) -> None:
+        self._is_outdated = is_outdated
         self.before_block: Callable[[], Awaitable[None]] | None = None
         """It may refuse a new block with a ProtocolError."""
         self._next = 0
@@ -405,6 +407,8 @@ class ProducerIds:
 
     def maybe_take(self) -> int | None:
         """An id from the current block, or None if the block is used up."""
+        if self._is_outdated():
+            self._next = self._end
         if self._next >= self._end:
             return None
         producer_id = self._next

@@ -8,7 +8,7 @@ import pytest
 from broker.archive.restore import reservations
 from broker.archive.restore.empty_topics import remove_empty
 from broker.archive.restore.reservations import BLIND_MS_MAX, JOINED_MS_MAX, Reservations
-from broker.common.restore_mark import PRODUCER_ID_MARGIN
+from broker.common.producer_ranges import end_of_history
 from controller.metadata.state import TOPIC, ArchiveHead, ConfigsChanged
 from ottla.core.clock import ManualClock
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -54,7 +54,8 @@ class EmptyCluster:
 async def test_names_and_producer_ids_are_reserved_until_the_cluster_has_a_backup():
     new = EmptyCluster()
     await new.reserved.run()
-    assert new.changes == [5 + PRODUCER_ID_MARGIN]
+    (next_producer_id,) = new.changes
+    assert next_producer_id >= end_of_history(5)
     assert not [*new.reserved.problems()]
     new.clock.advance(10 * BLIND_MS_MAX)
     assert await new.reserved.names_among(NAMES) == {"orders"}

@@ -1,0 +1,52 @@
+"""Keeps the producer ids of two histories apart (SAFETY rule 53). Pure.
+
+A running producer keeps its id when its address leads to a standby, to a restored or recovered
+cluster, or to disks that were rolled back. If that cluster issued the same id to another producer,
+a log would acknowledge the batches of one as duplicates of the other's.
+
+The controller counts ids upwards, so one history never repeats an id. A *draw* raises the counter
+by a random step of up to 5 * 10**10. Each broker draws before it takes its first block of ids,
+because a broker cannot know whether it has started on a copy of its disks. So all ids come from a
+range that this history has drawn, and a switch needs no step of its own. A restore also draws,
+since it raises the counter to that of another history.
+
+    0 ... Kafka, levels below 28 | DRAWN_ID_MIN ... draws | _DRAWN_ID_MAX ... | MIRRORED_ID_MIN ...
+
+A step is a fraction of what is left, so that the draws of decades stay below the mirrored ids.
+"""
+
+from __future__ import annotations
+
+from random import Random, SystemRandom
+from typing import Final
+
+from storage.producers.state import MIRRORED_ID_MIN
+
+DRAWING_LEVEL: Final = 28
+"""From this metadata.version on, every controller can raise the counter."""
+DRAWN_ID_MIN: Final = 1 << 40
+_DRAWN_ID_MAX: Final = MIRRORED_ID_MIN // 4 * 3
+_STEPS_LEFT: Final = 4_096
+_RANGE_MIN: Final = 1 << 26
+_STEPS_AFTER_A_RESTORE_POINT: Final = 16
+
+
+def draw(next_producer_id: int, rng: Random) -> int:
+    """A new value for the controller's counter, at or above `next_producer_id`."""
+    start = max(next_producer_id, DRAWN_ID_MIN)
+    return start + rng.randrange(_step_max(start))
+
+
+def end_of_history(next_producer_id: int) -> int:
+    """Above the ids that a cluster has probably issued since a restore point with this counter."""
+    start = max(next_producer_id, DRAWN_ID_MIN)
+    return start + _STEPS_AFTER_A_RESTORE_POINT * _step_max(start)
+
+
+def draw_after_history(next_producer_id: int) -> int:
+    """The counter of a cluster that continues a restore point with this counter."""
+    return draw(end_of_history(next_producer_id), SystemRandom())
+
+
+def _step_max(start: int) -> int:
+    return max((_DRAWN_ID_MAX - start) // _STEPS_LEFT, _RANGE_MIN)
