@@ -259,8 +259,9 @@ def test_lost_answers_are_no_failures() -> None:
             assert (result.name, result.code) == ("t", ErrorCode.NONE)
             assert node.cache.state.topic_named("t") is None
             plane.quorum.lose_answers = 1
-            first, count = await node.client.allocate_producer_ids()
-            assert (first, count) == (1_000, 1_000)
+            drawn, _ = await node.client.allocate_producer_ids()
+            plane.quorum.lose_answers = 1
+            assert await node.client.allocate_producer_ids() == (drawn + 2_000, 1_000)
 
     run(test())
 
