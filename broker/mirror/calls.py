@@ -6,13 +6,14 @@ Dataclasses travel as objects, and bytes as hexadecimal text.
 
 from __future__ import annotations
 
+import asyncio
 import json
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import dataclass
 from typing import Any, Protocol, TypeAlias, TypeVar
 
 from ottla.core.backup import as_json
-from ottla.core.slicing import Work, paced
+from ottla.core.slicing import Work, paced, run_coroutine
 
 T = TypeVar("T")
 
@@ -47,3 +48,13 @@ async def encoded(value: object) -> bytes:
 
 def _as_json(value: object) -> object:
     return value.hex() if isinstance(value, bytes) else as_json(value)
+
+
+async def together(*coroutines: Coroutine[Any, Any, Any]) -> list[Any]:
+    """Like `asyncio.gather`, but each may pause, and the first error cancels the others."""
+    tasks = [asyncio.ensure_future(run_coroutine(one)) for one in coroutines]
+    try:
+        return await asyncio.gather(*tasks)
+    finally:
+        for task in tasks:
+            task.cancel()

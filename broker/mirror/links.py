@@ -10,6 +10,7 @@ from typing import Final
 from broker.mirror.calls import AdminCall
 from broker.mirror.context import MirrorContext
 from broker.mirror.definition import changed_link, described, new_link
+from broker.mirror.long_calls import long_action
 from broker.mirror.source import Source, SourceError
 from broker.mirror.switches.failover import LEADERS_MS_MAX, unaborted
 from broker.mirror.switches.reversal import UNFINISHED
@@ -38,10 +39,10 @@ class Links:
         self._context = context
         self._tails = tails
         context.actions[Action.LIST] = self._list
-        context.actions[Action.CREATE] = self._create
-        context.actions[Action.UPDATE] = self._update
+        context.actions[Action.CREATE] = long_action(self._create, LinkRequest)
+        context.actions[Action.UPDATE] = long_action(self._update, LinkRequest)
         context.actions[Action.PAUSE] = self._pause
-        context.actions[Action.RESUME] = self._resume
+        context.actions[Action.RESUME] = long_action(self._resume, Selection)
         context.actions[Action.DELETE] = self._delete
 
     async def _create(self, call: AdminCall) -> LinkPlan:

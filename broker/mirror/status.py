@@ -25,28 +25,30 @@ _CLOCK_SLACK_MS: Final = 100
 
 def of_partition(report: CopyReport, since_timestamp_ms: int) -> TopicStatus:
     """Only committed records have arrived. The topic is mirrored since `since_timestamp_ms`."""
-    unknown = TopicStatus(
+    lag = _lag_records(report)
+    was_complete = report.complete_timestamp_ms > since_timestamp_ms + _CLOCK_SLACK_MS
+    total = (report.source_end or 0) - (report.source_start or 0)
+    return TopicStatus(
         name=report.topic,
         state=MIRRORING,
         partition_count=1,
-        lag_ms=report.lag_ms or None,
+        lag_records=lag,
+        lag_ms=(report.lag_ms or None) if lag is None else report.lag_ms,
+        total_records=None if lag is None else total,
+        is_first_copy=bool(lag) and not was_complete,
         reason=report.problem,
     )
+
+
+def _lag_records(report: CopyReport) -> int | None:
     start, end, age_ms = report.source_start, report.source_end, report.contact_age_ms
     if start is None or end is None or age_ms is None or report.problem:
-        return unknown
+        return None
     lag = end - max(start, report.high_watermark)
     # Under a low rate limit, a partition that is behind waits long for its next response.
     if lag < 0 or (not lag and (age_ms > CONTACT_AGE_MS_MAX or not report.is_verified)):
-        return unknown
-    was_complete = report.complete_timestamp_ms > since_timestamp_ms + _CLOCK_SLACK_MS
-    return replace(
-        unknown,
-        lag_records=lag,
-        lag_ms=report.lag_ms,
-        total_records=end - start,
-        is_first_copy=lag > 0 and not was_complete,
-    )
+        return None
+    return lag
 
 
 def summed(parts: Sequence[TopicStatus]) -> TopicStatus:

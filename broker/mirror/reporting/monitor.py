@@ -25,6 +25,9 @@ if TYPE_CHECKING:
     from broker.mirror.syncing.runner import Runners
 
 INTERVAL_MS: Final = 3_000
+IDLE_MS_PER_PARTITION: Final = 15
+IDLE_MS_MAX: Final = 15_000
+"""A large link without lag is looked at less often. `status` always collects anew."""
 LEADER_MS_MAX: Final = 3_000
 DOUBT_MS_MAX: Final = 15_000
 _OF_LINK: Final = "status.link"
@@ -65,7 +68,7 @@ class Monitor:
                 try:
                     found = self.latest[name] = await run_coroutine(self._collect(name))
                     if not (found.problems or status.doubtful_topics(found)):
-                        sound_ms = clock.now_ms()
+                        sound_ms = clock.now_ms() + _rest_ms(found) - INTERVAL_MS
                     if not found.is_syncing:
                         run_ms = clock.now_ms()
                     error = self._runners.of(name).error
@@ -74,7 +77,7 @@ class Monitor:
                     self.latest.pop(name, None)
                     if clock.now_ms() - run_ms > DOUBT_MS_MAX:
                         self._problems[name] = [status.not_running(name)]
-                await asyncio.sleep(INTERVAL_MS / 1000)
+                await asyncio.sleep(_rest_ms(self.latest.get(name)) / 1000)
         finally:
             self.latest.pop(name, None)
             self._problems.pop(name, None)
@@ -154,6 +157,13 @@ class Monitor:
             if (copy := self._context.state.mirrored_topics.get(report.topic_id)) is not None:
                 parts[report.topic].append(status.of_partition(report, copy.since_timestamp_ms))
         return [status.summed(some) for some in paced(parts.values())]
+
+
+def _rest_ms(found: LinkStatus | None) -> int:
+    if found is None or found.problems or not found.has_caught_up(0):
+        return INTERVAL_MS
+    count = sum(one.partition_count for one in found.topics)
+    return max(INTERVAL_MS, min(count * IDLE_MS_PER_PARTITION, IDLE_MS_MAX))
 
 
 def no_such_topic(link: str, topic: str) -> ProtocolError:

@@ -7,14 +7,15 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Iterator, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from broker.archive.notes import Notes, listed
 from broker.coordinators.groups.requests import FetchRequest as OffsetsRequest
+from broker.mirror.long_calls import long_action
 from broker.mirror.reporting.monitor import no_such_topic
-from broker.mirror.reporting.verify_records import compare_records
+from broker.mirror.reporting.verify_records import Range, compare_records
 from broker.mirror.source import Source, SourceError
 from broker.mirror.syncing import topics
 from broker.mirror.syncing.source_groups import note_hidden_groups, read_groups
@@ -23,7 +24,14 @@ from controller.metadata.state import TOPIC
 from ottla.client.connections.leaders import TopicPartition
 from ottla.client.model import OffsetSpec, TopicDescription
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.mirror import Action, Comparison, RecordComparison, RecordRange, Selection
+from ottla.core.mirror import (
+    Action,
+    Comparison,
+    RecordComparison,
+    RecordRange,
+    RecordRanges,
+    Selection,
+)
 from ottla.core.slicing import paced, run_coroutine
 
 if TYPE_CHECKING:
@@ -34,7 +42,7 @@ Offsets: TypeAlias = dict[tuple[str, str, int], int]
 """By group, topic and partition."""
 
 CALLS_MAX: Final = 2
-CALL_SECONDS_MAX: Final = 90.0
+GROUPS_AT_ONCE: Final = 50
 GROUP_ROUND_SECONDS: Final = 2.0
 """The link usually copies a commit within this time."""
 _GROUPS: Final = "verify.groups"
@@ -45,19 +53,19 @@ class Verifier:
     def __init__(self, context: MirrorContext) -> None:
         self._context = context
         self._calls = asyncio.Semaphore(CALLS_MAX)
-        context.actions[Action.VERIFY] = lambda call: run_coroutine(self._compare(call))
-        context.actions[Action.VERIFY_RECORDS] = self._compare_records
+        context.actions[Action.VERIFY] = long_action(
+            lambda call: run_coroutine(self._compare(call)), Selection
+        )
+        context.actions[Action.VERIFY_RECORDS] = long_action(self._compare_range, RecordRange)
+        context.actions[Action.VERIFY_RANGES] = long_action(self._compare_ranges, RecordRanges)
         context.serve(_GROUPS, self._groups)
         context.serve(_OFFSETS, self._of_group)
 
     @contextlib.asynccontextmanager
     async def _opened(self, link: MirrorLink) -> AsyncIterator[Source]:
-        try:
-            async with asyncio.timeout(CALL_SECONDS_MAX), self._calls:
-                with contextlib.closing(Source(link)) as source:
-                    yield source
-        except TimeoutError:
-            raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, "a comparison took too long") from None
+        async with self._calls:
+            with contextlib.closing(Source(link)) as source:
+                yield source
 
     def _copy(self, link: MirrorLink, name: str) -> MirroredTopic:
         state = self._context.state
@@ -66,15 +74,24 @@ class Verifier:
             raise no_such_topic(link.name, name)
         return copy
 
-    async def _compare_records(self, call: AdminCall) -> RecordComparison:
+    async def _compare_range(self, call: AdminCall) -> RecordComparison:
         part = call.arguments(RecordRange)
-        link = self._context.link(part.name)
-        is_promoted = self._copy(link, part.topic).state is MirrorState.PROMOTED
-        partition = self._context.replicas.partition(part.topic, part.partition)
+        return (await self._compare_records(part.name, [part]))[0]
+
+    async def _compare_ranges(self, call: AdminCall) -> list[RecordComparison]:
+        wanted = call.arguments(RecordRanges)
+        return await self._compare_records(wanted.name, wanted.ranges)
+
+    async def _compare_records(
+        self, name: str, parts: Sequence[RecordRange]
+    ) -> list[RecordComparison]:
+        link, ranges = self._context.link(name), []
+        for part in parts:
+            is_promoted = self._copy(link, part.topic).state is MirrorState.PROMOTED
+            partition = self._context.replicas.partition(part.topic, part.partition)
+            ranges.append(Range(partition, part, is_promoted=is_promoted))
         async with self._opened(link) as source:
-            return await compare_records(
-                source, partition, part, link.bytes_per_second, is_promoted=is_promoted
-            )
+            return await compare_records(source, ranges, link.bytes_per_second, self._context.clock)
 
     async def _compare(self, call: AdminCall) -> Comparison:
         wanted = call.arguments(Selection)
@@ -222,13 +239,18 @@ class Verifier:
         for broker_id in [i for i, broker in context.state.brokers.items() if broker.active]:
             are_shares |= await context.call(broker_id, _GROUPS)
         are_shares |= {group_id: group_id in found.shares for group_id in found.offsets}
-        for group_id, is_share in are_shares.items():
+
+        async def read(group_id: str) -> None:
             if (owner := context.groups.partition_of(group_id)) is None:
-                continue
+                return
             if owner.leader_id is None:
                 raise ProtocolError(ErrorCode.COORDINATOR_NOT_AVAILABLE, "a coordinator is down")
-            rows = await context.call(owner.leader_id, _OFFSETS, (group_id, is_share))
-            ours |= {(group_id, topic, index): offset for topic, index, offset in rows}
+            rows = await context.call(owner.leader_id, _OFFSETS, (group_id, are_shares[group_id]))
+            ours.update({(group_id, topic, index): offset for topic, index, offset in rows})
+
+        group_ids = [*are_shares]
+        for at in range(0, len(group_ids), GROUPS_AT_ONCE):
+            await asyncio.gather(*map(read, group_ids[at : at + GROUPS_AT_ONCE]))
         return theirs, ours
 
     async def _groups(self, _: Any) -> dict[str, bool]:

@@ -1,4 +1,4 @@
-"""Compares the committed records of a leader's log with the source's, for about a second.
+"""Compares the committed records of a leader's logs with the source's, for a few seconds.
 
 Meanwhile, both logs may grow, be compacted, and lose their oldest records.
 """
@@ -6,74 +6,110 @@ Meanwhile, both logs may grow, be compacted, and lose their oldest records.
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from broker.mirror.copying.batches import fill_gap
 from broker.mirror.copying.comparison import compare
 from broker.mirror.copying.partition_copy import read_local
 from ottla.client.connections.leaders import ByTopic, TopicPartition, ask_leaders, partition_subject
-from ottla.client.consuming.fetcher import fetch_request
+from ottla.client.consuming.fetcher import fetch_request, fetched_partitions
 from ottla.client.errors import check_code
 from ottla.client.model import OffsetSpec
+from ottla.core.clock import Clock
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.core.mirror import RecordComparison, RecordRange
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.fetch_response import FetchResponse
 from ottla.protocol.parts import RecordsSource
+from ottla.record.batch import whole_batches
 
 if TYPE_CHECKING:
     from broker.mirror.source import Source
     from broker.replication.partition import Partition
     from ottla.client.connections.cluster import Cluster
 
-STEP_MS: Final = 1_000
+STEP_MS: Final = 3_000
 READ_BYTES: Final = 1 << 20
+"""From each broker of the source, in one round trip."""
 THROTTLE_SECONDS_MAX: Final = 10.0
 
 
-async def compare_records(
-    source: Source,
-    partition: Partition,
-    part: RecordRange,
-    bytes_per_second: int,
-    *,
-    is_promoted: bool,
-) -> RecordComparison:
-    """A promoted topic has its own start and end. Raises ProtocolError."""
-    if not partition.is_leader:
-        raise ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
-    key, clock = (part.topic, part.partition), partition.host.clock
-    # The copy's bounds follow the source's, so they are read first.
-    own_start, own_end = partition.start_offset, partition.high_watermark
-    offset = max(part.start_offset, (await source.offsets([key], OffsetSpec.EARLIEST))[key])
-    end, difference = (await source.offsets([key]))[key], ""
-    if is_promoted:
-        offset = max(offset, own_start)
-    elif own_end > end:
-        difference = f"the log ends at offset {end} at the source, and at {own_end} here"
-    elif own_start > offset:
-        difference = f"the source has offset {offset}, but the copy starts at {own_start}"
-    end, equal, compacted = min(end, own_end, part.end_offset), 0, 0
-    size, until_ms = min(READ_BYTES, bytes_per_second or READ_BYTES), clock.now_ms() + STEP_MS
-    while offset < end and not difference and clock.now_ms() < until_ms:
+class Range:
+    """The comparison of one partition. A promoted topic has its own start and end."""
+
+    def __init__(self, partition: Partition, part: RecordRange, *, is_promoted: bool) -> None:
+        if not partition.is_leader:
+            raise ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
+        self.key = part.topic, part.partition
+        self.result = RecordComparison(next_offset=part.start_offset)
+        self._partition = partition
+        self._is_promoted = is_promoted
+        # The copy's bounds follow the source's, so they are read first.
+        self._own = range(partition.start_offset, partition.high_watermark)
+        self._end = min(part.end_offset, self._own.stop)
+
+    @property
+    def is_open(self) -> bool:
+        return self.result.next_offset < self._end and not self.result.difference
+
+    def begin(self, source_start: int, source_end: int) -> None:
+        offset, own, difference = max(self.result.next_offset, source_start), self._own, ""
+        if self._is_promoted:
+            offset = max(offset, own.start)
+        elif own.stop > source_end:
+            difference = (
+                f"the log ends at offset {source_end} at the source, and at {own.stop} here"
+            )
+        elif own.start > offset:
+            difference = f"the source has offset {offset}, but the copy starts at {own.start}"
+        self._end = min(self._end, source_end)
+        self.result = RecordComparison(next_offset=offset, difference=difference)
+
+    async def advance(self, theirs: bytes | None, size: int) -> None:
+        """`theirs` is None if the source's start has moved. The next call finds the new one."""
+        before, offset = self.result, self.result.next_offset
+        if theirs is not None and (ours := await self._read(offset, size)) is not None:
+            is_compacted = self._partition.usable_log.config.compacts
+            step = await asyncio.to_thread(_compared, theirs, ours, offset, self._end, is_compacted)
+            self.result = replace(
+                step,
+                equal_records=before.equal_records + step.equal_records,
+                compacted_records=before.compacted_records + step.compacted_records,
+            )
+        if self.result.next_offset == offset:
+            self._end = offset
+
+    async def _read(self, offset: int, size: int) -> bytes | None:
         try:
-            theirs = await source.call(_fetch, key, offset, size)
-            ours = await read_local(partition, offset, size)
+            return await read_local(self._partition, offset, size)
         except ProtocolError as error:
             if error.code is not ErrorCode.OFFSET_OUT_OF_RANGE:
                 raise
-            break  # the next step finds the new start
-        is_compacted = partition.usable_log.config.compacts
-        step = await asyncio.to_thread(_compared, theirs, ours, offset, end, is_compacted)
-        if step.next_offset == offset and not step.difference:
-            break
-        offset, difference = step.next_offset, step.difference
-        equal, compacted = equal + step.equal_records, compacted + step.compacted_records
+            return None
+
+
+async def compare_records(
+    source: Source, ranges: Sequence[Range], bytes_per_second: int, clock: Clock
+) -> list[RecordComparison]:
+    """Raises ProtocolError."""
+    by_key = {one.key: one for one in ranges}
+    starts = await source.offsets(by_key, OffsetSpec.EARLIEST)
+    ends = await source.offsets(by_key)
+    for key, one in by_key.items():
+        one.begin(starts[key], ends[key])
+    size, until_ms = min(READ_BYTES, bytes_per_second or READ_BYTES), clock.now_ms() + STEP_MS
+    while offsets := {key: one.result.next_offset for key, one in by_key.items() if one.is_open}:
+        fetched = await source.call(_fetch, offsets, size)
+        for key, theirs in fetched.items():
+            await by_key[key].advance(theirs, size)
         if bytes_per_second:
-            await asyncio.sleep(min(len(theirs) / bytes_per_second, THROTTLE_SECONDS_MAX))
-    return RecordComparison(
-        next_offset=offset, equal_records=equal, compacted_records=compacted, difference=difference
-    )
+            total = sum(len(one or b"") for one in fetched.values())
+            await asyncio.sleep(min(total / bytes_per_second, THROTTLE_SECONDS_MAX))
+        if clock.now_ms() >= until_ms:
+            break
+    return [one.result for one in ranges]
 
 
 def _compared(
@@ -103,20 +139,36 @@ def _compared(
     )
 
 
-def _fetch(cluster: Cluster, key: TopicPartition, offset: int, bytes_max: int) -> bytes:
-    request = fetch_request(
-        {key: offset}, partition_bytes=bytes_max, max_bytes=bytes_max, max_wait_ms=1_000
-    )
-    found: dict[TopicPartition, bytes] = {}
+def _fetch(
+    cluster: Cluster, offsets: Mapping[TopicPartition, int], bytes_max: int
+) -> dict[TopicPartition, bytes | None]:
+    """None for an offset out of range. Omits the partitions for which a response had no room."""
+    found: dict[TopicPartition, bytes | None] = {}
 
-    def ask(leader_id: int, _: ByTopic) -> None:
+    def ask(leader_id: int, topics: ByTopic) -> None:
+        keys = [(name, one.index) for name, partitions in topics.items() for one in partitions]
+        request = fetch_request(
+            {key: offsets[key] for key in keys},
+            partition_bytes=bytes_max,
+            max_bytes=bytes_max,
+            max_wait_ms=1_000,
+        )
         response = cluster.connection(leader_id).request(ApiKey.FETCH, request, FetchResponse)
         if not response.responses:
             raise ProtocolError(ErrorCode.THROTTLING_QUOTA_EXCEEDED, "a quota delays the reads")
-        for data in response.responses[0].partitions:
+        has_records = any(data.records for _, data in fetched_partitions(response))
+        is_first = True
+        for key, data in fetched_partitions(response):
+            if data.error_code == ErrorCode.OFFSET_OUT_OF_RANGE:
+                found[key] = None
+                continue
             check_code(data.error_code, partition_subject(*key))
             assert not isinstance(data.records, RecordsSource)
-            found[key] = bytes(data.records or b"")
+            records = bytes(data.records or b"")
+            # Only the first batch of a response is certain to be whole.
+            if not has_records or (records and (is_first or any(whole_batches(records)))):
+                found[key] = records
+                is_first = False
 
-    ask_leaders(cluster, "reading records", [key], found, ask)
-    return found[key]
+    ask_leaders(cluster, "reading records", offsets, found, ask)
+    return found

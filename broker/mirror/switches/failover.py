@@ -37,7 +37,8 @@ from storage.config import LogConfig
 if TYPE_CHECKING:
     from broker.mirror.context import MirrorContext
 
-SOURCE_MS_MAX: Final = 1_500
+SOURCE_MS_MAX: Final = 3_000
+"""Enough to log in at a distant source. A failover must not wait long for a lost one."""
 LEADERS_MS_MAX: Final = 10_000
 MARKERS_MS: Final = 60_000
 """A source may write the markers of one transaction this far apart, as during an election."""

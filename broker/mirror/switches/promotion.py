@@ -18,6 +18,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from broker.archive.notes import listed
+from broker.mirror.calls import together
 from broker.mirror.source import Source, SourceError
 from broker.mirror.switches.standstill import (
     Sample,
@@ -37,8 +38,8 @@ from broker.mirror.switches.switch_state import (
     store,
 )
 from broker.mirror.switches.tails import Tail, Tails, sentences, uncommitted, unwritable
-from broker.mirror.syncing.clients import find_clients
-from broker.mirror.syncing.topics import is_recreated, is_selected
+from broker.mirror.syncing.clients import find_clients, find_groups
+from broker.mirror.syncing.topics import first_leader_epoch, is_recreated, is_selected
 from controller.metadata.mirror_state import MirroredTopic, MirrorState
 from ottla.client.errors import sentence
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -53,6 +54,7 @@ if TYPE_CHECKING:
 QUIET_MS: Final = 1_500
 """Longer than the pause of a client that writes or commits once a second."""
 DRAIN_MS_MAX: Final = 15_000
+"""Without arriving records. A dry run waits only this long."""
 SYNC_MS_MAX: Final = 5_000
 """For retries, as while a coordinator loads."""
 _RETRY_MS: Final = 200
@@ -66,13 +68,13 @@ class Promotion:
         context: MirrorContext,
         tails: Tails,
         runner: LinkRunner,
-        source: Source,
+        sources: tuple[Source, Source],
         request: SwitchRequest,
     ) -> None:
         self._context = context
         self._tails = tails
         self._runner = runner
-        self._source = source
+        self._source, self._group_source = sources
         self._request = request
         self._link = context.link(request.name)
         self._copies: dict[str, MirroredTopic] = {}
@@ -83,10 +85,10 @@ class Promotion:
             await self._sync(with_offsets=False)
             first = await self._choose()
         refuse(self._differences(first))
-        await asyncio.sleep(QUIET_MS / 1000)
+        active, _ = await together(self._active_groups(), asyncio.sleep(QUIET_MS / 1000))
         await self._check_source(first)
-        notes = await self._check_members(first)
-        await self._check_copies(partial(_undrained, first))
+        notes = self._check_members(first, active)
+        await self._check_copies(partial(_undrained, first), while_copying=not is_trial)
         topics = tuple(_promoted(name, one, first) for name, one in self._copies.items())
         # Also in a dry run, since the link's next rounds would copy the same.
         synced, kept = await self._sync(with_offsets=True)
@@ -106,7 +108,7 @@ class Promotion:
             for topic, one in in_state(topics, MirrorState.STOPPED, MirrorState.PROMOTING).items()
         )
         self._copies = in_state(topics, MirrorState.MIRRORING)
-        return await sample(self._link, self._source, self._copies)
+        return await sample(self._link, self._source, self._group_source, self._copies)
 
     def _differences(self, found: Sample) -> Iterator[str]:
         """The topics and partitions that only one side has."""
@@ -135,7 +137,7 @@ class Promotion:
             yield "the link has no topic; check its patterns, and its user's rights at the source"
 
     async def _check_source(self, first: Sample) -> None:
-        latest = await sample(self._link, self._source, self._copies)
+        latest = await sample(self._link, self._source, self._group_source, self._copies)
         refuse(self._differences(latest))
         if any(movements(first, latest)):
             try:
@@ -144,11 +146,15 @@ class Promotion:
                 clients = ()
             refuse(movements(first, latest, clients))
 
-    async def _check_members(self, first: Sample) -> list[str]:
+    async def _active_groups(self) -> list[SourceClient]:
+        if not self._link.syncs_groups:
+            return []
+        return await self._group_source.call(find_groups, {*self._copies})
+
+    def _check_members(self, first: Sample, groups: list[SourceClient]) -> list[str]:
         """A consumer may commit less often than the source is sampled. Returns notes."""
         if not self._link.syncs_groups:
             return ["The link copies no offsets of groups."]
-        groups = [one for one in await self._clients(first, first) if one.kind == "group"]
         if not self._request.allows_members:
             refuse(
                 f"group '{one.name}' has members at the source that may still commit; stop "
@@ -192,8 +198,12 @@ class Promotion:
             timestamp_ms=self._context.clock.timestamp_ms(),
         )
 
-    async def _check_copies(self, fault_of: Callable[[Tail], str]) -> None:
-        _, faults = await self._tails.wait(self._link.name, self._copies, fault_of, DRAIN_MS_MAX)
+    async def _check_copies(
+        self, fault_of: Callable[[Tail], str], *, while_copying: bool = False
+    ) -> None:
+        _, faults = await self._tails.wait(
+            self._link.name, self._copies, fault_of, DRAIN_MS_MAX, while_copying=while_copying
+        )
         refuse(sentences(faults))
 
     async def _sync(self, *, with_offsets: bool) -> tuple[list[str], set[str]]:
@@ -220,12 +230,11 @@ class Promotion:
         await self._check_source(first)
         await self._check_copies(partial(_unequal, first))
         originals = [first.topics.found[one] for one in self._copies]
-        leader_epochs = [one.leader_epoch for topic in originals for one in topic.partitions]
         await store(
             context,
             (noted(frozen[one.name], MirrorState.PROMOTED, one) for one in topics),
             link=None if self._request.topics else replace(context.link(name), is_promoted=True),
-            leader_epoch_min=max(leader_epochs, default=0) + 1,
+            leader_epoch_min=first_leader_epoch(originals),
         )
 
 

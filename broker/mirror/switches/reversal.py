@@ -291,7 +291,9 @@ class Reversal:
         adopted = {
             n: one for n, one in self._topics(MirrorState.MIRRORING).items() if one.is_adopted
         }
-        _, faults = await self._tails.wait(self._link.name, adopted, uncompared, 2 * LEADERS_MS_MAX)
+        _, faults = await self._tails.wait(
+            self._link.name, adopted, uncompared, 2 * LEADERS_MS_MAX, while_copying=True
+        )
         refuse(sentences(faults))
 
     def _report(

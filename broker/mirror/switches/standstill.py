@@ -7,9 +7,10 @@ can exclude that, and late_writes.py reports it afterwards.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from broker.archive.notes import listed
+from broker.mirror.calls import together
 from broker.mirror.source import Source, SourceTopics
 from broker.mirror.syncing.source_groups import SourceGroups, read_groups
 from controller.metadata.mirror_state import MirrorLink
@@ -29,17 +30,31 @@ class Sample:
     end_offsets: Mapping[TopicPartition, int]
 
 
-async def sample(link: MirrorLink, source: Source, names: Collection[str]) -> Sample:
-    """Raises SourceError."""
-    topics, groups = await source.topics(), SourceGroups()
+async def sample(
+    link: MirrorLink, source: Source, group_source: Source, names: Collection[str]
+) -> Sample:
+    """Reads the logs and the groups at the same time. Raises SourceError."""
+    logs: Sample
+    logs, groups = await together(_logs(source, names), _groups(link, group_source, names))
+    if groups.faults:  # the retries for the logs may have outlasted an election
+        groups = await _groups(link, group_source, names)
+    return replace(logs, groups=groups)
+
+
+async def _logs(source: Source, names: Collection[str]) -> Sample:
+    topics = await source.topics()
     found = [topics.found[name] for name in names if name in topics.found]
     partitions = [(topic.name, one.index) for topic in found for one in topic.partitions]
     stable_offsets = await source.offsets(partitions, isolation=IsolationLevel.READ_COMMITTED)
-    if link.syncs_groups:  # after the offsets, whose retries outlast an election
-        groups = await source.call(
-            read_groups, link.selects_group, names.__contains__, require_stable=True
-        )
-    return Sample(topics, groups, stable_offsets, await source.offsets(partitions))
+    return Sample(topics, SourceGroups(), stable_offsets, await source.offsets(partitions))
+
+
+async def _groups(link: MirrorLink, source: Source, names: Collection[str]) -> SourceGroups:
+    if not link.syncs_groups:
+        return SourceGroups()
+    return await source.call(
+        read_groups, link.selects_group, names.__contains__, require_stable=True
+    )
 
 
 def grown(before: Sample, after: Sample) -> list[TopicPartition]:

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from broker.mirror.calls import AdminCall
 from broker.mirror.definition import described
+from broker.mirror.long_calls import LongCalls, long_action
 from broker.mirror.source import Source, SourceError
 from broker.mirror.switches.failover import LEADERS_MS_MAX, Failover
 from broker.mirror.switches.promotion import Promotion, undo
@@ -53,8 +54,8 @@ if TYPE_CHECKING:
 logger = logging.getLogger(__name__)
 
 CALL_MS_MAX: Final = 100_000
-PROMOTION_SECONDS_MAX: Final = 45.0
-"""A failover may wait for this long behind a promotion whose source hangs."""
+YIELD_SECONDS: Final = 5.0
+"""A promotion whose source hangs delays a failover for this long."""
 RESUME_INTERVAL_MS: Final = 1_000
 OBSTACLES_MAX: Final = 20
 _SWITCH: Final = "switching.switch"
@@ -70,9 +71,11 @@ class Switching:
         self._tails = Tails(context, copier)
         self._locks: dict[str, asyncio.Lock] = {}
         """For each link that this broker runs."""
+        self._calls = LongCalls()
+        self._promotions: dict[str, asyncio.Timeout] = {}
         context.actions[Action.PROMOTE] = partial(self._forward, Action.PROMOTE)
         context.actions[Action.FAILOVER] = partial(self._forward, Action.FAILOVER)
-        context.actions[Action.REVERSE] = self._reverse
+        context.actions[Action.REVERSE] = long_action(self._reverse, ReverseRequest)
         context.actions[Action.PROMOTION] = self._describe
         context.serve(_SWITCH, self._serve)
 
@@ -97,16 +100,18 @@ class Switching:
         arguments = action, call.arguments(SwitchRequest), call.is_trial
         return await self._context.call_runner(_SWITCH, arguments, CALL_MS_MAX)
 
-    async def _serve(self, arguments: Any) -> SwitchReport:
-        action, request, is_trial = (
-            arguments[0],
-            from_json(SwitchRequest, arguments[1]),
-            arguments[2],
-        )
+    async def _serve(self, arguments: Any) -> object:
+        asked = arguments[0], from_json(SwitchRequest, arguments[1]), arguments[2]
+        return await self._calls.result(asked, partial(self._in_turn, *asked))
+
+    async def _in_turn(self, action: str, request: SwitchRequest, is_trial: bool) -> SwitchReport:
         await self._context.controller.catch_up.wait(CATCH_UP_MS)
         name = self._context.link(request.name).name
         if name not in self._locks:
             raise ProtocolError(ErrorCode.NOT_CONTROLLER, f"the mirror '{name}' is starting")
+        running = self._promotions.get(name)
+        if action == Action.FAILOVER and running is not None and running.when() is None:
+            running.reschedule(asyncio.get_running_loop().time() + YIELD_SECONDS)
         async with self._locks[name]:
             return await run_coroutine(self._switch(action, request, is_trial))
 
@@ -151,18 +156,25 @@ class Switching:
         self, request: SwitchRequest, source: Source, is_trial: bool
     ) -> SwitchReport:
         context, name = self._context, request.name
-        promotion = Promotion(context, self._tails, self._runners.of(name), source, request)
-        remedy = f"If the source is lost, run 'ottla mirror failover {name}'"
+        runner, group_source = self._runners.of(name), Source(context.link(name))
+        promotion = Promotion(context, self._tails, runner, (source, group_source), request)
         try:
             refuse(self._denials(chosen(context.state, name, request.topics)))
-            async with asyncio.timeout(PROMOTION_SECONDS_MAX):
+            async with asyncio.timeout(None) as limit:
+                self._promotions[name] = limit
                 return await promotion.run(is_trial=is_trial)
         except Refused as refused:
             obstacles = refused.args
         except SourceError as error:
+            remedy = "Try again when that has changed"
+            if error.code is ErrorCode.NETWORK_EXCEPTION:
+                remedy = f"If the source is lost, run 'ottla mirror failover {name}'"
             obstacles = (f"{error.message}. {remedy}",)
         except TimeoutError:
-            obstacles = (f"the checks did not end in time; try again. {remedy}",)
+            obstacles = (f"'ottla mirror failover {name}' has interrupted the promotion",)
+        finally:
+            self._promotions.pop(name, None)
+            group_source.close()
         await undo(context, name)  # it fails if the last command was applied after all
         return SwitchReport(obstacles=obstacles)
 
@@ -190,16 +202,13 @@ class Switching:
             link = requested_link(context.state, request)
             with contextlib.closing(Source(link)) as source:
                 reversal = Reversal(context, self._tails, source, link)
-                async with asyncio.timeout(CALL_MS_MAX / 1000):
-                    report = await run_coroutine(
-                        reversal.run(sets_aside=request.sets_aside, is_trial=call.is_trial)
-                    )
+                report = await run_coroutine(
+                    reversal.run(sets_aside=request.sets_aside, is_trial=call.is_trial)
+                )
         except Refused as refused:
             report = ReverseReport(obstacles=refused.args)
         except SourceError as error:
             report = ReverseReport(obstacles=(error.message,))
-        except TimeoutError:
-            report = ReverseReport(obstacles=("the reversal has not ended; repeat the command",))
         names = [*report.continued, *(one.name for one in report.diverged)]
         notes = (
             *report.notes,

@@ -14,6 +14,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
+from broker.mirror.source_network import slow_bytes
 from broker.replication.leader.copied_batches import abort_open_transactions
 from controller.metadata.mirror_state import MirroredTopic
 from ottla.client.connections.leaders import TopicPartition
@@ -55,6 +56,8 @@ class Tail:
     source_end_offset: int | None = None
     complete_timestamp_ms: int = 0
     problem: str = ""
+    arriving_bytes: int = 0
+    """Grows while a slow response of the source reaches the leader's broker."""
 
 
 Faults: TypeAlias = dict[TopicPartition, str]
@@ -75,15 +78,19 @@ class Tails:
         wait_ms: int,
         *,
         aborting: Iterable[MirroredTopic] = (),
+        while_copying: bool = False,
     ) -> tuple[dict[TopicPartition, Tail], Faults]:
         """Ask until no partition has a fault, or for `wait_ms`. Return the last responses.
 
         Leaders abort the open transactions of `aborting`, unless its revision has changed.
+        With `while_copying`, the wait begins anew whenever bytes arrive for a faulty partition.
         """
         context = self._context
         deadline_ms = context.clock.now_ms() + wait_ms
         revisions = {one.topic_id.hex(): one.revision for one in aborting}
+        tails: dict[TopicPartition, Tail] = {}
         while True:
+            before = tails
             tails = await self._read((context.metadata.offset, link_name, [*topics], revisions))
             faults: Faults = {}
             for name in topics:
@@ -96,6 +103,8 @@ class Tails:
                         else "no leader responds; run 'ottla doctor'"
                     ):
                         faults[name, index] = fault
+            if while_copying and any(_has_advanced(before.get(k), tails.get(k)) for k in faults):
+                deadline_ms = context.clock.now_ms() + wait_ms
             if not faults or context.clock.now_ms() >= deadline_ms:
                 return tails, faults
             await asyncio.sleep(POLL_MS / 1000)
@@ -132,10 +141,17 @@ class Tails:
                 if stored is not None and stored.revision == revisions.get(stored.topic_id.hex()):
                     abort_open_transactions(partition)
                 copy = copies.get((partition.topic_id, partition.index))
-                tails.append(_tail(partition, copy, stored.since_timestamp_ms if stored else 0))
+                tail = _tail(partition, copy, stored.since_timestamp_ms if stored else 0)
+                tails.append(replace(tail, arriving_bytes=slow_bytes(link_name)))
 
         await for_each((one for one in context.replicas.partitions if one.topic in names), read)
         return tails
+
+
+def _has_advanced(before: Tail | None, after: Tail | None) -> bool:
+    if before is None or after is None or after.problem or not after.has_enough_replicas:
+        return False
+    return (after.end_offset, after.arriving_bytes) != (before.end_offset, before.arriving_bytes)
 
 
 def uncommitted(tail: Tail) -> str:

@@ -9,20 +9,17 @@ from __future__ import annotations
 
 import contextlib
 from collections import defaultdict
-from collections.abc import Collection, Hashable, Iterator, Mapping
+from collections.abc import Collection, Hashable, Mapping
 from typing import Final, Generic, TypeVar
 
 from broker.mirror.source import SourceError, read_topics
-from broker.mirror.syncing.source_groups import list_groups
-from ottla.client.administration.group_admin import describe_at
+from broker.mirror.syncing.source_groups import ask_coordinators
+from broker.mirror.syncing.source_members import read_members
 from ottla.client.connections.cluster import Cluster
-from ottla.client.connections.connection import Connection
-from ottla.client.connections.coordinator import GroupCoordinatorLink
 from ottla.client.connections.leaders import TopicPartition
 from ottla.client.errors import ClientError
-from ottla.client.model import IDLE_GROUP_STATES
 from ottla.client.transactions import ActiveProducer, describe_producers, list_transactions
-from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
+from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.mirror import SourceClient
 
 ACTIVE_MS_MAX: Final = 60_000
@@ -64,7 +61,7 @@ def find_clients(
     timestamp_ms: int,
 ) -> tuple[SourceClient, ...]:
     """`grown` and `committed` are from `Movements.recent`, the second by group and topic."""
-    groups = {one.name: one for one in _groups(cluster, topics)}
+    groups = {one.name: one for one in find_groups(cluster, topics)}
     idle: dict[str, dict[str, int]] = defaultdict(dict)
     for (group_id, topic), idle_ms in committed.items():
         if topic in topics and group_id not in groups:
@@ -74,40 +71,21 @@ def find_clients(
     return (*[groups[name] for name in sorted(groups)][:CLIENTS_MAX], *producers[:CLIENTS_MAX])
 
 
-class _KnownCoordinator(GroupCoordinatorLink):
-    def __init__(self, cluster: Cluster, group_id: str, connection: Connection) -> None:
-        super().__init__(cluster, group_id)
-        self._known = connection
-
-    def connection(self) -> Connection:
-        return self._known
-
-
-def _groups(cluster: Cluster, topics: Collection[str]) -> Iterator[SourceClient]:
+def find_groups(cluster: Cluster, topics: Collection[str]) -> list[SourceClient]:
+    """The groups whose members read one of `topics`, or may do so after their rebalance."""
     faults: list[str] = []
-    for connection, listed in list_groups(cluster, faults):
-        for one in listed:
-            if one.group_state in IDLE_GROUP_STATES:
-                continue
-            try:
-                group = describe_at(_KnownCoordinator(cluster, one.group_id, connection))
-            except (ProtocolError, DecodeError) as error:
-                if isinstance(error, ProtocolError) and error.retriable:
-                    raise
-                continue  # it is forbidden, gone or not a consumer's
-            read = {name for member in group.members for name, _ in member.partitions}
-            used = sorted(name for name in read if name in topics)
-            # During a rebalance, the members have no partitions.
-            if used or (group.members and not read and group.state != "Stable"):
-                members = {f"{m.client_id} at {m.client_host.lstrip('/')}" for m in group.members}
-                yield SourceClient(
-                    kind="group",
-                    name=one.group_id,
-                    topics=tuple(used),
-                    members=tuple(sorted(members)[:MEMBERS_MAX]),
-                )
+    by_broker = ask_coordinators(cluster, read_members, faults)
     if faults:  # a part of the list would look like all of it
         raise SourceError(ErrorCode.COORDINATOR_NOT_AVAILABLE, faults[0])
+    found = []
+    for group in (one for groups in by_broker for one in groups):
+        used = tuple(sorted(name for name in group.topics if name in topics))
+        if used or not (group.topics or group.is_stable):
+            members = tuple(sorted(group.members)[:MEMBERS_MAX])
+            found.append(
+                SourceClient(kind="group", name=group.group_id, topics=used, members=members)
+            )
+    return sorted(found, key=lambda one: one.name)
 
 
 def _producers(

@@ -1,7 +1,7 @@
 """Copies the offsets of a source's groups to their coordinators in this cluster.
 
-The runner sends all offsets in each round, or every REPEAT_MS if none moves. A coordinator writes
-only those that have changed, and protects what its own clients have committed
+A round sends the groups whose offsets have changed, and all groups every REPEAT_MS. A coordinator
+writes only what differs, and protects what its own clients have committed
 (broker/coordinators/groups/mirrored_offsets.py).
 """
 
@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from broker.coordinators.groups.mirrored_offsets import OffsetCopy
 from broker.mirror.source import Source
-from broker.mirror.syncing.source_groups import SourceGroups, read_groups
+from broker.mirror.syncing.source_groups import Commits, SourceGroups, read_groups
 from broker.mirror.syncing.topics import is_recreated, mirroring
 from broker.replication.remote_ends import PARTITIONS_MAX
 from broker.shares.state.interfaces import ShareKey, ShareState
@@ -33,6 +33,8 @@ if TYPE_CHECKING:
 OFFSETS_PER_CALL: Final = 500
 GROUPS_PER_CALL: Final = 50
 METADATA_LENGTH_PER_CALL: Final = 64 * 1024
+CALLS_IN_FLIGHT_MAX: Final = 10
+"""For each coordinator."""
 STORE_SECONDS_MAX: Final = 8.0
 REPEAT_MS: Final = 10_000
 _STORE: Final = "groups.store"
@@ -49,16 +51,20 @@ class GroupCopy(NamedTuple):
 class CopiedGroups:
     """The result of one round."""
 
-    sums: dict[tuple[str, str], int] = field(default_factory=lambda: defaultdict(int))
-    """Of the source's offsets, by group and topic. They change while a group consumes there."""
+    found: SourceGroups = field(default_factory=SourceGroups)
     kept: set[str] = field(default_factory=set)
     """The groups that consume here, and whose offsets differ from the source's."""
     faults: list[str] = field(default_factory=list)
     topics: dict[str, MirroredTopic] = field(default_factory=dict)
     """Those in which all offsets are stored."""
-    found: SourceGroups | None = None
-    idle_until_ms: int | None = None
-    """Until then, a round that finds the same has nothing to do."""
+    behind: set[str] = field(default_factory=set)
+    """The groups with an offset beyond the end of a copy."""
+    repeat_at_ms: int = 0
+    """When all groups are sent again."""
+
+    def has_stored(self, group_id: str, commits: Commits) -> bool:
+        is_exact = group_id not in self.kept and group_id not in self.behind
+        return is_exact and self.found.offsets.get(group_id) == commits
 
 
 class GroupCopier:
@@ -86,20 +92,33 @@ class GroupCopier:
         names = copies.keys() & (copies if drained is None else drained)
         if not names:
             return CopiedGroups()
-        if previous is not None and await self._is_unchanged(link, source, previous, copies):
-            return previous
+        now_ms = context.clock.now_ms()
+        if previous is None or previous.topics != copies or now_ms >= previous.repeat_at_ms:
+            previous = CopiedGroups(repeat_at_ms=now_ms + REPEAT_MS)
+        is_full = not previous.topics
         found = await source.call(
-            read_groups, link.selects_group, names.__contains__, require_stable=is_final
+            read_groups,
+            link.selects_group,
+            names.__contains__,
+            require_stable=is_final,
+            checks_coordinators=is_full,
         )
+        due = {
+            group_id: commits
+            for group_id, commits in paced(found.offsets.items())
+            if not previous.has_stored(group_id, commits)
+        }
+        if not is_full:
+            names = {name for commits in due.values() for name, _ in paced(commits)}
         # Afterwards, so that no offset of a recreated topic reaches the copy of the former one.
-        listed = (await source.topics(names)).found
+        listed = (await source.topics(names)).found if names else {}
         valid = {one for one in names & listed.keys() if not is_recreated(copies[one], listed[one])}
-        result = CopiedGroups(faults=[*found.faults], found=found)
+        result = CopiedGroups(found, faults=[*found.faults], repeat_at_ms=previous.repeat_at_ms)
         if is_final:
             result.faults += [f"the source does not report topic '{one}'" for one in names - valid]
         partitions = {
             (name, index)
-            for commits in found.offsets.values()
+            for commits in due.values()
             for name, index in paced(commits)
             if name in valid and index < len(listed[name].partitions)
         }
@@ -107,41 +126,24 @@ class GroupCopier:
         if ends:
             await context.groups.topic.ensure()
         by_broker: dict[int | None, list[GroupCopy]] = defaultdict(list)
-        is_idle = previous is not None and previous.found == found
-        for group_id, commits in found.offsets.items():
-            for (name, _), (offset, _) in commits.items():
-                result.sums[group_id, name] += offset
+        for group_id, commits in due.items():
             offsets = [
                 OffsetCopy(*key, copies[key[0]].since_timestamp_ms, *commit, ends[key])
                 for key, commit in paced(commits.items())
                 if key in ends
             ]
-            is_idle &= all(one.offset <= one.end_offset for one in offsets)
+            if any(one.offset > one.end_offset for one in offsets):
+                result.behind.add(group_id)
             if offsets and (owner := context.groups.partition_of(group_id)) is not None:
                 group = GroupCopy(group_id, group_id in found.shares, offsets)
                 by_broker[owner.leader_id].append(group)
         await asyncio.gather(*(self._send(link, *one, result) for one in by_broker.items()))
         if not result.faults and not is_final:
-            complete = valid - {name for name, _ in partitions - ends.keys()}
-            result.topics = {name: copies[name] for name in complete}
-            if is_idle and not result.kept:
-                result.idle_until_ms = context.clock.now_ms() + REPEAT_MS
-            await self._send_confirmation(complete)
+            incomplete = (names - valid) | {name for name, _ in partitions - ends.keys()}
+            result.topics = {name: copies[name] for name in copies.keys() - incomplete}
+            if is_full:
+                await self._send_confirmation(result.topics)
         return result
-
-    async def _is_unchanged(
-        self,
-        link: MirrorLink,
-        source: Source,
-        previous: CopiedGroups,
-        copies: Mapping[str, MirroredTopic],
-    ) -> bool:
-        until_ms = previous.idle_until_ms
-        if until_ms is None or self._context.clock.now_ms() >= until_ms:
-            return False
-        return previous.topics == copies and previous.found == await source.call(
-            read_groups, link.selects_group, copies.__contains__, checks_coordinators=False
-        )
 
     async def _ends(self, partitions: Collection[TopicPartition]) -> dict[TopicPartition, int]:
         """The high watermarks of the copies whose leaders respond."""
@@ -163,14 +165,22 @@ class GroupCopier:
         if broker_id is None:
             result.faults.append("some groups have no coordinator here; run 'ottla doctor'")
             return
-        try:
-            for part in in_parts(groups):
-                text = json.dumps(part)  # many times faster than the call's stepwise encoder
-                stored = await self._context.call(broker_id, _STORE, (link.name, text))
-                result.kept.update(stored["kept"])
-                result.faults += stored["faults"]
-        except ProtocolError as error:
-            result.faults.append(f"broker {broker_id} does not store them: {sentence(error)}")
+        parts = in_parts(groups)
+
+        async def send() -> None:
+            try:
+                for part in parts:
+                    text = json.dumps(part)  # many times faster than the call's stepwise encoder
+                    stored = await self._context.call(broker_id, _STORE, (link.name, text))
+                    result.kept.update(stored["kept"])
+                    result.faults += stored["faults"]
+            except ProtocolError as error:
+                result.faults.append(f"broker {broker_id} does not store them: {sentence(error)}")
+
+        async with asyncio.TaskGroup() as senders:
+            for _ in range(CALLS_IN_FLIGHT_MAX):
+                senders.create_task(send())
+                await asyncio.sleep(0)  # one part in each turn of the loop
 
     async def _send_confirmation(self, topics: Collection[str]) -> None:
         async def send(broker_id: int) -> None:

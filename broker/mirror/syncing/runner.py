@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
 from broker.archive.notes import Notes, listed
-from broker.mirror.source import Source, SourceError, lacks_right, read_topics
+from broker.mirror.source import Source, lacks_right, read_topics
 from broker.mirror.syncing.clients import Movements, find_clients
 from broker.mirror.syncing.groups import CopiedGroups, GroupCopier
 from broker.mirror.syncing.rights import sync_rights
@@ -37,11 +37,13 @@ logger = logging.getLogger(__name__)
 TOPICS_INTERVAL_MS: Final = 3_000
 GROUPS_INTERVAL_MS: Final = 1_000
 ENDS_INTERVAL_MS: Final = 10_000
-REST_FACTOR: Final = 10
+REST_MS_PER_TOPIC: Final = 10
+REST_MS_PER_PARTITION: Final = 2
+REST_MS_PER_OFFSET: Final = 0.1
 REST_MS_MAX: Final = 30_000
-"""After two long rounds the runner rests REST_FACTOR times as long, up to this limit."""
-CHECK_SECONDS_MAX: Final = 20.0
-CLIENTS_SECONDS_MAX: Final = 3.0
+"""A large round is followed by a longer rest. Its duration does not count, since that is mostly
+waiting for the source."""
+CLIENTS_SECONDS_MAX: Final = 4.0
 CLIENTS_AGE_MS_MAX: Final = 30_000
 
 
@@ -58,12 +60,7 @@ class Preview:
 async def check_source(context: MirrorContext, link: MirrorLink) -> Preview:
     """What a link would do, even if it is not stored. Raises SourceError."""
     with contextlib.closing(Source(link)) as source:
-        try:
-            async with asyncio.timeout(CHECK_SECONDS_MAX):
-                return await run_coroutine(_preview(context, link, source))
-        except TimeoutError:
-            reason = f"the source at {', '.join(link.bootstrap)} does not respond in time"
-            raise SourceError(ErrorCode.REQUEST_TIMED_OUT, reason) from None
+        return await run_coroutine(_preview(context, link, source))
 
 
 async def _preview(context: MirrorContext, link: MirrorLink, source: Source) -> Preview:
@@ -81,10 +78,8 @@ async def _preview(context: MirrorContext, link: MirrorLink, source: Source) -> 
     notes += [*plan.notes.sentences(), *plan.retention_notes.sentences()]
     if link.syncs_groups:
         notes += await source.call(note_hidden_groups)
-        with contextlib.suppress(TimeoutError), contextlib.closing(Source(link)) as own:
-            async with asyncio.timeout(CLIENTS_SECONDS_MAX):  # a source may have many groups
-                groups = await own.call(read_groups, link.selects_group, lambda topic: False)
-            notes += [f"Some group offsets cannot be copied: {one}." for one in groups.faults[:1]]
+        groups = await source.call(read_groups, link.selects_group, lambda topic: False)
+        notes += [f"Some group offsets cannot be copied: {one}." for one in groups.faults[:1]]
     if link.syncs_rights:
         try:
             notes += (await sync_rights(context, link, source, is_trial=True)).sentences()
@@ -96,11 +91,10 @@ async def _preview(context: MirrorContext, link: MirrorLink, source: Source) -> 
 
 def _check_brokers(cluster: Cluster) -> list[str]:
     """A bootstrap address may work while the advertised ones do not."""
-    for address in cluster.brokers.values():
-        try:
-            cluster.open(address).close()
-        except ConnectionLostError as error:
-            return [f"At the source, {error}. Check its advertised.listeners."]
+    try:
+        cluster.for_brokers(sorted(cluster.brokers), cluster.connection)
+    except ConnectionLostError as error:
+        return [f"At the source, {error}. Check its advertised.listeners."]
     return []
 
 
@@ -191,9 +185,9 @@ class LinkRunner:
     async def run(self) -> None:
         try:
             async with asyncio.TaskGroup() as tasks:
-                tasks.create_task(self._repeat(self._sync_topics, TOPICS_INTERVAL_MS))
-                tasks.create_task(self._repeat(self._sync_groups, GROUPS_INTERVAL_MS))
-                tasks.create_task(self._repeat(self._watch_ends, ENDS_INTERVAL_MS))
+                tasks.create_task(self._repeat(self._sync_topics, self._topics_rest_ms))
+                tasks.create_task(self._repeat(self._sync_groups, self._groups_rest_ms))
+                tasks.create_task(self._repeat(self._watch_ends, self._ends_rest_ms))
                 tasks.create_task(self._watch_late_commits())
         finally:
             self._is_closed = True
@@ -238,11 +232,10 @@ class LinkRunner:
         return None if self.error or is_old else self._clients
 
     async def _repeat(
-        self, step: Callable[[], Coroutine[Any, Any, None]], interval_ms: int
+        self, step: Callable[[], Coroutine[Any, Any, None]], rest_ms: Callable[[], float]
     ) -> None:
-        context, took_ms = self._context, 0
+        context = self._context
         while (link := context.state.mirror_links.get(self._name)) is not None:
-            started_ms = context.clock.now_ms()
             if link.is_paused or link.is_promoted:
                 self._faults.clear()
                 self._plan, self._has_listed = TopicPlan(), False
@@ -250,13 +243,23 @@ class LinkRunner:
             else:
                 with contextlib.suppress(ProtocolError):  # the step has reported it
                     await run_coroutine(step())
-            previous_ms, took_ms = took_ms, context.clock.now_ms() - started_ms
-            rest_ms = 0 if self.error else min(previous_ms, took_ms) * REST_FACTOR
-            due_ms = context.clock.now_ms() + max(interval_ms, min(rest_ms, REST_MS_MAX))
+            due_ms = context.clock.now_ms() + min(round(rest_ms()), REST_MS_MAX)
             while (left_ms := due_ms - context.clock.now_ms()) > 0:
                 if context.state.mirror_links.get(self._name) is not link:
                     break
                 await context.changed(left_ms)
+
+    def _topics_rest_ms(self) -> float:
+        counts = self._partition_counts(self._topic_names()).values()
+        rest_ms = len(counts) * REST_MS_PER_TOPIC + sum(counts) * REST_MS_PER_PARTITION
+        return max(TOPICS_INTERVAL_MS, 0 if self.error else rest_ms)
+
+    def _groups_rest_ms(self) -> float:
+        count = sum(map(len, self.groups.found.offsets.values()))
+        return max(GROUPS_INTERVAL_MS, count * REST_MS_PER_OFFSET)
+
+    def _ends_rest_ms(self) -> float:
+        return ENDS_INTERVAL_MS * self._topics_rest_ms() / TOPICS_INTERVAL_MS
 
     async def _sync_topics(self, drained: Collection[str] = ()) -> None:
         async with self._topics_lock:
@@ -282,7 +285,7 @@ class LinkRunner:
                 self.groups = await self._copier.copy(
                     link, self._source("groups"), previous=self.groups
                 )
-                self._commits.note(self.groups.sums, clock.now_ms())
+                self._commits.note(self.groups.found.sums(), clock.now_ms())
                 if self.groups.faults:
                     raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, self.groups.faults[0])
 

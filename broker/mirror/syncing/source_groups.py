@@ -1,20 +1,19 @@
 """Reads the groups of a source. All functions run in the thread of a `Source`.
 
 The broker that lists a group is its coordinator. A broker or a group that fails is reported, and
-the others are still read.
+the others are still read. All brokers are asked at once, each for all its groups.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from functools import partial
-from typing import Final, TypeAlias
+from typing import Any, Final, TypeAlias, TypeVar
 
 from broker.mirror.source import lacks_right, read_topics
 from ottla.client.administration.acls import describe_acls
 from ottla.client.connections.cluster import Cluster
-from ottla.client.connections.connection import Connection, Pending
+from ottla.client.connections.connection import Connection
 from ottla.client.connections.leaders import TopicPartition
 from ottla.client.consuming.offsets import list_offsets
 from ottla.client.errors import (
@@ -37,15 +36,18 @@ from ottla.protocol.messages.describe_share_group_offsets_response import (
 )
 from ottla.protocol.messages.list_groups_request import ListGroupsRequest
 from ottla.protocol.messages.list_groups_response import ListedGroup, ListGroupsResponse
-from ottla.protocol.messages.offset_fetch_request import OffsetFetchRequest
+from ottla.protocol.messages.offset_fetch_request import OffsetFetchRequest, OffsetFetchRequestGroup
 from ottla.protocol.messages.offset_fetch_response import OffsetFetchResponse
 
 Commits: TypeAlias = dict[TopicPartition, tuple[int, str]]
 """Offsets with their metadata."""
 
-REQUESTS_IN_FLIGHT_MAX: Final = 32
+T = TypeVar("T")
+
+NAMES_PER_REQUEST: Final = 200
 _OFFSETS_TOPIC: Final = "__consumer_offsets"
 _FETCH_WITH_STABLE: Final = 7
+_FETCH_WITH_GROUPS: Final = 8
 
 
 @dataclass(slots=True)
@@ -56,6 +58,8 @@ class SourceGroups:
     """The ids of the share groups."""
     faults: list[str] = field(default_factory=list)
     """Why some offsets may be missing."""
+    forbidden: set[str] = field(default_factory=set)
+    """The groups that the link's user may not describe."""
 
     def sums(self) -> dict[tuple[str, str], int]:
         """By group and topic. They change while a group consumes."""
@@ -66,23 +70,36 @@ class SourceGroups:
         return sums
 
 
-def list_groups(
-    cluster: Cluster, faults: list[str], *, checks_coordinators: bool = True
-) -> Iterator[tuple[Connection, list[ListedGroup]]]:
-    """Yield each coordinator with its groups. The check may have to list all topics."""
-    before = _coordinators(cluster) if checks_coordinators else []
-    for broker_id in sorted(cluster.brokers):
+def in_requests(items: Sequence[T]) -> list[list[T]]:
+    starts = range(0, len(items), NAMES_PER_REQUEST)
+    return [[*items[at : at + NAMES_PER_REQUEST]] for at in starts]
+
+
+def ask_coordinators(
+    cluster: Cluster,
+    ask: Callable[[Connection, list[ListedGroup]], T],
+    faults: list[str],
+    *,
+    checks_coordinators: bool = True,
+) -> list[T]:
+    """Call `ask` with each coordinator and its groups. The check may have to list all topics."""
+
+    def ask_broker(broker_id: int) -> T | Exception:
         try:
             connection = cluster.connection(broker_id)
             listed = connection.request(ApiKey.LIST_GROUPS, ListGroupsRequest(), ListGroupsResponse)
             check_code(listed.error_code, f"a group of broker {broker_id}")
+            return ask(connection, listed.groups)
         except (ClientError, ProtocolError) as error:
-            faults.append(f"at the source, {sentence(error)}")
-        else:
-            yield connection, listed.groups
+            return error
+
+    before = _coordinators(cluster) if checks_coordinators or not cluster.brokers else []
+    results = cluster.for_brokers(sorted(cluster.brokers), ask_broker)
+    faults += [f"at the source, {sentence(one)}" for one in results if isinstance(one, Exception)]
     # No broker lists a group that has no coordinator, and one that moves can escape both lists.
     if None in before or (before and before != _coordinators(cluster)):
         faults.append("some groups of the source have no coordinator at the moment")
+    return [one for one in results if not isinstance(one, Exception)]
 
 
 def read_groups(
@@ -94,27 +111,21 @@ def read_groups(
     checks_coordinators: bool = True,
 ) -> SourceGroups:
     """With `require_stable`, an offset that an open transaction may change is a fault."""
-    found = SourceGroups()
-    for connection, listed in list_groups(
-        cluster, found.faults, checks_coordinators=checks_coordinators
-    ):
-        wanted = [one for one in listed if is_wanted(one.group_id)]
-        found.shares.update(one.group_id for one in wanted if one.protocol_type == "share")
-        try:
-            for at in range(0, len(wanted), REQUESTS_IN_FLIGHT_MAX):
-                some = wanted[at : at + REQUESTS_IN_FLIGHT_MAX]
-                read = partial(_read, connection, has_topic, require_stable, found)
-                if not (finished := read(some)):
-                    continue
-                # Kafka stores a start offset before the latest acknowledged records. A share
-                # group without lag has finished all that the log had before the request.
-                ends = _stable_ends(cluster, {key for _, key in finished}, found.faults)
-                for group_id, key in read([g for g in some if g.group_id in found.shares]):
-                    commits = found.offsets[group_id]
-                    commits[key] = max(commits[key][0], ends.get(key) or 0), ""
-        except (ClientError, ProtocolError) as error:
-            connection.close()
-            found.faults.append(f"at the source, {sentence(error)}")
+    reading = _Reading(is_wanted, has_topic, require_stable)
+    found = reading.found
+    ask_coordinators(cluster, reading.read, found.faults, checks_coordinators=checks_coordinators)
+    if reading.finished:
+        # Kafka stores a start offset before the latest acknowledged records. A share group
+        # without lag has finished all that the log had before the request.
+        ends = _stable_ends(cluster, {key for _, key in reading.finished}, found.faults)
+        again = _Reading(found.shares.__contains__, has_topic, require_stable)
+        ask_coordinators(cluster, again.read, found.faults, checks_coordinators=False)
+        found.faults += again.found.faults
+        found.offsets |= again.found.offsets
+        for group_id, key in again.finished:
+            commits = found.offsets[group_id]
+            commits[key] = max(commits[key][0], ends.get(key) or 0), ""
+    found.faults.sort()
     return found
 
 
@@ -152,71 +163,85 @@ def _stable_ends(
     return {key: one.offset for key, one in listed.items()}
 
 
-def _read(
-    connection: Connection,
-    has_topic: Callable[[str], bool],
-    require_stable: bool,
-    found: SourceGroups,
-    groups: Sequence[ListedGroup],
-) -> list[tuple[str, TopicPartition]]:
-    """Add to `found`, and return the partitions in which a share group has no lag."""
-    return [
-        (group_id, key)
-        for group_id, pending in _send(connection, groups, require_stable)
-        for key in _receive(connection, pending, group_id, has_topic, found)
+@dataclass(slots=True)
+class _Reading:
+    """Collects the responses of all coordinators. Their threads only add to it."""
+
+    is_wanted: Callable[[str], bool]
+    has_topic: Callable[[str], bool]
+    require_stable: bool
+    found: SourceGroups = field(default_factory=SourceGroups)
+    finished: list[tuple[str, TopicPartition]] = field(default_factory=list)
+    """The partitions in which a share group has no lag."""
+
+    def read(self, connection: Connection, listed: Sequence[ListedGroup]) -> None:
+        wanted = [one for one in listed if self.is_wanted(one.group_id)]
+        if others := [one.group_id for one in wanted if one.protocol_type != "share"]:
+            self._read_commits(connection, others)
+        if shares := [one.group_id for one in wanted if one.protocol_type == "share"]:
+            self._read_shares(connection, shares)
+
+    def _read_commits(self, connection: Connection, group_ids: Sequence[str]) -> None:
+        for group_id, group in _fetch_offsets(connection, group_ids, self.require_stable):
+            codes, commits = {group.error_code}, {}
+            for topic in group.topics:
+                for one in topic.partitions if self.has_topic(topic.name) else ():
+                    codes.add(one.error_code)
+                    if one.committed_offset >= 0 and not one.error_code:
+                        key = topic.name, one.partition_index
+                        commits[key] = one.committed_offset, one.metadata or ""
+            self._add(group_id, commits, codes)
+
+    def _read_shares(self, connection: Connection, group_ids: Sequence[str]) -> None:
+        self.found.shares.update(group_ids)
+        asked = [DescribeShareGroupOffsetsRequestGroup(one, None) for one in group_ids]
+        responses = connection.request_all(
+            ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS,
+            [DescribeShareGroupOffsetsRequest(some) for some in in_requests(asked)],
+            DescribeShareGroupOffsetsResponse,
+        )
+        for group in (one for response in responses for one in response.groups):
+            codes, commits = {group.error_code}, {}
+            for topic in group.topics:
+                for one in topic.partitions if self.has_topic(topic.topic_name) else ():
+                    codes.add(one.error_code)
+                    if one.start_offset >= 0 and not one.error_code:
+                        key = topic.topic_name, one.partition_index
+                        commits[key] = one.start_offset, ""
+                        if not one.lag:
+                            self.finished.append((group.group_id, key))
+            self._add(group.group_id, commits, codes)
+
+    def _add(self, group_id: str, commits: Commits, codes: set[int]) -> None:
+        found, subject = self.found, f"group '{group_id}'"
+        if commits:
+            found.offsets.setdefault(group_id, {}).update(commits)
+        for code in codes - {ErrorCode.NONE, ErrorCode.GROUP_ID_NOT_FOUND}:
+            if code == ErrorCode.GROUP_AUTHORIZATION_FAILED:
+                found.forbidden.add(group_id)
+                found.faults.append(lacks_right("Describe", subject))
+            elif code == ErrorCode.UNSTABLE_OFFSET_COMMIT:
+                found.faults.append(f"an open transaction at the source has offsets of {subject}")
+            else:
+                found.faults.append(f"at the source, {sentence(protocol_error(code, subject))}")
+
+
+def _fetch_offsets(
+    connection: Connection, group_ids: Sequence[str], require_stable: bool
+) -> list[tuple[str, Any]]:
+    """Each group's part of a response. Before Kafka 3.0, a request names only one group."""
+    key = ApiKey.OFFSET_FETCH
+    if not connection.serves(key, _FETCH_WITH_GROUPS):
+        is_stable = require_stable and connection.version_of(key) >= _FETCH_WITH_STABLE
+        requests = [OffsetFetchRequest(one, None, require_stable=is_stable) for one in group_ids]
+        responses = connection.request_all(key, requests, OffsetFetchResponse)
+        return [*zip(group_ids, responses, strict=True)]
+    asked = [OffsetFetchRequestGroup(one, topics=None) for one in group_ids]
+    requests = [
+        OffsetFetchRequest(groups=some, require_stable=require_stable)
+        for some in in_requests(asked)
     ]
-
-
-def _send(
-    connection: Connection, groups: Sequence[ListedGroup], require_stable: bool
-) -> list[tuple[str, Pending]]:
-    require_stable &= connection.version_of(ApiKey.OFFSET_FETCH) >= _FETCH_WITH_STABLE
-    sent = []
-    for one in groups:
-        if one.protocol_type == "share":
-            asked = [DescribeShareGroupOffsetsRequestGroup(one.group_id, None)]
-            key = ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS
-            pending = connection.send(key, DescribeShareGroupOffsetsRequest(asked))
-        else:
-            request = OffsetFetchRequest(one.group_id, None, require_stable=require_stable)
-            pending = connection.send(ApiKey.OFFSET_FETCH, request)
-        sent.append((one.group_id, pending))
-    return sent
-
-
-def _receive(
-    connection: Connection,
-    pending: Pending,
-    group_id: str,
-    has_topic: Callable[[str], bool],
-    found: SourceGroups,
-) -> set[TopicPartition]:
-    finished: set[TopicPartition] = set()
-    if pending.key is ApiKey.OFFSET_FETCH:
-        response = connection.receive(pending, OffsetFetchResponse)
-        codes = {response.error_code}
-        rows = [
-            (topic.name, one.partition_index, one.committed_offset, one.metadata, one.error_code)
-            for topic in response.topics
-            for one in topic.partitions
-        ]
-    else:
-        groups = connection.receive(pending, DescribeShareGroupOffsetsResponse).groups
-        codes = {group.error_code for group in groups}
-        shared = [(t.topic_name, one) for g in groups for t in g.topics for one in t.partitions]
-        rows = [(name, p.partition_index, p.start_offset, "", p.error_code) for name, p in shared]
-        finished = {(name, p.partition_index) for name, p in shared if not (p.lag or p.error_code)}
-    for name, index, offset, metadata, code in rows:
-        if has_topic(name):
-            codes.add(code)
-            if offset >= 0 and not code:
-                found.offsets.setdefault(group_id, {})[name, index] = offset, metadata or ""
-    subject = f"group '{group_id}'"
-    for code in codes - {ErrorCode.NONE, ErrorCode.GROUP_ID_NOT_FOUND}:
-        if code == ErrorCode.GROUP_AUTHORIZATION_FAILED:
-            found.faults.append(f"{lacks_right('Describe', subject)}, or use --exclude-group")
-        elif code == ErrorCode.UNSTABLE_OFFSET_COMMIT:
-            found.faults.append(f"an open transaction at the source has offsets of {subject}")
-        else:
-            found.faults.append(f"at the source, {sentence(protocol_error(code, subject))}")
-    return finished & found.offsets.get(group_id, {}).keys()
+    responses = connection.request_all(
+        key, requests, OffsetFetchResponse, version=_FETCH_WITH_GROUPS
+    )
+    return [(one.group_id, one) for response in responses for one in response.groups]

@@ -6,7 +6,7 @@ defaults count too: this cluster's must not delete a record sooner after the pro
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Final
 
@@ -15,6 +15,7 @@ from broker.archive.restore.restore_plan import LEADER_EPOCH_MARGIN
 from broker.mirror.admin import Followed, NewMirror
 from broker.mirror.source import Source, SourceError, SourceTopics, lacks_right
 from broker.mirror.status import DELETED
+from broker.mirror.syncing.source_groups import in_requests
 from controller.metadata.mirror_state import MirroredTopic, MirrorLink, MirrorState, is_followed
 from controller.metadata.state import INTERNAL_TOPICS, MIN_INSYNC_REPLICAS, TOPIC
 from ottla.client.configs import ResourceKind
@@ -53,7 +54,8 @@ DELETING_ROUNDS_MIN: Final = 4
 DELETING_MS_MIN: Final = 9_000
 """A setting that deletes more waits for both. The source may have returned with an older state,
 and the leaders need this time to stop its topics."""
-_TOPICS_PER_REQUEST: Final = 200
+_TOPICS_PER_CALL: Final = 2_000
+"""Limits the memory for their settings."""
 _OWN_SETTING: Final = 1
 _METADATA_WITH_RIGHTS: Final = 8
 _RETENTION: Final = ("retention.ms", "retention.bytes")
@@ -130,11 +132,13 @@ def read_settings(cluster: Cluster, names: Sequence[str]) -> dict[str, SourceSet
     found: dict[str, SourceSettings | str] = dict.fromkeys(
         names, "the source does not report its cleanup.policy"
     )
-    for at in range(0, len(names), _TOPICS_PER_REQUEST):
-        some = names[at : at + _TOPICS_PER_REQUEST]
-        resources = [DescribeConfigsResource(ResourceKind.TOPIC, name, None) for name in some]
-        request = DescribeConfigsRequest(resources)
-        for one in cluster.ask(ApiKey.DESCRIBE_CONFIGS, request, DescribeConfigsResponse).results:
+    resources = [DescribeConfigsResource(ResourceKind.TOPIC, name, None) for name in names]
+    requests = [DescribeConfigsRequest(some) for some in in_requests(resources)]
+    connection = cluster.control()
+    for response in connection.request_all(
+        ApiKey.DESCRIBE_CONFIGS, requests, DescribeConfigsResponse
+    ):
+        for one in response.results:
             name = one.resource_name
             values = {each.name: each.value for each in one.configs if each.value is not None}
             if one.error_code:
@@ -208,7 +212,7 @@ def new_mirror(
         partition_count=len(topic.partitions),
         replication_factor=replication_factor,
         configs=configs,
-        leader_epoch=_first_leader_epoch(topic),
+        leader_epoch=first_leader_epoch([topic]),
     )
 
 
@@ -307,8 +311,8 @@ class TopicSync:
             elif reason := self._why_taken(link, name):
                 plan.skipped[name] = reason
         defaults = local_defaults(context)
-        for at in range(0, len(wanted), _TOPICS_PER_REQUEST):
-            some = wanted[at : at + _TOPICS_PER_REQUEST]
+        for at in range(0, len(wanted), _TOPICS_PER_CALL):
+            some = wanted[at : at + _TOPICS_PER_CALL]
             settings = await source.call(read_settings, some)
             for name in paced(some):
                 if isinstance(found := settings[name], str):
@@ -349,7 +353,7 @@ class TopicSync:
                     copy.topic_id,
                     partition_count=len(topic.partitions) if has_grown else 0,
                     configs=None if configs == present else configs,
-                    leader_epoch=_first_leader_epoch(topic),
+                    leader_epoch=first_leader_epoch([topic]),
                 )
         if factor < _replication_factor(topic):
             notes.add(f"The replication factor is {factor}, lower than at the source: {{}}.", name)
@@ -420,8 +424,11 @@ def _factor_here(context: MirrorContext, topic: TopicDescription) -> int:
     return max(fitted, context.default_replication_factor)
 
 
-def _first_leader_epoch(topic: TopicDescription) -> int:
-    return max([0, *(one.leader_epoch for one in topic.partitions)]) + LEADER_EPOCH_MARGIN
+def first_leader_epoch(topics: Iterable[TopicDescription]) -> int:
+    """Above the source's. The margin also covers Metadata below version 9, which reports too low
+    ones during a reassignment."""
+    leader_epochs = [one.leader_epoch for topic in topics for one in topic.partitions]
+    return max([0, *leader_epochs]) + LEADER_EPOCH_MARGIN
 
 
 def _why_absent(listed: SourceTopics, name: str) -> str:

@@ -17,6 +17,8 @@ MIRRORING: Final = "mirroring"
 STOPPED: Final = "stopped"
 PROMOTING: Final = "promoting"
 PROMOTED: Final = "promoted"
+STILL_WORKING: Final = "the broker still waits for the source; repeat the command"
+"""The message of REQUEST_TIMED_OUT if the same call can continue to wait."""
 
 
 class Action(StrEnum):
@@ -32,6 +34,8 @@ class Action(StrEnum):
     """Selection. Without topics, it compares the lists of topics. Result: Comparison."""
     VERIFY_RECORDS = "verify-records"
     """RecordRange, to the partition's leader. Result: RecordComparison."""
+    VERIFY_RANGES = "verify-ranges"
+    """RecordRanges, to the leader of their partitions. Result: each RecordComparison."""
     PAUSE = "pause"
     """Selection. Result: Link."""
     RESUME = "resume"
@@ -254,6 +258,13 @@ class RecordRange:
     start_offset: int = 0
     end_offset: int = 0
     """Exclusive."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RecordRanges:
+    name: str = ""
+    """Of the link."""
+    ranges: tuple[RecordRange, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

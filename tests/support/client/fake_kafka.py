@@ -687,6 +687,17 @@ class FakeKafka(FakeTransactions):
 
     def _offset_fetch(self, request: Any, node_id: int) -> Message:
         m = offset_fetch_response
+        if request.groups:
+            part = m.OffsetFetchResponsePartitions
+            topics = [
+                m.OffsetFetchResponseTopics(topic, partitions=[part(index, offset)])
+                for (topic, index), offset in self.committed.items()
+            ]
+            groups = [
+                m.OffsetFetchResponseGroup(one.group_id, topics, self._error(ApiKey.OFFSET_FETCH))
+                for one in request.groups
+            ]
+            return m.OffsetFetchResponse(groups=groups)
         if request.topics is None:
             wanted = list(self.committed)
         else:

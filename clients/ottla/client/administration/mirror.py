@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import Any, Final, TypeVar
 
 from ottla.client.administration.calls import call
@@ -15,6 +17,7 @@ from ottla.core.backup import as_json, from_json
 from ottla.core.errors import ConfigError, ErrorCode, OttlaError, ProtocolError
 from ottla.core.extensions.archive_names import MIRROR, MIRROR_ARGUMENTS, MIRROR_SETTING
 from ottla.core.mirror import (
+    STILL_WORKING,
     STOPPED,
     Action,
     Comparison,
@@ -24,6 +27,7 @@ from ottla.core.mirror import (
     LinkStatus,
     RecordComparison,
     RecordRange,
+    RecordRanges,
     Selection,
 )
 from ottla.core.mirror_switch import (
@@ -40,8 +44,10 @@ ARGUMENT_CHARACTERS_MAX: Final = 32_767
 """The limit of a string in Kafka's protocol."""
 WORK_MS_MAX: Final = 120_000
 """How long a broker may work on a call that waits for the source."""
-TOPICS_PER_CALL: Final = 100
+LIST_CHARACTERS_MAX: Final = 32_000
+"""Leaves room for the other arguments of a call."""
 POLL_MS: Final = 500
+_PENDING: Final = object()
 
 
 def ask(
@@ -52,6 +58,7 @@ def ask(
     *,
     validate_only: bool = True,
     connect: Callable[[], Connection] | None = None,
+    retry_ms: int | None = None,
 ) -> T:
     """Call the broker that `connect` returns, by default any broker."""
     if len(json.dumps(arguments, default=as_json)) > ARGUMENT_CHARACTERS_MAX:
@@ -73,11 +80,28 @@ def ask(
                 "connect to the cluster that receives the copy, which needs Ottla 0.4 or later",
             )
         except ProtocolError as error:
+            if STILL_WORKING in (error.message or ""):
+                return _PENDING
             if error.code is ErrorCode.KAFKA_STORAGE_ERROR:
                 raise OttlaError(error.message) from error  # the source has failed
             raise
 
-    return from_json(result, cluster.retry(f"mirror {action}", attempt))
+    response = _PENDING
+    while response is _PENDING:
+        response = cluster.retry(f"mirror {action}", attempt, retry_ms)
+    return from_json(result, response)
+
+
+def _in_calls(items: Sequence[T]) -> Iterator[tuple[T, ...]]:
+    start = length = 0
+    for at, item in enumerate(items):
+        own = len(json.dumps([item], default=as_json))
+        if length + own > LIST_CHARACTERS_MAX:
+            yield tuple(items[start:at])
+            start, length = at, 0
+        length += own
+    if items:
+        yield tuple(items[start:])
 
 
 def links(cluster: Cluster) -> list[Link]:
@@ -194,8 +218,8 @@ def verify(
     if not known:
         found.differences.append("the link has no topic so far")
     ranges: list[RecordRange] = []
-    for start in range(0, len(known), TOPICS_PER_CALL):
-        part = compare(tuple(one.name for one in known[start : start + TOPICS_PER_CALL]))
+    for names in _in_calls([one.name for one in known]):
+        part = compare(names)
         ranges += part.ranges
         found.equal_group_offsets += part.equal_group_offsets
         found.differences += part.differences
@@ -217,8 +241,7 @@ def _compare_records(
     moved_ms = cluster.now_ms()
     while left:
         current, left, done_before = left, [], done
-        for one in current:
-            step = _step(cluster, one)
+        for one, step in _steps(cluster, current):
             found.equal_records += step.equal_records
             found.compacted_records += step.compacted_records
             reached = one.end_offset if step.difference else min(step.next_offset, one.end_offset)
@@ -240,6 +263,30 @@ def _compare_records(
         f"{one.end_offset - 1}"
         for one in left
     ]
+
+
+def _steps(
+    cluster: Cluster, ranges: Sequence[RecordRange]
+) -> Iterator[tuple[RecordRange, RecordComparison]]:
+    """One step in each range. The ranges of a call share their round trips to the source."""
+    cluster.retry("looking up leaders", lambda: cluster.refresh({one.topic for one in ranges}))
+    by_leader: dict[int, list[RecordRange]] = {}
+    for one in ranges:
+        known = cluster.leader(one.topic, one.partition)
+        if known is not None and known.leader_id is not None:
+            by_leader.setdefault(known.leader_id, []).append(one)
+    steps: dict[RecordRange, RecordComparison] = {}
+    for leader_id, led in by_leader.items():
+        # `_step` handles a leader that has moved, or whose release lacks this call.
+        with contextlib.suppress(OttlaError):
+            connect = partial(cluster.connection, leader_id)
+            for some in _in_calls(led):
+                asked = RecordRanges(name=some[0].name, ranges=some)
+                kind = tuple[RecordComparison, ...]
+                found = ask(cluster, Action.VERIFY_RANGES, asked, kind, connect=connect, retry_ms=0)
+                steps.update(zip(some, found, strict=True))
+    for one in ranges:
+        yield one, steps.get(one) or _step(cluster, one)
 
 
 def _step(cluster: Cluster, part: RecordRange) -> RecordComparison:

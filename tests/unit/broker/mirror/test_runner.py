@@ -12,9 +12,10 @@ import pytest
 from broker.coordinators.groups.mirrored_offsets import OffsetCopy
 from broker.mirror.reporting.monitor import Monitor
 from broker.mirror.source import SourceTopics
-from broker.mirror.syncing import clients, runner
+from broker.mirror.syncing import runner
 from broker.mirror.syncing.groups import REPEAT_MS
 from broker.mirror.syncing.source_groups import SourceGroups
+from broker.mirror.syncing.source_members import read_members
 from broker.mirror.syncing.topics import SourceSettings, TopicSync
 from controller.metadata.state import TOPIC
 from ottla.client.model import PartitionDescription, TopicDescription
@@ -93,13 +94,13 @@ async def test_idle_offsets_are_sent_rarely_and_changed_ones_at_once(source):
     context = Context()
     async with running(runner.Runners(context)):
         await asyncio.sleep(REPEAT_MS / 1000 + 3)
-        assert context.stored == [5, 5, 5]
+        assert context.stored == [5, 5]
         source.offset = 20
         await asyncio.sleep(3)
-        assert context.stored[3:] == [10, 10, 10]
+        assert context.stored[2:] == [10, 10, 10]
         context.partition.high_watermark = 30
         await asyncio.sleep(3)
-        assert context.stored[6:] == [20]
+        assert context.stored[5:] == [20]
 
 
 @pytest.mark.parametrize("slow", ["read_groups", "read_settings"])
@@ -142,13 +143,11 @@ async def test_a_topic_that_is_recreated_during_a_round_changes_no_setting(sourc
     assert len(context.admin.follow.call_args.args[0]) == count
 
 
-def test_a_group_whose_coordinator_moves_does_not_count_as_inactive(monkeypatch):
-    error = ProtocolError(ErrorCode.NOT_COORDINATOR)
-    monkeypatch.setattr(clients, "list_groups", lambda *_: [(None, [Mock(group_id="g")])])
-    monkeypatch.setattr(clients, "describe_at", Mock(side_effect=error))
-    with pytest.raises(ProtocolError) as raised:
-        clients.find_clients(Mock(), ["t"], grown={}, committed={}, timestamp_ms=0)
-    assert raised.value is error
+def test_a_group_whose_coordinator_moves_does_not_count_as_inactive():
+    group = Mock(group_id="g", error_code=ErrorCode.NOT_COORDINATOR)
+    connection = Mock(request_all=Mock(return_value=[Mock(groups=[group])]))
+    with pytest.raises(ProtocolError, match="NOT_COORDINATOR"):
+        read_members(connection, [group])
 
 
 @pytest.mark.parametrize(

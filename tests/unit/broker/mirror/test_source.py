@@ -178,13 +178,14 @@ async def test_a_committed_offset_0_is_read(source) -> None:
 @in_loop
 async def test_a_failing_broker_or_group_is_reported_and_stops_no_other(kafka, source) -> None:
     kafka.groups.insert(0, ("hidden", "consumer", "Empty", "classic"))
-    kafka.errors[ApiKey.LIST_GROUPS].append(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
+    listing, codes = kafka._list_groups, {1: ErrorCode.COORDINATOR_LOAD_IN_PROGRESS}
+    kafka._list_groups = lambda *asked: replace(listing(*asked), error_code=codes.get(asked[1], 0))
     kafka.errors[ApiKey.OFFSET_FETCH].append(ErrorCode.GROUP_AUTHORIZATION_FAILED)
     kafka.create("__consumer_offsets", 3)
     kafka.down = {2}
     found = await source.call(read_groups, bool)
     assert "readers" in found.offsets
-    texts = ("broker 1", "Describe on group 'hidden'", "no coordinator")
+    texts = ("broker 1", "no coordinator", "Describe on group 'hidden'")
     assert all(text in fault for text, fault in zip(texts, found.faults, strict=True))
 
 

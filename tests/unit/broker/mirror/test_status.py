@@ -8,9 +8,7 @@ from broker.mirror import status
 from broker.mirror.calls import AdminCall
 from broker.mirror.copying.cursor import COPY_ANEW
 from broker.mirror.reporting import verify_records
-from broker.mirror.source import SourceError
 from ottla.client.model import OffsetSpec
-from ottla.core.errors import ErrorCode
 from ottla.core.mirror import MIRRORING, Link, LinkStatus, RecordRange, SourceClient, TopicStatus
 from ottla.protocol.messages.fetch_request import FetchPartition
 from tests.support.mirror.model_source import ModelLog, mirroring
@@ -100,14 +98,13 @@ class Reader:
     async def offsets(self, keys, spec=OffsetSpec.LATEST):
         return dict.fromkeys(keys, self.log.end if spec is OffsetSpec.LATEST else self.log.start)
 
-    async def call(self, function, key, offset, size):
+    async def call(self, function, offsets, size):
+        [(key, offset)] = offsets.items()
         self.meanwhile()
         self.clock.advance(verify_records.STEP_MS)
         asked = FetchPartition(current_leader_epoch=0, fetch_offset=offset, partition_max_bytes=200)
         data = self.log.respond(asked, size, True)
-        if data.error_code:
-            raise SourceError(ErrorCode(data.error_code), "refused")
-        return data.records or b""
+        return {key: None if data.error_code else data.records or b""}
 
 
 async def verified(change=lambda log: None, meanwhile=lambda log: None, policy="delete"):
@@ -119,13 +116,9 @@ async def verified(change=lambda log: None, meanwhile=lambda log: None, policy="
         change(log)
         part, equal, compacted = RecordRange(topic="topic", end_offset=log.end), 0, 0
         for _ in range(12):
-            step = await verify_records.compare_records(
-                Reader(target, lambda: meanwhile(log)),
-                target.partition(),
-                part,
-                0,
-                is_promoted=False,
-            )
+            reader = Reader(target, lambda: meanwhile(log))
+            ranges = [verify_records.Range(target.partition(), part, is_promoted=False)]
+            [step] = await verify_records.compare_records(reader, ranges, 0, target.clock)
             assert step.equal_records < 20
             equal, compacted = equal + step.equal_records, compacted + step.compacted_records
             part = replace(part, start_offset=step.next_offset)

@@ -1,0 +1,72 @@
+"""Lets an action outlast its request, since a slow line may need any time for it.
+
+After a while the caller receives STILL_WORKING, and repeats its call to wait for the same work.
+Work ends when its callers have left. A silent source ends it by the time-outs of `Source`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Hashable
+from dataclasses import dataclass
+from functools import partial
+from typing import Final
+
+from broker.mirror.calls import AdminCall, AdminHandler
+from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.mirror import STILL_WORKING
+
+RESPONSE_SECONDS_MAX: Final = 45.0
+RETURN_SECONDS_MAX: Final = 10.0
+"""How long work continues without a caller."""
+CALLS_MAX: Final = 32
+
+
+@dataclass(slots=True)
+class _Call:
+    work: asyncio.Future[object]
+    callers: int = 0
+    expiry: asyncio.TimerHandle | None = None
+
+
+class LongCalls:
+    def __init__(self) -> None:
+        self._calls: dict[Hashable, _Call] = {}
+
+    async def result(self, key: Hashable, begin: Callable[[], Awaitable[object]]) -> object:
+        """Begin the work with this key, or join it. Raises its error, or REQUEST_TIMED_OUT."""
+        if key not in self._calls:
+            if len(self._calls) >= CALLS_MAX:
+                raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, "too many mirror commands run")
+            self._calls[key] = _Call(asyncio.ensure_future(begin()))
+        call = self._calls[key]
+        if call.expiry is not None:
+            call.expiry.cancel()
+        call.callers += 1
+        try:
+            await asyncio.wait([call.work], timeout=RESPONSE_SECONDS_MAX)
+        finally:
+            call.callers -= 1
+            if call.work.done():
+                self._end(key, call)
+            elif not call.callers:
+                loop = asyncio.get_running_loop()
+                call.expiry = loop.call_later(RETURN_SECONDS_MAX, self._end, key, call)
+        if not call.work.done():
+            raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, STILL_WORKING)
+        return call.work.result()
+
+    def _end(self, key: Hashable, call: _Call) -> None:
+        call.work.cancel()
+        if self._calls.get(key) is call:
+            del self._calls[key]
+
+
+def long_action(handler: AdminHandler, kind: type) -> AdminHandler:
+    """`kind` is the class of the action's arguments. Its result must not depend on the user."""
+    calls = LongCalls()
+
+    async def respond(call: AdminCall) -> object:
+        return await calls.result((call.arguments(kind), call.is_trial), partial(handler, call))
+
+    return respond

@@ -1,0 +1,88 @@
+"""Reads the members of a source's groups, with one round trip for each type of group."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from typing import Any, Final
+
+from broker.mirror.syncing.source_groups import in_requests
+from ottla.client.connections.connection import Connection
+from ottla.client.consuming.groups import PROTOCOL_TYPE, decode_assignment
+from ottla.client.errors import UnsupportedApiError, protocol_error
+from ottla.client.model import IDLE_GROUP_STATES
+from ottla.core.errors import DecodeError, ErrorCode
+from ottla.protocol.api import ApiKey, api_spec
+from ottla.protocol.messages.list_groups_response import ListedGroup
+
+_DESCRIBING: Final = (
+    ApiKey.DESCRIBE_GROUPS,
+    ApiKey.CONSUMER_GROUP_DESCRIBE,
+    ApiKey.SHARE_GROUP_DESCRIBE,
+    ApiKey.STREAMS_GROUP_DESCRIBE,
+)
+_OF_ANOTHER_TYPE: Final = (ErrorCode.GROUP_ID_NOT_FOUND, ErrorCode.UNSUPPORTED_VERSION)
+
+
+@dataclass(frozen=True, slots=True)
+class ActiveGroup:
+    group_id: str
+    is_stable: bool
+    members: frozenset[str]
+    """Client ids with their hosts."""
+    topics: frozenset[str]
+    """Those that are assigned to a member."""
+
+
+def read_members(connection: Connection, listed: Sequence[ListedGroup]) -> list[ActiveGroup]:
+    """The groups of one coordinator that have members, except forbidden ones."""
+    unknown = [one.group_id for one in listed if one.group_state not in IDLE_GROUP_STATES]
+    active = []
+    for key in _DESCRIBING:
+        try:
+            described = _describe(connection, key, unknown)
+        except UnsupportedApiError:
+            continue
+        unknown = []
+        for group in described:
+            if group.error_code in _OF_ANOTHER_TYPE or group.group_state == "Dead":
+                unknown.append(group.group_id)
+            elif group.error_code:
+                error = protocol_error(group.error_code, f"group '{group.group_id}'")
+                if error.retriable:
+                    raise error
+            elif group.members:
+                active.append(_active(key, group))
+        if not unknown:
+            break
+    return active
+
+
+def _describe(connection: Connection, key: ApiKey, group_ids: Sequence[str]) -> list[Any]:
+    """The four APIs have the same shape, but their own classes."""
+    spec: Any = api_spec(key)
+    requests = [spec.request_type(some) for some in in_requests(group_ids)]
+    responses = connection.request_all(key, requests, spec.response_type)
+    return [group for response in responses for group in response.groups]
+
+
+def _active(key: ApiKey, group: Any) -> ActiveGroup:
+    try:
+        topics = frozenset(_assigned_topics(key, group))
+    except DecodeError:  # a client chooses these bytes
+        topics = frozenset()
+    members = (f"{one.client_id} at {one.client_host.lstrip('/')}" for one in group.members)
+    return ActiveGroup(group.group_id, group.group_state == "Stable", frozenset(members), topics)
+
+
+def _assigned_topics(key: ApiKey, group: Any) -> Iterator[str]:
+    if key is ApiKey.STREAMS_GROUP_DESCRIBE:
+        for part in (group.topology and group.topology.subtopologies) or ():
+            yield from part.source_topics
+            yield from (one.name for one in part.repartition_source_topics)
+    elif key is not ApiKey.DESCRIBE_GROUPS:
+        for member in group.members:
+            yield from (one.topic_name for one in member.assignment.topic_partitions)
+    elif group.protocol_type == PROTOCOL_TYPE:
+        for member in group.members:
+            yield from (name for name, _ in decode_assignment(member.member_assignment))
