@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
 
@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from controller.metadata.mirror_state import MirrorLink
     from controller.metadata.state import ClusterState
     from ottla.core.clock import Clock
+    from ottla.core.configs.config_changes import ConfigChange
 
 CALL_MS_MAX: Final = 10_000
 
@@ -51,6 +52,9 @@ class MirrorContext:
     share_groups: LazyShareGroups
     remote_ends: RemoteEnds
     has_authorizer: bool
+    allows_if_no_acl: bool
+    check_group_settings: Callable[[Sequence[ConfigChange], Mapping[str, str]], None]
+    """Raises INVALID_CONFIG if changes of these settings exceed this broker's bounds."""
     topic_defaults: Mapping[str, str]
     """From the node's settings file."""
     default_replication_factor: int

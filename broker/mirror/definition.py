@@ -8,9 +8,9 @@ from typing import Final, get_args
 
 from controller.metadata.mirror_state import MirrorLink, MirrorSecurity
 from ottla.client.connections.cluster import parse_bootstrap
-from ottla.client.security import TOKEN_MECHANISM, Mechanism
+from ottla.client.security import PASSWORD_MECHANISM, TOKEN_MECHANISM, Mechanism
 from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
-from ottla.core.mirror import Link, LinkRequest, SourceSecurity
+from ottla.core.mirror import Link, LinkRequest, LoginChange, SourceSecurity
 
 ADDRESSES_MAX: Final = 32
 PATTERNS_MAX: Final = 1_000
@@ -51,6 +51,13 @@ def changed_link(stored: MirrorLink, request: LinkRequest) -> MirrorLink:
     if request.bootstrap is not None:
         link = replace(link, bootstrap=_addresses(request.bootstrap))
     security = stored.security if request.security is None else _security(request.security)
+    if request.login is not None:
+        security = _with_login(security, request.login)
+        if security.mechanism and request.secret is None:
+            # PLAIN, or another authority, could reveal it to whoever changes the link.
+            raise _invalid(
+                "another login or encryption needs the password again: add --from-password-file"
+            )
     keeps_secret = security.key_pem or (security.mechanism and request.secret is None)
     if request.security is None and keeps_secret and set(link.bootstrap) - set(stored.bootstrap):
         # Otherwise each administrator could read the password with a server of their own.
@@ -93,6 +100,23 @@ def _security(given: SourceSecurity) -> MirrorSecurity:
         checks_hostname=given.checks_hostname,
     )
     return _with_secret(security, given.secret)
+
+
+def _with_login(stored: MirrorSecurity, change: LoginChange) -> MirrorSecurity:
+    """The result has no password or token."""
+    security = replace(stored, password="", token="")
+    if change.tls is False:
+        if change.tls_ca:
+            raise _invalid("an authority needs TLS: leave out --no-from-tls")
+        security = MirrorSecurity(mechanism=stored.mechanism, user=stored.user)
+    elif change.tls_ca is not None:
+        security = replace(security, is_tls=True, ca_pem=_certificates(change.tls_ca, "authority"))
+    elif change.tls:
+        security = replace(security, is_tls=True)
+    if change.user is not None:
+        mechanism = stored.mechanism if stored.user else PASSWORD_MECHANISM
+        security = replace(security, user=change.user, mechanism=mechanism if change.user else "")
+    return replace(security, mechanism=change.mechanism or security.mechanism)
 
 
 def _certificates(text: str, what: str) -> str:

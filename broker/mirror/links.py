@@ -15,7 +15,8 @@ from broker.mirror.source import Source, SourceError
 from broker.mirror.switches.failover import LEADERS_MS_MAX, unaborted
 from broker.mirror.switches.reversal import UNFINISHED
 from broker.mirror.switches.tails import Tails, sentences
-from broker.mirror.syncing.runner import check_source
+from broker.mirror.syncing.preview import check_source
+from broker.mirror.syncing.rights import protect_aside
 from broker.mirror.syncing.topics import mirroring, new_mirrors
 from controller.decisions.mirror_commands import check_link, delete_link
 from controller.generated import metadata_pb2 as pb
@@ -25,7 +26,7 @@ from ottla.client.connections.cluster import Cluster
 from ottla.core.configs.config_spec import shown
 from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
 from ottla.core.health.problems import named
-from ottla.core.mirror import PROMOTED, Action, Link, LinkPlan, LinkRequest, Selection
+from ottla.core.mirror import PROMOTED, Action, Link, LinkPlan, LinkRequest, Selection, stopped_name
 
 ATTEMPTS_MAX: Final = 5
 NOTES_MAX: Final = 20
@@ -41,6 +42,7 @@ class Links:
         context.actions[Action.LIST] = self._list
         context.actions[Action.CREATE] = long_action(self._create, LinkRequest)
         context.actions[Action.UPDATE] = long_action(self._update, LinkRequest)
+        context.actions[Action.UPDATE_LOGIN] = context.actions[Action.UPDATE]
         context.actions[Action.PAUSE] = self._pause
         context.actions[Action.RESUME] = long_action(self._resume, Selection)
         context.actions[Action.DELETE] = self._delete
@@ -81,7 +83,7 @@ class Links:
             raise ProtocolError(
                 ErrorCode.INVALID_REQUEST,
                 f"the mirror '{name}' has lost its password or key in a recovery: give it again "
-                f"with 'ottla mirror update {name}'",
+                f"with 'ottla mirror update {name}' and --from-password-file or --from-config",
             )
         stopped = dict(self._stopped(name, wanted.topics))
         if wanted.copies_anew:
@@ -94,7 +96,9 @@ class Links:
         elif unchecked := [topic for topic, one in stopped.items() if one.reason == UNFINISHED]:
             # The copier misses extra records here if the source has deleted those offsets.
             raise ProtocolError(
-                ErrorCode.INVALID_REQUEST, f"topic '{unchecked[0]}' cannot resume: {UNFINISHED}"
+                ErrorCode.INVALID_REQUEST,
+                f"topic '{unchecked[0]}' cannot resume: its reversal has not ended; repeat "
+                f"'ottla mirror reverse {name}'",
             )
         elif stopped and not call.is_trial:
             resumed = [
@@ -161,7 +165,8 @@ class Links:
             raise ProtocolError(ErrorCode.INVALID_REQUEST, "; ".join(sentences(faults)))
         for one in planned:
             topic_id = stopped[one.name].topic_id
-            aside_name = f"{one.name[:230]}.stopped-{topic_id.hex()[:8]}"
+            aside_name = stopped_name(one.name, topic_id)
+            await protect_aside(self._context, one.name, aside_name)
             new = replace(one, replaces=topic_id, aside_name=aside_name)
             if refused := await self._context.admin.create_topics(link.name, [new]):
                 raise refused[one.name]
@@ -173,7 +178,10 @@ class Links:
             if not link.revision:
                 check_link(self._context.state, link)
             await _check_no_cycle(link, self._context.state.topic_ids.keys() & preview.skipped)
-        skipped = [f"Topic '{name}' is left out: {why}." for name, why in preview.skipped.items()]
+        skipped = [
+            f"Topic '{name}' is left out: {why}, or exclude it."
+            for name, why in preview.skipped.items()
+        ]
         if len(skipped) > NOTES_MAX:
             skipped[NOTES_MAX:] = [f"{len(skipped) - NOTES_MAX} more topics are left out."]
         notes = [*skipped, *preview.notes]

@@ -40,9 +40,11 @@ class MirrorService:
         self.reservations = Reservations(context)
         self.runners = Runners(context)
         late_writes = LateWrites(context)
-        switching = Switching(context, self.copier, self.runners, late_writes)
-        self._link_tasks += [self.runners.run, switching.run, late_writes.watch]
         self.monitor = Monitor(context, self.copier, self.runners, late_writes)
+        switching = Switching(
+            context, self.copier, self.runners, late_writes, self.monitor.differences
+        )
+        self._link_tasks += [self.runners.run, switching.run, late_writes.watch]
         self._link_tasks.append(self.monitor.run)
         self._problems.append(self.monitor.problems)
         Verifier(context)

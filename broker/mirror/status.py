@@ -5,12 +5,28 @@ A lag counts only while the source responds. Otherwise a dead link would look as
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
+from broker.mirror.differences import NAMES_MAX, Differences
 from ottla.core.health.problems import Problem, ProblemKind, named
-from ottla.core.mirror import MIRRORING, PROMOTED, STOPPED, LinkStatus, TopicStatus
+from ottla.core.mirror import (
+    MIRRORING,
+    NOTE,
+    OFFSETS,
+    PROBLEM,
+    PROMOTED,
+    RECORDS,
+    SCHEMAS,
+    STOPPED,
+    TOPICS,
+    WARNING,
+    Difference,
+    LinkStatus,
+    TopicStatus,
+)
 from ottla.core.text.units import time_text
 
 if TYPE_CHECKING:
@@ -72,6 +88,8 @@ def of_topic(
     if stored.state == STOPPED:
         choice = f"{link} --topic {stored.name}"
         reason = stored.reason.replace("NAME --topic TOPIC", choice)
+        reason = reason.replace("mirror reverse'", f"mirror reverse {link}'")
+        reason = reason.replace("mirror resume'", f"mirror resume {choice}'")
         remedy = f"'ottla mirror failover {choice}' opens the copy for writes"
         if reason != DELETED and "--copy-anew" not in reason:
             remedy += f", and 'ottla mirror resume {choice} --copy-anew' sets it aside and restarts"
@@ -89,13 +107,51 @@ def of_topic(
     return replace(found, reason=stored.reason or found.reason)
 
 
+def with_differences(
+    status: LinkStatus, of_link: Sequence[Difference], schemas_topic: str
+) -> LinkStatus:
+    """Build the one list from the link's own differences and those of its topics."""
+    problems = tuple(str(one) for one in of_link if one.severity == PROBLEM)
+    differences = [*of_link, *_of_copies(status.copies, problems, schemas_topic)]
+    differences.sort(key=lambda one: (PROBLEM, WARNING, NOTE).index(one.severity))
+    notes = tuple(str(one) for one in of_link if one.severity != PROBLEM)
+    return replace(status, differences=tuple(differences), problems=problems, notes=notes)
+
+
+def _of_copies(
+    copies: Sequence[TopicStatus], known: Collection[str], schemas_topic: str
+) -> Iterator[Difference]:
+    failing, behind = defaultdict(list), {kind: Differences(kind) for kind in (RECORDS, SCHEMAS)}
+    for one in copies:
+        kind = SCHEMAS if one.name == schemas_topic else RECORDS
+        if one.reason and one.reason not in known:
+            failing[kind, one.reason, one.remedy].append(one.name)
+        elif one.lag_records != 0:
+            behind[kind].add(f"The latest {kind} may be missing in {{}}.", one.name)
+    for (kind, reason, remedy), names in failing.items():
+        text = f"{names[0] if len(names) == 1 else named('topic', names)}: {reason}"
+        yield Difference(
+            kind=kind, severity=PROBLEM, text=text, remedy=remedy, names=tuple(names[:NAMES_MAX])
+        )
+    for found in behind.values():
+        yield from found
+
+
+def concerns(difference: Difference, topics: Collection[str]) -> bool:
+    """Whether it matters for these topics. No topics means all."""
+    if not topics or difference.kind not in (RECORDS, SCHEMAS):
+        return True
+    return len(difference.names) == NAMES_MAX or not {*topics}.isdisjoint(difference.names)
+
+
 def shown_to(call: AdminCall, status: LinkStatus) -> LinkStatus:
     """Sentences and clients can name any topic or group, so they need the right to see all."""
     topics = tuple(one for one in status.topics if call.may_see(one.name))
     groups = [one.name for one in status.clients or () if one.kind == "group"]
+    groups += _names(status, OFFSETS)
     if (
         len(topics) == len(status.topics)
-        and all(map(call.may_see, ["*", *status.skipped_topics]))
+        and all(map(call.may_see, ["*", *status.skipped_topics, *_names(status, TOPICS)]))
         and all(map(call.may_see_group, ["*", *groups]))
     ):
         return status
@@ -106,6 +162,10 @@ def shown_to(call: AdminCall, status: LinkStatus) -> LinkStatus:
         problems=("the link has a problem",) if status.problems else (),
         notes=("Details and clients need the right Describe on all topics and groups.",),
     )
+
+
+def _names(status: LinkStatus, kind: str) -> list[str]:
+    return [name for one in status.differences if one.kind == kind for name in one.names]
 
 
 def problems_of(
@@ -120,6 +180,7 @@ def problems_of(
         yield Problem(ProblemKind.MIRROR_STOPPED, cause, remedy)
     following = [one for one in status.copies if one.state != STOPPED]
     lag_ms = max((one.lag_ms or 0 for one in following), default=0)
+    severities = (WARNING, PROBLEM) if is_lasting else (WARNING,)
     if status.link.is_paused and following:
         cause, remedy = "is paused", f"'ottla mirror resume {name}' continues it"
     elif source_error:
@@ -130,8 +191,11 @@ def problems_of(
         cause = f"cannot copy {named('topic', status.skipped_topics)}"
     elif is_lasting and (names := doubtful_topics(status)):
         cause = f"does not follow {named('topic', names)} at present"
-    elif is_lasting and status.problems:
-        cause = "cannot copy all group offsets or rights"
+    elif kinds := {one.kind for one in status.differences if one.severity in severities} - {
+        RECORDS
+    }:
+        # Without the names: more users may read a node's problems than its groups and rights.
+        cause = f"differs from its source in {', '.join(sorted(kinds))}"
     else:
         return
     yield Problem(ProblemKind.MIRROR_BEHIND, f"the mirror '{name}' {cause}", remedy)

@@ -398,6 +398,7 @@ class Broker:
         )
 
         def create() -> MirrorService:
+            from broker.api.configs.group_bounds import GroupBounds
             from broker.mirror.admin import MirrorAdmin
             from broker.mirror.context import MirrorContext
             from broker.mirror.service import MirrorService
@@ -415,6 +416,8 @@ class Broker:
                 share_groups=self.services.share_groups,
                 remote_ends=self.remote_ends,
                 has_authorizer=settings.access.has_authorizer,
+                allows_if_no_acl=settings.access.allow_if_no_acl,
+                check_group_settings=GroupBounds(settings).check,
                 topic_defaults=settings.replication.topic_defaults,
                 default_replication_factor=settings.controller.default_replication_factor,
                 schemas_topic=settings.web.schemas_topic,

@@ -10,11 +10,13 @@ from typing import TYPE_CHECKING, Any, Final
 
 from broker.mirror import status
 from broker.mirror.definition import described
+from broker.mirror.differences import as_notes
+from broker.mirror.switches.switch_state import differences_at_failover
 from ottla.core.backup import from_json
 from ottla.core.configs.config_spec import shown
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.health.problems import Problem, named
-from ottla.core.mirror import Action, LinkStatus, Selection, TopicStatus
+from ottla.core.health.problems import Problem
+from ottla.core.mirror import LINK, PROBLEM, Action, Difference, LinkStatus, Selection, TopicStatus
 from ottla.core.slicing import paced, run_coroutine
 
 if TYPE_CHECKING:
@@ -95,22 +97,31 @@ class Monitor:
         return replace(
             found,
             topics=tuple(one for one in found.topics if one.name in names),
+            differences=tuple(one for one in found.differences if status.concerns(one, names)),
             clients=found.clients
             and tuple(one for one in found.clients if not one.topics or names & {*one.topics}),
         )
 
     async def _with_clients(self, name: str) -> LinkStatus:
         clients = await self._runners.of(name).clients()
-        found = await self._collect(name)
+        late = [
+            Difference(kind=LINK, severity=PROBLEM, text=one.cause, remedy=one.remedy)
+            for one in self._late_writes.problems(name)
+        ]
         if self._late_writes.is_reversed(name):  # the source's copies would look like clients
             clients = clients and tuple(one for one in clients if one.members)
-            found = replace(
-                found, notes=("The link is reversed: the source follows this cluster.",)
-            )
-        problems = (*map(str, self._late_writes.problems(name)), *found.problems)
-        return replace(found, clients=clients, problems=problems)
+            late += as_notes(LINK, ["The link is reversed: the source follows this cluster."])
+        else:
+            for one in differences_at_failover(self._context.link(name)):
+                late += as_notes(one.kind, [f"At the failover: {one.text}"])
+        return replace(await self._collect(name, late), clients=clients)
 
-    async def _collect(self, name: str) -> LinkStatus:
+    async def differences(self, name: str, topics: Sequence[str]) -> list[Difference]:
+        """Those that concern these topics, or all. Raises ProtocolError."""
+        found = await self._collect(name)
+        return [one for one in found.differences if status.concerns(one, topics)]
+
+    async def _collect(self, name: str, after_switch: Sequence[Difference] = ()) -> LinkStatus:
         context = self._context
 
         async def ask(broker_id: int) -> Any:
@@ -136,20 +147,14 @@ class Monitor:
                 topics.append(
                     status.of_topic(stored, parts[topic.name], name, is_paused=link.is_paused)
                 )
-        skipped = defaultdict(list)
-        for topic_name, reason in sorted(runner.skipped.items()):
-            skipped[reason].append(topic_name)
-        return LinkStatus(
+        found = LinkStatus(
             link=described(link),
             topics=tuple(sorted(topics, key=lambda one: one.name)),
             skipped_topics=tuple(sorted(runner.skipped)),
-            problems=(
-                *runner.problems,
-                *(f"cannot copy {named('topic', some)}: {why}" for why, some in skipped.items()),
-            ),
-            notes=tuple(runner.notes),
             is_syncing=runner.is_syncing,
         )
+        of_link = [*after_switch, *runner.differences()]
+        return status.with_differences(found, of_link, context.schemas_topic)
 
     async def _of_leader(self, name: str) -> list[TopicStatus]:
         parts = defaultdict(list)

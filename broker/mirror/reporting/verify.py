@@ -18,6 +18,7 @@ from broker.mirror.reporting.monitor import no_such_topic
 from broker.mirror.reporting.verify_records import Range, compare_records
 from broker.mirror.source import Source, SourceError
 from broker.mirror.syncing import topics
+from broker.mirror.syncing.preview import compare_clients
 from broker.mirror.syncing.source_groups import note_hidden_groups, read_groups
 from controller.metadata.mirror_state import MirroredTopic, MirrorLink, MirrorState, is_followed
 from controller.metadata.state import TOPIC
@@ -25,6 +26,7 @@ from ottla.client.connections.leaders import TopicPartition
 from ottla.client.model import OffsetSpec, TopicDescription
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.mirror import (
+    NOTE,
     Action,
     Comparison,
     RecordComparison,
@@ -114,7 +116,7 @@ class Verifier:
                 keys += [(name, one.index) for one in theirs[name].partitions[:count]]
             starts = await source.offsets(keys, OffsetSpec.EARLIEST)
             ends = await source.offsets(keys)
-            groups = Comparison(notes=("The link copies no group offsets.",))
+            groups = Comparison(notes=("The link copies no offsets of groups.",))
             if link.syncs_groups:
                 groups = await self._compare_groups(link, source, keys)
         return replace(
@@ -146,11 +148,15 @@ class Verifier:
             if link.selects_topic(name) and code is not ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
         }
         copies = {state.topics[one.topic_id].name for one in state.topics_of_link(link.name)}
+        missing = [
+            f"{name}: the link selects it, but has no copy" for name in sorted(selected - copies)
+        ]
+        others = (
+            [] if link.is_promoted else await compare_clients(self._context, link, source, copies)
+        )
         return Comparison(
-            differences=tuple(
-                f"{name}: the link selects it, but has no copy"
-                for name in sorted(selected - copies)
-            )
+            differences=(*missing, *(str(one) for one in others if one.severity != NOTE)),
+            notes=tuple(str(one) for one in others if one.severity == NOTE),
         )
 
     def _differences(

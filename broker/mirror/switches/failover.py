@@ -23,6 +23,7 @@ from broker.mirror.switches.switch_state import (
     note_of,
     noted,
     store,
+    switched,
 )
 from broker.mirror.switches.tails import PRODUCERS_MAX, Faults, Tail, Tails, sentences, uncommitted
 from broker.mirror.syncing.topics import local_defaults
@@ -30,6 +31,7 @@ from controller.metadata.mirror_state import MirroredTopic, MirrorState
 from controller.metadata.state import TOPIC
 from ottla.client.connections.leaders import TopicPartition
 from ottla.core.health.problems import named
+from ottla.core.mirror import Difference
 from ottla.core.mirror_switch import PromotedTopic, SwitchReport, SwitchRequest
 from ottla.core.slicing import paced
 from storage.config import LogConfig
@@ -53,7 +55,9 @@ class Failover:
         self._request = request
         self._source_ends: dict[TopicPartition, int] = {}
 
-    async def run(self, source: Source, *, is_trial: bool) -> SwitchReport:
+    async def run(
+        self, source: Source, differences: Sequence[Difference], *, is_trial: bool
+    ) -> SwitchReport:
         context, request = self._context, self._request
         notes = await self._ask_source(source)
         if is_trial:
@@ -61,7 +65,7 @@ class Failover:
             measured, faults = await self._measured(unfinished, 0, is_final=False)
             topics = tuple(map(note_of, measured.values()))
             return SwitchReport(topics=topics, obstacles=tuple(sentences(faults)), notes=notes)
-        link = None if request.topics else replace(context.link(request.name), is_promoted=True)
+        link = None if request.topics else switched(context.link(request.name), differences)
         await store(context, self._begun().values(), link=link)
         obstacles = sentences(await self.finish(LEADERS_MS_MAX))
         if waiting := [*self._unfinished()]:

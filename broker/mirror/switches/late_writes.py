@@ -14,6 +14,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Final
 
+from broker.mirror.differences import excluding_topics
 from broker.mirror.source import Source, SourceError, SourceTopics, read_topics
 from broker.mirror.switches.switch_state import chosen, promoted
 from broker.mirror.syncing.topics import is_selected
@@ -67,13 +68,13 @@ class LateWrites:
                 "neither accepts writes",
                 f"run 'ottla mirror failover {name}' here",
             )
-        if found.uncopied:
+        if found.uncopied and (link := self._context.state.mirror_links.get(name)):
             yield Problem(
                 ProblemKind.MIRROR_SOURCE_WRITTEN,
                 f"the source of the mirror '{name}' has records in "
                 f"{named('topic', sorted(found.uncopied))} without a copy here",
-                "copy them with another link, or ignore them with 'ottla mirror update "
-                f"{name} --exclude-topic'",
+                "copy them with another link, or ignore them with "
+                f"{excluding_topics(link, sorted(found.uncopied))}",
             )
         if count := sum(found.late_records.values()):
             cause = (

@@ -12,13 +12,13 @@ No step writes to a log, so a promotion that ends before step 5 can return to mi
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from broker.archive.notes import listed
 from broker.mirror.calls import together
+from broker.mirror.differences import deleting_groups, excluding_topics
 from broker.mirror.source import Source, SourceError
 from broker.mirror.switches.standstill import (
     Sample,
@@ -36,6 +36,7 @@ from broker.mirror.switches.switch_state import (
     noted,
     refuse,
     store,
+    switched,
 )
 from broker.mirror.switches.tails import Tail, Tails, sentences, uncommitted, unwritable
 from broker.mirror.syncing.clients import find_clients, find_groups
@@ -81,21 +82,24 @@ class Promotion:
 
     async def run(self, *, is_trial: bool) -> SwitchReport:
         first = await self._choose()
-        if any(self._differences(first)) and not is_trial:
-            await self._sync(with_offsets=False)
+        if any(self._unpaired(first)) and not is_trial:
+            await self._sync((), ())
             first = await self._choose()
-        refuse(self._differences(first))
+        refuse(self._unpaired(first))
         active, _ = await together(self._active_groups(), asyncio.sleep(QUIET_MS / 1000))
         await self._check_source(first)
         notes = self._check_members(first, active)
-        await self._check_copies(partial(_undrained, first), while_copying=not is_trial)
+        await self._check_copies(
+            partial(_undrained, self._link.name, first), while_copying=not is_trial
+        )
         topics = tuple(_promoted(name, one, first) for name, one in self._copies.items())
         # Also in a dry run, since the link's next rounds would copy the same.
-        synced, kept = await self._sync(with_offsets=True)
-        notes += [*synced, *self._check_kept(sorted(kept)), *self._omissions(first)]
+        kept = await self._sync({*self._copies}, first.groups.offsets)
+        differences = tuple(self._runner.differences(is_final=True))
+        notes += [*self._check_kept(sorted(kept)), *self._omissions(first)]
         if not is_trial:
             await self._open(first, topics)
-        return SwitchReport(topics=topics, notes=tuple(notes))
+        return SwitchReport(topics=topics, notes=tuple(notes), differences=differences)
 
     async def _choose(self) -> Sample:
         name = self._link.name
@@ -110,7 +114,7 @@ class Promotion:
         self._copies = in_state(topics, MirrorState.MIRRORING)
         return await sample(self._link, self._source, self._group_source, self._copies)
 
-    def _differences(self, found: Sample) -> Iterator[str]:
+    def _unpaired(self, found: Sample) -> Iterator[str]:
         """The topics and partitions that only one side has."""
         state, link = self._context.state, self._link
         for name, copy in self._copies.items():
@@ -132,13 +136,14 @@ class Promotion:
         selected.update(filter(link.selects_topic, (*found.topics.errors, *self._runner.skipped)))
         for name in sorted(selected - known):
             reason = self._runner.skipped.get(name, "it is new; try again in a few seconds")
-            yield f"the source's topic '{name}' has no copy: {reason}"
+            exclusion = excluding_topics(link, [name])
+            yield f"the source's topic '{name}' has no copy: {reason}, or use {exclusion}"
         if not selected and not known:
             yield "the link has no topic; check its patterns, and its user's rights at the source"
 
     async def _check_source(self, first: Sample) -> None:
         latest = await sample(self._link, self._source, self._group_source, self._copies)
-        refuse(self._differences(latest))
+        refuse(self._unpaired(latest))
         if any(movements(first, latest)):
             try:
                 clients = await self._clients(first, latest)
@@ -153,8 +158,6 @@ class Promotion:
 
     def _check_members(self, first: Sample, groups: list[SourceClient]) -> list[str]:
         """A consumer may commit less often than the source is sampled. Returns notes."""
-        if not self._link.syncs_groups:
-            return ["The link copies no offsets of groups."]
         if not self._request.allows_members:
             refuse(
                 f"group '{one.name}' has members at the source that may still commit; stop "
@@ -170,7 +173,8 @@ class Promotion:
         if not self._request.keeps_offsets:
             refuse(
                 f"group '{name}' has consumed here, and its offsets differ from the source's; "
-                "delete it here to copy them, or add --keep-offsets if its consumers have moved"
+                f"run {deleting_groups([name])} here to copy them, or add --keep-offsets if its "
+                "consumers have moved"
                 for name in groups
             )
         return (
@@ -183,11 +187,6 @@ class Promotion:
         names = {n for n, t in found.topics.found.items() if is_selected(context, unfiltered, t)}
         if not self._request.topics and (names := names - chosen(context.state, link.name).keys()):
             yield f"The link leaves out the source's {named('topic', sorted(names))}."
-        if link.syncs_groups and link.excluded_groups:
-            yield (
-                f"The link excludes the groups {listed([*link.excluded_groups])}. Their offsets "
-                "here are missing or outdated."
-            )
 
     async def _clients(self, first: Sample, latest: Sample) -> tuple[SourceClient, ...]:
         return await self._source.call(
@@ -206,12 +205,12 @@ class Promotion:
         )
         refuse(sentences(faults))
 
-    async def _sync(self, *, with_offsets: bool) -> tuple[list[str], set[str]]:
+    async def _sync(self, drained: Collection[str], group_ids: Collection[str]) -> set[str]:
         clock = self._context.clock
         deadline_ms = clock.now_ms() + SYNC_MS_MAX
         while True:
             try:
-                return await self._runner.final_sync({*self._copies} if with_offsets else ())
+                return await self._runner.final_sync(drained, group_ids)
             except ProtocolError as error:
                 if error.code is ErrorCode.NOT_CONTROLLER:
                     raise
@@ -233,7 +232,7 @@ class Promotion:
         await store(
             context,
             (noted(frozen[one.name], MirrorState.PROMOTED, one) for one in topics),
-            link=None if self._request.topics else replace(context.link(name), is_promoted=True),
+            link=None if self._request.topics else switched(context.link(name)),
             leader_epoch_min=first_leader_epoch(originals),
         )
 
@@ -249,11 +248,12 @@ def _frozen(context: MirrorContext, link_name: str) -> dict[str, MirroredTopic]:
     return {name: one for name, one in promoting.items() if NOTE not in one.notes}
 
 
-def _undrained(first: Sample, tail: Tail) -> str:
+def _undrained(link_name: str, first: Sample, tail: Tail) -> str:
     end_offset = first.end_offsets.get((tail.topic, tail.index), 0)
     if not tail.is_verified or tail.end_offset < end_offset:
         return (
-            tail.problem or "the copy is behind; try again when 'ottla mirror status' shows no lag"
+            tail.problem
+            or f"the copy is behind; run 'ottla mirror status {link_name} --wait' first"
         )
     # If the source has grown, its next sample names the producer.
     return _unequal(first, tail) if tail.end_offset == end_offset else ""

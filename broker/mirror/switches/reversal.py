@@ -25,6 +25,8 @@ from broker.mirror.switches.failover import LEADERS_MS_MAX, unaborted
 from broker.mirror.switches.late_writes import read_promotion
 from broker.mirror.switches.switch_state import Refused, cause_of, chosen, in_state, refuse, store
 from broker.mirror.switches.tails import Tail, Tails, sentences, uncommitted
+from broker.mirror.syncing.rights import protect_aside
+from broker.mirror.syncing.scope import LEFT_BEHIND
 from broker.mirror.syncing.topics import is_selected, new_mirrors, read_settings
 from controller.decisions.mirror_commands import check_link
 from controller.metadata.mirror_state import MirroredTopic, MirrorLink, MirrorState
@@ -140,7 +142,7 @@ class Reversal:
         leader_epochs = [p.leader_epoch for t in self._originals.values() for p in t.partitions]
         await store(
             self._context,
-            adopted.values(),
+            [*adopted.values(), *self._left_behind()],
             link=self._link,
             leader_epoch_min=max(leader_epochs, default=0) + 1,
         )
@@ -213,6 +215,12 @@ class Reversal:
             )
         return adopted
 
+    def _left_behind(self) -> list[MirroredTopic]:
+        """Topics of an earlier promotion here that the other cluster has deleted since."""
+        opened = in_state(chosen(self._context.state, self._link.name), MirrorState.PROMOTED)
+        lacking = (one for name, one in opened.items() if name not in self._originals)
+        return [replace(one, notes={**one.notes, LEFT_BEHIND: ""}) for one in lacking]
+
     async def _diverged(
         self, topics: Mapping[str, MirroredTopic], *, is_final: bool
     ) -> dict[str, DivergedTopic]:
@@ -272,6 +280,8 @@ class Reversal:
             )
             for one in planned
         ]
+        for topic in diverged.values():
+            await protect_aside(context, topic.name, topic.aside_name)
         errors = await context.admin.create_topics(link.name, replacements)
         refuse(f"topic '{name}' cannot be set aside: {sentence(e)}" for name, e in errors.items())
 
@@ -283,7 +293,8 @@ class Reversal:
             if tail.is_verified or stored is None or stored.state is MirrorState.STOPPED:
                 return ""
             return (
-                tail.problem or "the logs are still compared; 'ottla mirror status' shows the end"
+                tail.problem
+                or f"the logs are still compared; see 'ottla mirror status {self._link.name}'"
             )
 
         resumed = (replace(one, state=MirrorState.MIRRORING, reason="") for one in topics.values())

@@ -20,6 +20,7 @@ from ottla.core.backup import as_json, from_json
 from ottla.core.configs.config_spec import shown
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
+from ottla.core.mirror import Difference
 from ottla.core.mirror_switch import PromotedTopic
 from ottla.core.slicing import paced
 
@@ -27,6 +28,8 @@ if TYPE_CHECKING:
     from broker.mirror.context import MirrorContext
 
 NOTE: Final = "promotion"
+_DIFFERENCES: Final = "failover.differences"
+_DIFFERENCES_LENGTH_MAX: Final = 128 << 10
 CATCH_UP_MS: Final = 10_000
 
 
@@ -76,6 +79,25 @@ def note_of(topic: MirroredTopic) -> PromotedTopic:
 def promoted(topics: Mapping[str, MirroredTopic]) -> tuple[PromotedTopic, ...]:
     opened = in_state(topics, MirrorState.PROMOTED).values()
     return tuple(note_of(one) for one in paced(opened) if NOTE in one.notes)
+
+
+def switched(link: MirrorLink, differences: Sequence[Difference] = ()) -> MirrorLink:
+    """The promoted link. It stores the differences that fit, so that a report can be repeated."""
+    texts, length = [], 0
+    for one in differences:
+        text = json.dumps(as_json(one))
+        if length + len(text) > _DIFFERENCES_LENGTH_MAX // 2:
+            text = json.dumps(as_json(replace(one, names=())))
+        if length + len(text) <= _DIFFERENCES_LENGTH_MAX:
+            texts.append(text)
+            length += len(text)
+    notes = {**link.notes, _DIFFERENCES: f"[{','.join(texts)}]"}
+    return replace(link, is_promoted=True, notes=notes)
+
+
+def differences_at_failover(link: MirrorLink) -> tuple[Difference, ...]:
+    text = link.notes.get(_DIFFERENCES, "[]") if link.is_promoted else "[]"
+    return from_json(tuple[Difference, ...], json.loads(text))
 
 
 async def store(

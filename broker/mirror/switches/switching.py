@@ -9,13 +9,14 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from broker.mirror.calls import AdminCall
 from broker.mirror.definition import described
+from broker.mirror.differences import Differences
 from broker.mirror.long_calls import LongCalls, long_action
 from broker.mirror.source import Source, SourceError
 from broker.mirror.switches.failover import LEADERS_MS_MAX, Failover
@@ -25,17 +26,19 @@ from broker.mirror.switches.switch_state import (
     CATCH_UP_MS,
     Refused,
     chosen,
+    differences_at_failover,
     in_state,
     promoted,
     refuse,
 )
 from broker.mirror.switches.tails import Tails, sentences, unwritable
-from broker.mirror.syncing.rights import denied_to_all
+from broker.mirror.syncing.local_groups import read_local_groups
+from broker.mirror.syncing.rights_plan import denied_to_all
 from controller.metadata.mirror_state import MirrorState
 from ottla.core.backup import from_json
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.problems import named
-from ottla.core.mirror import Action, Selection
+from ottla.core.mirror import NOTE, OFFSETS, RECORDS, WARNING, Action, Difference, Selection
 from ottla.core.mirror_switch import (
     LinkPromotion,
     ReverseReport,
@@ -63,11 +66,18 @@ _SWITCH: Final = "switching.switch"
 
 class Switching:
     def __init__(
-        self, context: MirrorContext, copier: Copier, runners: Runners, late_writes: LateWrites
+        self,
+        context: MirrorContext,
+        copier: Copier,
+        runners: Runners,
+        late_writes: LateWrites,
+        differences: Callable[[str, Sequence[str]], Awaitable[list[Difference]]],
     ) -> None:
         self._context = context
         self._runners = runners
         self._late_writes = late_writes
+        self._differences = differences
+        """The list of a link, for some of its topics or all."""
         self._tails = Tails(context, copier)
         self._locks: dict[str, asyncio.Lock] = {}
         """For each link that this broker runs."""
@@ -122,7 +132,10 @@ class Switching:
         await undo(context, name)
         earlier = in_state(chosen(context.state, name, request.topics), MirrorState.PROMOTED)
         if self._is_done(request):
-            report = SwitchReport(notes=("The switch was made before. Nothing has changed.",))
+            report = SwitchReport(
+                notes=("The switch was made before. Nothing has changed.",),
+                differences=differences_at_failover(context.link(name)),
+            )
         else:
             with contextlib.closing(Source(context.link(name))) as source:
                 if action == Action.PROMOTE:
@@ -144,7 +157,8 @@ class Switching:
             topics=tuple(topics),
             earlier=tuple(earlier),
             obstacles=_bounded(obstacles),
-            notes=(*report.notes, *late),
+            notes=(*report.notes, *(one.text for one in report.differences), *late),
+            differences=tuple(replace(one, remedy="") for one in report.differences),
         )
 
     def _is_done(self, request: SwitchRequest) -> bool:
@@ -181,11 +195,35 @@ class Switching:
     async def _fail_over(
         self, request: SwitchRequest, source: Source, is_trial: bool
     ) -> SwitchReport:
-        runner = self._runners.running.get(request.name)
-        skipped = [] if runner is None or request.topics else sorted(runner.skipped)
-        report = await Failover(self._context, self._tails, request).run(source, is_trial=is_trial)
-        note = f"The link has not copied the source's {named('topic', skipped)} at all."
-        return replace(report, notes=(*report.notes, note)) if skipped else report
+        link = self._context.link(request.name)
+        differences = differences_at_failover(link)
+        if not link.is_promoted:
+            differences = await self._last_differences(request)
+        failover = Failover(self._context, self._tails, request)
+        report = await failover.run(source, differences, is_trial=is_trial)
+        return replace(report, differences=differences)
+
+    async def _last_differences(self, request: SwitchRequest) -> tuple[Difference, ...]:
+        """The link's list, and the groups that have consumed here since its last round."""
+        context, more = self._context, Differences(OFFSETS)
+        try:
+            found = await self._differences(request.name, request.topics)
+        except ProtocolError:  # a broken runner must not prevent a failover
+            found = []
+            more.add("It is unknown whether offsets, rights and settings are up to date.")
+        local = await read_local_groups(
+            context, chosen(context.state, request.name, request.topics)
+        )
+        warned = (one for one in found if (one.kind, one.severity) == (OFFSETS, WARNING))
+        more.add(
+            "These groups have read here, and may skip or repeat records: {}.",
+            *local.moved.difference(*(one.names for one in warned)),
+            severity=WARNING,
+        )
+        if not local.is_complete:
+            more.add("Not every broker reports which groups have read here.")
+        # The report has the exact ends of the topics that lag.
+        return (*more, *(one for one in found if (one.kind, one.severity) != (RECORDS, NOTE)))
 
     def _denials(self, names: Collection[str]) -> Iterator[str]:
         """The entry that stopped the producers of a former source outlives the reversal."""

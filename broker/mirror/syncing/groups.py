@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from broker.coordinators.groups.mirrored_offsets import OffsetCopy
 from broker.mirror.source import Source
-from broker.mirror.syncing.source_groups import Commits, SourceGroups, read_groups
+from broker.mirror.syncing.source_groups import Commits, SourceGroups, read_groups, why_forbidden
 from broker.mirror.syncing.topics import is_recreated, mirroring
 from broker.replication.remote_ends import PARTITIONS_MAX
 from broker.shares.state.interfaces import ShareKey, ShareState
@@ -52,6 +52,8 @@ class CopiedGroups:
     """The result of one round."""
 
     found: SourceGroups = field(default_factory=SourceGroups)
+    names: Collection[str] = ()
+    """The topics that were read."""
     kept: set[str] = field(default_factory=set)
     """The groups that consume here, and whose offsets differ from the source's."""
     faults: list[str] = field(default_factory=list)
@@ -61,6 +63,12 @@ class CopiedGroups:
     """The groups with an offset beyond the end of a copy."""
     repeat_at_ms: int = 0
     """When all groups are sent again."""
+
+    @property
+    def failures(self) -> list[str]:
+        """The faults other than forbidden groups."""
+        refusals = {*map(why_forbidden, self.found.forbidden)}
+        return [one for one in self.faults if one not in refusals]
 
     def has_stored(self, group_id: str, commits: Commits) -> bool:
         is_exact = group_id not in self.kept and group_id not in self.behind
@@ -108,12 +116,14 @@ class GroupCopier:
             for group_id, commits in paced(found.offsets.items())
             if not previous.has_stored(group_id, commits)
         }
+        result = CopiedGroups(
+            found, names, faults=[*found.faults], repeat_at_ms=previous.repeat_at_ms
+        )
         if not is_full:
             names = {name for commits in due.values() for name, _ in paced(commits)}
         # Afterwards, so that no offset of a recreated topic reaches the copy of the former one.
         listed = (await source.topics(names)).found if names else {}
         valid = {one for one in names & listed.keys() if not is_recreated(copies[one], listed[one])}
-        result = CopiedGroups(found, faults=[*found.faults], repeat_at_ms=previous.repeat_at_ms)
         if is_final:
             result.faults += [f"the source does not report topic '{one}'" for one in names - valid]
         partitions = {

@@ -10,24 +10,39 @@ import asyncio
 import contextlib
 import logging
 from collections.abc import Callable, Collection, Coroutine, Iterator
-from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
-from broker.archive.notes import Notes, listed
-from broker.mirror.source import Source, lacks_right, read_topics
+from broker.mirror.calls import together
+from broker.mirror.differences import Differences
+from broker.mirror.source import Source, read_topics
+from broker.mirror.syncing.client_settings import ClientSettings
 from broker.mirror.syncing.clients import Movements, find_clients
+from broker.mirror.syncing.findings import Findings
 from broker.mirror.syncing.groups import CopiedGroups, GroupCopier
+from broker.mirror.syncing.hidden import find_hidden
+from broker.mirror.syncing.local_groups import read_local_groups, serve_local_groups
 from broker.mirror.syncing.rights import sync_rights
-from broker.mirror.syncing.source_groups import note_hidden_groups, read_groups
-from broker.mirror.syncing.topics import TopicPlan, TopicSync, mirroring, unreadable
+from broker.mirror.syncing.scope import Scope
+from broker.mirror.syncing.source_groups import read_groups
+from broker.mirror.syncing.topics import TopicSync, mirroring
 from controller.metadata.mirror_state import MirrorLink
 from ottla.client.connections.cluster import Cluster
 from ottla.client.connections.leaders import TopicPartition
-from ottla.client.errors import ConnectionLostError, sentence
+from ottla.client.errors import sentence
 from ottla.client.inspection.log_ends import bounds_of
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.mirror import SourceClient
+from ottla.core.mirror import (
+    LINK,
+    OFFSETS,
+    PROBLEM,
+    RIGHTS,
+    SETTINGS,
+    TOPICS,
+    Difference,
+    SourceClient,
+)
 from ottla.core.slicing import run_coroutine
+from ottla.core.text.units import time_text
 
 if TYPE_CHECKING:
     from broker.mirror.context import MirrorContext
@@ -36,8 +51,11 @@ logger = logging.getLogger(__name__)
 
 TOPICS_INTERVAL_MS: Final = 3_000
 GROUPS_INTERVAL_MS: Final = 1_000
+SETTINGS_INTERVAL_MS: Final = 5_000
+LOCAL_GROUPS_INTERVAL_MS: Final = 10_000
 ENDS_INTERVAL_MS: Final = 10_000
 REST_MS_PER_TOPIC: Final = 10
+REST_MS_PER_GROUP: Final = 50
 REST_MS_PER_PARTITION: Final = 2
 REST_MS_PER_OFFSET: Final = 0.1
 REST_MS_MAX: Final = 30_000
@@ -47,63 +65,13 @@ CLIENTS_SECONDS_MAX: Final = 4.0
 CLIENTS_AGE_MS_MAX: Final = 30_000
 
 
-@dataclass(frozen=True, slots=True)
-class Preview:
-    cluster_id: str
-    topics: dict[str, int]
-    """The number of partitions of each topic that the link copies."""
-    skipped: dict[str, str]
-    """Why it does not copy other selected topics."""
-    notes: list[str]
-
-
-async def check_source(context: MirrorContext, link: MirrorLink) -> Preview:
-    """What a link would do, even if it is not stored. Raises SourceError."""
-    with contextlib.closing(Source(link)) as source:
-        return await run_coroutine(_preview(context, link, source))
-
-
-async def _preview(context: MirrorContext, link: MirrorLink, source: Source) -> Preview:
-    sync = TopicSync(context)
-    found = await sync.list_topics(link, source)
-    notes = await source.call(_check_brokers)
-    plan = await sync.plan(link, source, found)
-    names = sorted(
-        {one.name for one in plan.new} | mirroring(context, link.name).keys() & found.found.keys()
-    )
-    if forbidden := await source.call(unreadable, names):
-        notes.append(f"Records cannot be copied: {lacks_right('Read', listed(forbidden))}.")
-    if not found.found:
-        notes.append("The source has no topic on which the link's user has the right Describe.")
-    notes += [*plan.notes.sentences(), *plan.retention_notes.sentences()]
-    if link.syncs_groups:
-        notes += await source.call(note_hidden_groups)
-        groups = await source.call(read_groups, link.selects_group, lambda topic: False)
-        notes += [f"Some group offsets cannot be copied: {one}." for one in groups.faults[:1]]
-    if link.syncs_rights:
-        try:
-            notes += (await sync_rights(context, link, source, is_trial=True)).sentences()
-        except ProtocolError as error:
-            notes.append(f"Rights cannot be copied: {sentence(error)}.")
-    counts = {name: len(found.found[name].partitions) for name in names}
-    return Preview(found.cluster_id, counts, plan.skipped, notes)
-
-
-def _check_brokers(cluster: Cluster) -> list[str]:
-    """A bootstrap address may work while the advertised ones do not."""
-    try:
-        cluster.for_brokers(sorted(cluster.brokers), cluster.connection)
-    except ConnectionLostError as error:
-        return [f"At the source, {error}. Check its advertised.listeners."]
-    return []
-
-
 class Runners:
     """The runners on this broker."""
 
     def __init__(self, context: MirrorContext) -> None:
         self._context = context
         self._groups = GroupCopier(context)
+        serve_local_groups(context)
         self.running: dict[str, LinkRunner] = {}
 
     def of(self, name: str) -> LinkRunner:
@@ -133,11 +101,13 @@ class LinkRunner:
         self._is_closed = False
         # From reading to writing, so that an older state never replaces a newer one.
         self._topics_lock, self._groups_lock = asyncio.Lock(), asyncio.Lock()
-        self._plan = TopicPlan()
-        self._rights_notes = Notes()
-        self._faults: dict[str, str] = {}
+        self._settings_lock = asyncio.Lock()
+        self._found = Findings()
         self.groups = CopiedGroups()
-        self._has_listed = False
+        self._synced_ms: dict[str, int] = {}
+        """When a round of each kind last succeeded."""
+        self._counted_ms = -LOCAL_GROUPS_INTERVAL_MS
+        self._settings_rest_ms = SETTINGS_INTERVAL_MS
         self._ends: Movements[TopicPartition] = Movements()
         self._commits: Movements[tuple[str, str]] = Movements()
         self._late_commits: Movements[tuple[str, str]] = Movements()
@@ -148,45 +118,47 @@ class LinkRunner:
     @property
     def error(self) -> str | None:
         """Why no topic can follow, such as an unreachable source."""
-        return self._faults.get("topics")
-
-    @property
-    def problems(self) -> list[str]:
-        if self.error is not None:
-            return [self.error]
-        return [f"{part} are not copied: {fault}" for part, fault in sorted(self._faults.items())]
+        return self._found.faults.get(TOPICS)
 
     @property
     def is_syncing(self) -> bool:
-        """Whether the first round of topics and rights, or a topic's group offsets, are to come."""
+        """Whether the first rounds, or a topic's group offsets, are to come."""
         link, copies = self._context.link(self._name), mirroring(self._context, self._name)
         if link.is_paused or link.is_promoted:
             return False
         awaited = copies.keys() - self.groups.topics.keys() - self.topic_errors.keys()
-        return not self._has_listed or (link.syncs_groups and bool(awaited))
+        has_begun = self._synced_ms.keys() >= {TOPICS, SETTINGS}
+        return not has_begun or (link.syncs_groups and bool(awaited))
 
     @property
     def skipped(self) -> dict[str, str]:
-        return self._plan.skipped
+        return self._found.plan.skipped
 
     @property
     def topic_errors(self) -> dict[str, str]:
-        return self._plan.errors
+        return self._found.plan.errors
 
-    @property
-    def notes(self) -> list[str]:
-        remedy = "Before the promotion, delete a group here to have it follow the source again."
-        kept = [f"{one} {remedy}" for one in _kept(self.groups)]
-        return [*self._plan.notes.sentences(), *self._promotion_notes(), *kept]
-
-    def _promotion_notes(self) -> list[str]:
-        return [*self._plan.retention_notes.sentences(), *self._rights_notes.sentences()]
+    def differences(self, *, is_final: bool = False) -> list[Difference]:
+        """All but those of records. `is_final`: `final_sync` has just succeeded."""
+        link, general = self._context.link(self._name), Differences(LINK)
+        if link.is_promoted:
+            return []
+        if self.is_syncing and not is_final:
+            general.add("The link is still copying topics, rights or group offsets.")
+        if link.is_paused:
+            remedy = f"'ottla mirror resume {link.name}' continues it."
+            general.add("The link is paused.", remedy=remedy)
+        for kind in self._found.faults.keys() & self._synced_ms.keys():
+            age = time_text((self._context.clock.now_ms() - self._synced_ms[kind]) // 1000)
+            general.add("These were last copied some time ago: {}.", f"{kind} ({age})")
+        return [*self._found.differences(link, self._context.schemas_topic), *general]
 
     async def run(self) -> None:
         try:
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(self._repeat(self._sync_topics, self._topics_rest_ms))
                 tasks.create_task(self._repeat(self._sync_groups, self._groups_rest_ms))
+                tasks.create_task(self._repeat(self._sync_settings, lambda: self._settings_rest_ms))
                 tasks.create_task(self._repeat(self._watch_ends, self._ends_rest_ms))
                 tasks.create_task(self._watch_late_commits())
         finally:
@@ -196,32 +168,39 @@ class LinkRunner:
             for source in self._sources.values():
                 source.close()
 
-    async def final_sync(self, topics: Collection[str]) -> tuple[list[str], set[str]]:
+    async def final_sync(self, topics: Collection[str], group_ids: Collection[str]) -> set[str]:
         """Copy all but the records of mirroring topics that have caught up.
 
-        Returns notes, and `CopiedGroups.kept`. Raises ProtocolError if anything is missing.
+        Returns `CopiedGroups.kept`. Raises ProtocolError if anything is missing.
         """
         before = self._partition_counts(topics)
-        await run_coroutine(self._sync_topics(topics))
+        groups: CopiedGroups
+        groups, *_ = await together(
+            self._final_groups(topics), self._sync_topics(topics), self._sync_settings(group_ids)
+        )
         faults = [
             f"topic '{name}': {why}" for name, why in self.topic_errors.items() if name in topics
         ]
-        if "rights" in self._faults and self._context.has_authorizer:
-            faults.append(f"rights are not copied: {self._faults['rights']}")
+        if self._context.has_authorizer:
+            rights = (one for one in self.differences() if one.kind == RIGHTS)
+            faults += [str(one) for one in rights if one.severity == PROBLEM]
         if self._partition_counts(topics) != before:
             faults.append("a topic has just changed at the source; try again")
-        groups, link = CopiedGroups(), self._context.link(self._name)
-        notes = self._promotion_notes()
-        if link.syncs_groups and topics and not faults:
-            async with self._groups_lock:
-                notes += await self._source("groups").call(note_hidden_groups)
-                groups = await run_coroutine(
-                    self._copier.copy(link, self._source("groups"), topics)
-                )
-            faults += [f"group offsets are not copied: {fault}" for fault in groups.faults]
+        faults += [f"group offsets are not copied: {fault}" for fault in groups.faults]
         if faults:
             raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, faults[0])
-        return notes, groups.kept
+        return groups.kept
+
+    async def _final_groups(self, topics: Collection[str]) -> CopiedGroups:
+        async with self._groups_lock:
+            link = self._context.link(self._name)
+            if not (link.syncs_groups and topics):
+                return CopiedGroups()
+            groups = await self._copier.copy(link, self._source("groups"), topics)
+            self.groups.repeat_at_ms = 0  # the coordinators may differ from its record
+            if mirroring(self._context, link.name).keys() <= {*topics}:
+                await self._note_groups(groups, counts=True)
+            return groups
 
     async def clients(self) -> tuple[SourceClient, ...] | None:
         """None: unknown. If the search takes long, the result is that of a recent one."""
@@ -237,9 +216,11 @@ class LinkRunner:
         context = self._context
         while (link := context.state.mirror_links.get(self._name)) is not None:
             if link.is_paused or link.is_promoted:
-                self._faults.clear()
-                self._plan, self._has_listed = TopicPlan(), False
-                self.groups = CopiedGroups(kept=set() if link.is_promoted else self.groups.kept)
+                if link.is_promoted:
+                    self._found = Findings()
+                self._found.faults.clear()
+                self._synced_ms.clear()
+                self.groups = CopiedGroups()
             else:
                 with contextlib.suppress(ProtocolError):  # the step has reported it
                     await run_coroutine(step())
@@ -264,21 +245,42 @@ class LinkRunner:
     async def _sync_topics(self, drained: Collection[str] = ()) -> None:
         async with self._topics_lock:
             link, source = self._context.link(self._name), self._source("topics")
-            with self._reported("topics"):
-                plan = await self._topics.sync(link, source, drained)
+            with self._reported(TOPICS):
+                plan = await self._topics.sync(
+                    link, source, drained, before_creation=self._sync_rights
+                )
+                names = [*mirroring(self._context, link.name)]
+                self._found.hidden = await source.call(find_hidden, link, names)
             for name in plan.skipped.keys() - self.skipped.keys():
                 logger.warning("mirror %s leaves out %r: %s", link.name, name, plan.skipped[name])
-            self._plan = plan
-            with contextlib.suppress(ProtocolError), self._reported("rights"):
-                self._rights_notes = (
-                    await sync_rights(self._context, link, source) if link.syncs_rights else Notes()
-                )
-            self._has_listed = True
+            self._found.plan = plan
+
+    async def _sync_rights(self, new_topics: Collection[str]) -> None:
+        """A local pattern would otherwise open a new copy until the next round."""
+        context, link, source = (
+            self._context,
+            self._context.link(self._name),
+            self._source("topics"),
+        )
+        scope = Scope.of(context, link, new_topics=new_topics, groups=self.groups.found.offsets)
+        with contextlib.suppress(ProtocolError), self._reported(RIGHTS):
+            self._found.rights = await sync_rights(context, link, source, scope, is_trial=False)
+
+    async def _sync_settings(self, group_ids: Collection[str] = ()) -> None:
+        async with self._settings_lock:
+            link, source = self._context.link(self._name), self._source("settings")
+            scope = Scope.of(self._context, link, groups={*self.groups.found.offsets, *group_ids})
+            settings = ClientSettings(self._context, link, scope, is_trial=False)
+            with self._reported(SETTINGS):
+                self._found.settings = await settings.sync(source)
+            self._settings_rest_ms = max(
+                SETTINGS_INTERVAL_MS, settings.group_count * REST_MS_PER_GROUP
+            )
 
     async def _sync_groups(self) -> None:
         async with self._groups_lock:
             link, clock = self._context.link(self._name), self._context.clock
-            with self._reported("group offsets"):
+            with self._reported(OFFSETS):
                 if not link.syncs_groups:
                     self.groups = CopiedGroups()
                     return
@@ -286,8 +288,17 @@ class LinkRunner:
                     link, self._source("groups"), previous=self.groups
                 )
                 self._commits.note(self.groups.found.sums(), clock.now_ms())
-                if self.groups.faults:
-                    raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, self.groups.faults[0])
+                is_due = clock.now_ms() - self._counted_ms >= LOCAL_GROUPS_INTERVAL_MS
+                await self._note_groups(self.groups, counts=is_due)
+                if failures := self.groups.failures:
+                    raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, failures[0])
+
+    async def _note_groups(self, groups: CopiedGroups, *, counts: bool) -> None:
+        self._found.note_groups(groups)
+        if counts and not groups.failures:
+            local = await read_local_groups(self._context, groups.names)
+            self._found.note_local_groups(local, groups)
+            self._counted_ms = self._context.clock.now_ms() if groups.names else self._counted_ms
 
     async def _watch_ends(self) -> None:
         names = self._topic_names()
@@ -337,11 +348,12 @@ class LinkRunner:
         try:
             yield
         except ProtocolError as error:
-            if part not in self._faults:
+            if part not in self._found.faults:
                 logger.warning("mirror %s cannot copy %s: %s", self._name, part, sentence(error))
-            self._faults[part] = sentence(error)
+            self._found.faults[part] = sentence(error)
             raise
-        if self._faults.pop(part, None) is not None:
+        self._synced_ms[part] = self._context.clock.now_ms()
+        if self._found.faults.pop(part, None) is not None:
             logger.info("mirror %s copies %s again", self._name, part)
 
     def _source(self, purpose: str) -> Source:
@@ -363,12 +375,3 @@ class LinkRunner:
         return {
             name: len(topics[copies[name].topic_id].partitions) for name in copies.keys() & names
         }
-
-
-def _kept(groups: CopiedGroups) -> list[str]:
-    if not groups.kept:
-        return []
-    return [
-        "These groups have read here, and keep offsets that differ from the source's: "
-        f"{listed(sorted(groups.kept))}."
-    ]

@@ -129,6 +129,10 @@ def read_groups(
     return found
 
 
+def why_forbidden(group_id: str) -> str:
+    return lacks_right("Describe", f"group '{group_id}'") + ", or use --exclude-group"
+
+
 def note_hidden_groups(cluster: Cluster) -> list[str]:
     """Without Describe on the cluster, ListGroups omits forbidden groups and reports no error."""
     try:
@@ -219,7 +223,7 @@ class _Reading:
         for code in codes - {ErrorCode.NONE, ErrorCode.GROUP_ID_NOT_FOUND}:
             if code == ErrorCode.GROUP_AUTHORIZATION_FAILED:
                 found.forbidden.add(group_id)
-                found.faults.append(lacks_right("Describe", subject))
+                found.faults.append(why_forbidden(group_id))
             elif code == ErrorCode.UNSTABLE_OFFSET_COMMIT:
                 found.faults.append(f"an open transaction at the source has offsets of {subject}")
             else:

@@ -6,15 +6,19 @@ defaults count too: this cluster's must not delete a record sooner after the pro
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+import fnmatch
+import re
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Final
 
 from broker.archive.notes import Notes
 from broker.archive.restore.restore_plan import LEADER_EPOCH_MARGIN
 from broker.mirror.admin import Followed, NewMirror
+from broker.mirror.differences import Differences
 from broker.mirror.source import Source, SourceError, SourceTopics, lacks_right
 from broker.mirror.status import DELETED
+from broker.mirror.syncing.scope import Scope
 from broker.mirror.syncing.source_groups import in_requests
 from controller.metadata.mirror_state import MirroredTopic, MirrorLink, MirrorState, is_followed
 from controller.metadata.state import INTERNAL_TOPICS, MIN_INSYNC_REPLICAS, TOPIC
@@ -34,6 +38,7 @@ from ottla.core.configs.topic_configs import (
 from ottla.core.errors import ErrorCode
 from ottla.core.extensions.archive_names import RETENTION_SUSPENDED
 from ottla.core.identifiers import NIL_UUID
+from ottla.core.mirror import TOPICS
 from ottla.core.security.acls import Operation
 from ottla.core.slicing import paced
 from ottla.protocol.api import ApiKey
@@ -61,6 +66,19 @@ _METADATA_WITH_RIGHTS: Final = 8
 _RETENTION: Final = ("retention.ms", "retention.bytes")
 _TIMESTAMP_BOUNDS: Final = ("message.timestamp.before.max.ms", "message.timestamp.after.max.ms")
 _FORMER_TIMESTAMP_BOUND: Final = "message.timestamp.difference.max.ms"
+OWN_TOPICS: Final = (
+    *("__remote_log_metadata", "__cluster_metadata"),
+    *("__amazon_msk_canary*", "__strimzi_canary", "__strimzi_store_topic", "__strimzi-topic-*"),
+    *("__CruiseControlMetrics", "__KafkaCruiseControl*", "strimzi.cruisecontrol.*"),
+    *("_confluent-metrics", "_confluent-telemetry-*", "_confluent_balancer_*", "_confluent-tier-*"),
+    *("_confluent-link-metadata", "_confluent-command", "_confluent-license", "_confluent-quotas"),
+    *("_confluent-controlcenter*", "_confluent-monitoring", "_confluent-metadata-auth"),
+    *("__confluent.support.metrics", "_redpanda.*", "__redpanda.*", "_redpanda_e2e_probe"),
+    "__auto_balancer_metrics",
+)
+"""Topics in which a source or its operator describes the source itself. They never stand still.
+Applications use leading underscores too, so no general rule is safe."""
+_OWN_TOPIC: Final = re.compile("|".join(map(fnmatch.translate, OWN_TOPICS)))
 
 
 def _settings_with(rule: OnMirror) -> tuple[str, ...]:
@@ -96,8 +114,8 @@ class TopicPlan:
     errors: dict[str, str] = field(default_factory=dict)
     """Copies that cannot follow at present."""
     notes: Notes = field(default_factory=Notes)
-    retention_notes: Notes = field(default_factory=Notes)
-    """Notes that a promotion reports too."""
+    unpaired: Differences = field(default_factory=lambda: Differences(TOPICS))
+    """The topics that only one side has, although nothing fails."""
 
 
 def is_selected(context: MirrorContext, link: MirrorLink, topic: TopicDescription) -> bool:
@@ -105,7 +123,12 @@ def is_selected(context: MirrorContext, link: MirrorLink, topic: TopicDescriptio
         return False
     if topic.name == context.schemas_topic:
         return link.syncs_schemas and replace(link, topics=()).selects_topic(topic.name)
-    return link.selects_topic(topic.name)
+    return link.selects_topic(topic.name) and not _is_sources_own(link, topic.name)
+
+
+def _is_sources_own(link: MirrorLink, name: str) -> bool:
+    """A link copies such a topic only if it names the topic exactly."""
+    return name not in link.topics and _OWN_TOPIC.match(name) is not None
 
 
 def mirroring(context: MirrorContext, link_name: str) -> dict[str, MirroredTopic]:
@@ -244,7 +267,12 @@ class TopicSync:
         """Since when, and for how many rounds in a row, a topic's new settings wait."""
 
     async def sync(
-        self, link: MirrorLink, source: Source, drained: Collection[str] = ()
+        self,
+        link: MirrorLink,
+        source: Source,
+        drained: Collection[str] = (),
+        *,
+        before_creation: Callable[[list[str]], Awaitable[None]] | None = None,
     ) -> TopicPlan:
         """Plan one round, and apply it. The `drained` topics are known to equal the source's."""
         delayed, self._delayed = self._delayed, {}
@@ -253,6 +281,8 @@ class TopicSync:
         if stopped := self._to_stop(copies, listed):
             await admin.change_topics(stopped)
         plan = await self.plan(link, source, listed)
+        if before_creation is not None:
+            await before_creation([one.name for one in plan.new])
         # Consumers need the schemas to read the records.
         schemas = [one for one in plan.new if one.name == self._context.schemas_topic]
         for some in (schemas, [one for one in plan.new if one not in schemas]):
@@ -265,6 +295,7 @@ class TopicSync:
             is_early = rounds < DELETING_ROUNDS_MIN or now_ms - since_ms < DELETING_MS_MIN
             if is_early and one.configs is not None and _deletes_more(one.configs, present):
                 self._delayed[name] = since_ms, rounds + 1
+                plan.notes.add("Settings that delete more records follow in a moment: {}.", name)
                 plan.followed[name] = replace(one, configs=None)
                 if not one.partition_count:
                     del plan.followed[name]
@@ -300,16 +331,22 @@ class TopicSync:
             elif name in context.state.topic_ids or not link.selects_topic(name):
                 continue
             elif code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
-                plan.notes.add("The source does not have these topics yet: {}.", name)
+                plan.unpaired.add("The source does not have these topics yet: {}.", name)
             else:
                 plan.skipped[name] = _why_absent(listed, name)
         for name, topic in paced(listed.found.items()):
             if name not in copies and not is_selected(context, link, topic):
+                if link.selects_topic(name) and _is_sources_own(link, name):
+                    plan.unpaired.add("The link leaves out the source's own topics: {}.", name)
                 continue
             if name in copies or name not in context.state.topic_ids:
                 wanted.append(name)
             elif reason := self._why_taken(link, name):
                 plan.skipped[name] = reason
+        lacking = {*Scope.of(context, link).served} - listed.found.keys()
+        plan.unpaired.add(
+            "Only this cluster has these topics: {}.", *filter(link.selects_topic, lacking)
+        )
         defaults = local_defaults(context)
         for at in range(0, len(wanted), _TOPICS_PER_CALL):
             some = wanted[at : at + _TOPICS_PER_CALL]
@@ -358,7 +395,7 @@ class TopicSync:
         if factor < _replication_factor(topic):
             notes.add(f"The replication factor is {factor}, lower than at the source: {{}}.", name)
         if not isinstance(settings, str) and settings.is_retention_suspended:
-            plan.retention_notes.add(
+            notes.add(
                 "These topics await 'ottla backup release' at the source, so their copies have "
                 "unlimited retention. If you open them for writes first, set their retention: {}.",
                 name,
@@ -378,10 +415,10 @@ class TopicSync:
         if name == self._context.schemas_topic:
             return (
                 "this cluster's registry has its own schemas, whose ids may mean other schemas at "
-                f"the source; delete topic '{name}' here, or use --no-schemas"
+                f"the source; delete topic '{name}' here"
             )
         owner = "this cluster has" if copy is None else f"the mirror '{copy.link}' has"
-        return f"{owner} a topic of that name; delete it here, or use --exclude-topic"
+        return f"{owner} a topic of that name; delete it here"
 
     def _to_stop(
         self, copies: Mapping[str, MirroredTopic], listed: SourceTopics

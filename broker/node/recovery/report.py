@@ -82,7 +82,7 @@ def risks(plan: Plan) -> Iterator[str]:
             "cleanup.policy=compact for those that were compacted: 'ottla config set --topic'."
         )
     for name, link in plan.state.mirror_links.items():
-        secret = " Its password or key is lost: 'ottla mirror update' sets it."
+        secret = f" Its password or key is lost: 'ottla mirror update {name}' sets it."
         yield (
             f"The mirror {name} is paused.{secret if link.security.lacks_secret else ''} Resume "
             f"it. If it was promoted after that metadata, run 'ottla mirror failover {name}' "

@@ -6,6 +6,7 @@ secret. A number that is not known is None, never 0.
 
 from __future__ import annotations
 
+import shlex
 from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Final
@@ -17,6 +18,23 @@ MIRRORING: Final = "mirroring"
 STOPPED: Final = "stopped"
 PROMOTING: Final = "promoting"
 PROMOTED: Final = "promoted"
+
+LINK: Final = "link"
+TOPICS: Final = "topics"
+RECORDS: Final = "records"
+OFFSETS: Final = "group offsets"
+RIGHTS: Final = "rights"
+SCHEMAS: Final = "schemas"
+SETTINGS: Final = "settings"
+
+PROBLEM: Final = "problem"
+"""Copying fails."""
+WARNING: Final = "warning"
+"""Copying works, but clients would behave differently after a switch."""
+NOTE: Final = "note"
+"""The difference is intended, passes by itself, or is beyond what the link can read."""
+
+_UNSAFE_IN_DOUBLE_QUOTES: Final = frozenset("\"'$`\\!\n")
 STILL_WORKING: Final = "the broker still waits for the source; repeat the command"
 """The message of REQUEST_TIMED_OUT if the same call can continue to wait."""
 
@@ -26,6 +44,8 @@ class Action(StrEnum):
     """LinkRequest. Result: LinkPlan."""
     UPDATE = "update"
     """LinkRequest. Result: LinkPlan."""
+    UPDATE_LOGIN = "update-login"
+    """UPDATE with `LinkRequest.login`, which a broker of 0.4 would ignore."""
     LIST = "list"
     """Result: each Link."""
     STATUS = "status"
@@ -80,6 +100,17 @@ class SourceSecurity:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class LoginChange:
+    """Some fields of `SourceSecurity`. None means no change."""
+
+    tls: bool | None = None
+    tls_ca: str | None = None
+    mechanism: str | None = None
+    user: str | None = None
+    """Empty: no SASL."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class LinkRequest:
     """A new link, or changes to one. None means the default of `Link`, or no change."""
 
@@ -89,6 +120,8 @@ class LinkRequest:
     """Replaces all of the stored one."""
     secret: str | None = field(default=None, repr=False)
     """Replaces only the stored password or token."""
+    login: LoginChange | None = None
+    """If the link has a password or a token, this needs `secret` too."""
     topics: tuple[str, ...] | None = None
     excluded_topics: tuple[str, ...] | None = None
     groups: tuple[str, ...] | None = None
@@ -149,6 +182,10 @@ class TopicStatus:
     """Why the topic is stopped, or makes no progress at the moment."""
     remedy: str = ""
 
+    @property
+    def shown_state(self) -> str:
+        return "stalled" if self.state == MIRRORING and self.reason else self.state
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SourceClient:
@@ -166,6 +203,26 @@ class SourceClient:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Difference:
+    """Something in which the copy differs from its source, or may differ."""
+
+    kind: str
+    """LINK, TOPICS, RECORDS, OFFSETS, RIGHTS, SCHEMAS or SETTINGS."""
+    severity: str
+    """PROBLEM, WARNING or NOTE."""
+    text: str
+    remedy: str = ""
+    """It applies only before a switch."""
+    names: tuple[str, ...] = ()
+    """Up to 1,000 of the things that differ. The text may show fewer."""
+
+    def __str__(self) -> str:
+        if not self.remedy:
+            return self.text
+        return f"{self.text}{' ' if self.text.endswith('.') else '; '}{self.remedy}"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class LinkStatus:
     link: Link
     topics: tuple[TopicStatus, ...] = ()
@@ -179,6 +236,16 @@ class LinkStatus:
     """Sentences about what the link leaves out."""
     is_syncing: bool = False
     """Topics, rights or group offsets have yet to arrive, as after a start or with a new topic."""
+    differences: tuple[Difference, ...] = ()
+    """The whole list, of which `problems`, `notes` and the topics' reasons are parts."""
+
+    @property
+    def findings(self) -> list[Difference]:
+        """`differences`, also from a broker of 0.4, which reports only sentences."""
+        return [*self.differences] or [
+            *(Difference(kind=LINK, severity=PROBLEM, text=one) for one in self.obstacles),
+            *(Difference(kind=LINK, severity=NOTE, text=one) for one in self.notes),
+        ]
 
     @property
     def copies(self) -> list[TopicStatus]:
@@ -239,6 +306,19 @@ class LinkStatus:
             )
             for one in self.copies
         )
+
+
+def sentence_command(*words: str) -> str:
+    """A command in a sentence. The command line adds its cluster to one in single quotes."""
+    if not all(map(_UNSAFE_IN_DOUBLE_QUOTES.isdisjoint, words)):
+        return f"`ottla {shlex.join(words)}`"
+    quoted = (word if shlex.quote(word) == word else f'"{word}"' for word in words)
+    return f"'ottla {' '.join(quoted)}'"
+
+
+def stopped_name(topic: str, topic_id: bytes) -> str:
+    """The name under which a stopped copy stays when its topic is copied anew."""
+    return f"{topic[:230]}.stopped-{topic_id.hex()[:8]}"
 
 
 def lag_text(lag_records: int | None, lag_ms: int | None) -> str:

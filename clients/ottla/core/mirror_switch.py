@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from ottla.core.errors import OttlaError
-from ottla.core.mirror import Link, SourceSecurity
+from ottla.core.mirror import Difference, Link, SourceSecurity
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -67,6 +67,8 @@ class SwitchReport:
     obstacles: tuple[str, ...] = ()
     """Why the switch is refused or not complete, each with its remedy."""
     notes: tuple[str, ...] = ()
+    differences: tuple[Difference, ...] = ()
+    """The link's list at the switch. `notes` has their texts too."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -101,6 +101,8 @@ def test_each_right_that_the_link_lacks_is_named(source, there, here):
         "Read on weak": "allow weak read topic weak",
         "Describe on the cluster": "allow weak describe cluster kafka-cluster",
         "Describe on group 'weak'": "allow weak describe group weak",
+        "DescribeConfigs on them": "allow weak describe_configs group weak",
+        "DescribeConfigs on the cluster": "allow weak describe_configs cluster kafka-cluster",
     }
     for text, entry in needed.items():
         assert text in " ".join(here.create_mirror(link, validate_only=True).notes)
@@ -126,11 +128,11 @@ def test_rights_follow_across_a_restart_until_the_promotion(source, target, ther
     )
     grant(here, own)
     assert "have none here: ann" in " ".join(here.create_mirror(request(source, "shop")).notes)
-    wait_until(lambda: rights() == entries(write, read, own))
+    wait_until(lambda: rights() == entries(write, read))
     target.kill_all()
     revoke(there, read)
     target.start_all()
-    wait_until(lambda: rights() == entries(write, own))
+    wait_until(lambda: rights() == entries(write))
     grant(there, "deny * write topic *", "allow ann read group shop")
     here.promote_mirror("shop")
     revoke(there, write)
@@ -139,7 +141,7 @@ def test_rights_follow_across_a_restart_until_the_promotion(source, target, ther
     assert Observer(target.client_config | login).write("shop", ["moved"]) == [0]
     target.restart(1)  # a runner begins with a round
     wait_until(lambda: here.mirror_status("shop").clients is not None)
-    assert rights() == entries(write, own, "allow ann read group shop")
+    assert rights() == entries(write, "allow ann read group shop")
 
 
 def test_what_the_source_hides_does_not_pass_silently(source, there, here):

@@ -188,6 +188,8 @@ def test_a_link_from_a_named_cluster_changes_only_what_an_update_names(
         assert "refused" in ottla("mirror update n --from-cluster ./", 1)
         admin.set_password("link", "the second password")
         ottla("mirror update n --from-password-file password")
+        assert "password again" in ottla("mirror update n --from-user link", 1)
+        ottla("mirror update n --from-user link --from-tls --from-password-file password")
         ottla("mirror update n --exclude-topic= --throttle 0 --rights")
         assert stored() == first | {"excluded_topics": []}
         Pair(source, pair.target).assert_equal("n1", "n2")

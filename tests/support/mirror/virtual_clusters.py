@@ -81,7 +81,7 @@ class _Transport:
     def send(self, frame, timeout_ms):
         self._check()
         self._site.requests[ApiKey(int.from_bytes(frame[4:6]))] += self._is_link
-        self.responses.append(asyncio.ensure_future(self._serve(memoryview(bytes(frame[4:])))))
+        self.responses.append(asyncio.ensure_future(self._serve(memoryview(frame[4:]))))
 
     def receive(self, timeout_ms):
         response = _wait(self.responses.pop(0))

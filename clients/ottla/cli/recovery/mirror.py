@@ -22,7 +22,15 @@ from ottla.cli.terminal.progress import ProgressLine, bar
 from ottla.client.settings.target import find_target, warn_once
 from ottla.core.errors import OttlaError
 from ottla.core.health.problems import named
-from ottla.core.mirror import STOPPED, Link, LinkPlan, LinkRequest, LinkStatus
+from ottla.core.mirror import (
+    STOPPED,
+    Link,
+    LinkPlan,
+    LinkRequest,
+    LinkStatus,
+    LoginChange,
+    stopped_name,
+)
 from ottla.core.text.units import parse_rate
 
 if TYPE_CHECKING:
@@ -52,9 +60,12 @@ Throttle = Annotated[
     typer.Option("--throttle", metavar="RATE", help="Limit the link, as in 50MB/s. 0: no limit."),
 ]
 SyncsGroups = Annotated[
-    bool | None, typer.Option("--groups/--no-groups", help="Copy the offsets of groups.")
+    bool | None,
+    typer.Option("--groups/--no-groups", help="Copy the offsets and settings of groups."),
 ]
-SyncsRights = Annotated[bool | None, typer.Option("--rights/--no-rights", help="Copy the ACLs.")]
+SyncsRights = Annotated[
+    bool | None, typer.Option("--rights/--no-rights", help="Copy ACLs and quotas.")
+]
 SyncsSchemas = Annotated[
     bool | None, typer.Option("--schemas/--no-schemas", help="Copy the topic _schemas.")
 ]
@@ -136,7 +147,16 @@ def update(
     address: mirror_source.Address = None,
     config: mirror_source.Config = None,
     from_cluster: mirror_source.Cluster = None,
+    from_user: mirror_source.User = None,
     from_password_file: mirror_source.PasswordFile = None,
+    from_mechanism: mirror_source.Mechanism = None,
+    from_tls: Annotated[
+        bool | None,
+        typer.Option(
+            "--from-tls/--no-from-tls", help="Turn encryption on or off.", rich_help_panel="Source"
+        ),
+    ] = None,
+    from_tls_ca: mirror_source.TlsCa = None,
     topics: Topics = None,
     excluded_topics: ExcludedTopics = None,
     groups: Groups = None,
@@ -151,6 +171,8 @@ def update(
     json_output: JsonOption = False,
 ) -> None:
     """Change a link. Patterns replace those of the same option, and '' removes them.
+
+    Another address, login or encryption needs the password again.
 
     Examples:
 
@@ -175,13 +197,28 @@ def update(
         syncs_schemas=syncs_schemas,
     )
     if config or from_cluster:
+        if from_tls is False:
+            raise typer.BadParameter("--no-from-tls excludes --from-config and --from-cluster")
         options = mirror_source.given(
-            bootstrap=address, cluster=from_cluster, password_file=from_password_file
+            bootstrap=address,
+            cluster=from_cluster,
+            user=from_user,
+            password_file=from_password_file,
+            sasl_mechanism=from_mechanism,
+            tls=from_tls,
+            tls_ca=from_tls_ca,
         )
         address, security = mirror_source.source_of(options, config, target.bootstrap)
         request = replace(request, bootstrap=address or None, security=security)
-    elif from_password_file:
-        request = replace(request, secret=read_secret(from_password_file, warn_once))
+    else:
+        login = LoginChange(
+            tls=from_tls,
+            tls_ca=from_tls_ca and mirror_source.security_from({"tls_ca": from_tls_ca}).tls_ca,
+            mechanism=from_mechanism and from_mechanism.upper(),
+            user=from_user,
+        )
+        secret = read_secret(from_password_file, warn_once) if from_password_file else None
+        request = replace(request, secret=secret, login=None if login == LoginChange() else login)
     if request == LinkRequest(name=name):
         raise typer.BadParameter("name a change, such as --throttle or --from-password-file")
     with common.admin(target) as admin:
@@ -227,7 +264,7 @@ def status(
     bootstrap: BootstrapOption = None,
     json_output: JsonOption = False,
 ) -> None:
-    """Show the lag, the stopped topics, and the clients that still use the source.
+    """Show the lag, what differs from the source, and the clients that still use the source.
 
     The exit code is 0 if the copy has caught up, and 1 if a topic is stopped or the link fails. It
     is 3 if the lag is above --max-lag or unknown, or if group offsets or settings are behind.
@@ -268,7 +305,7 @@ def verify(
     bootstrap: BootstrapOption = None,
     json_output: JsonOption = False,
 ) -> None:
-    """Compare records, partitions, settings and group offsets with the source.
+    """Compare records, partitions, settings, group offsets and rights with the source.
 
     The brokers read every record on both sides. The exit code is 1 if something differs.
     """
@@ -327,12 +364,15 @@ def resume(
     """Continue a paused link. A stopped topic stops again if its cause remains."""
     executed = is_executed(dry_run, execute, by_default=True)
     with common.admin(bootstrap) as admin:
+        former = (
+            [one for one in admin.list_topics() if one.name in (topics or ())] if copy_anew else []
+        )
         link = admin.resume_mirror(
             name, topics or (), copy_anew=copy_anew, validate_only=not executed
         )
     _report(link, "resume", executed, json_output)
-    if copy_anew and executed and not json_output:
-        suggest("Each former copy stays as TOPIC.stopped-ID until you delete it.")
+    for one in former if executed and not json_output else ():
+        say(f"The old copy stays as '{stopped_name(one.name, one.topic_id)}' until you delete it.")
 
 
 app.command()(mirror_switch.promote)

@@ -24,7 +24,7 @@ from ottla.cli.terminal.backup_view import counted, moment
 from ottla.cli.terminal.output import fail, note, print_json, suggest, visible
 from ottla.client.settings.target import find_target
 from ottla.core.health.problems import NAMES_MAX, named
-from ottla.core.mirror import SourceSecurity
+from ottla.core.mirror import NOTE, WARNING, SourceSecurity
 from ottla.core.mirror_switch import (
     PromotedTopic,
     ReverseReport,
@@ -181,11 +181,15 @@ def _result(call: Callable[[], Report]) -> Report:
         return cast(Report, error.report)
 
 
-def _end(report: Report, lines: Iterator[str], executed: bool, json_output: bool) -> None:
+def _end(
+    report: SwitchReport | ReverseReport, lines: Iterator[str], executed: bool, json_output: bool
+) -> None:
     if json_output:
         print_json({**asdict(report), "executed": executed and not report.obstacles})
     else:
-        for line in (*lines, *(f"note: {one}" for one in report.notes)):
+        differences = report.differences if isinstance(report, SwitchReport) else ()
+        labels = {one.text: WARNING for one in differences if one.severity != NOTE}
+        for line in (*lines, *(f"{labels.get(one, NOTE)}: {one}" for one in report.notes)):
             suggest(visible(line))
     for obstacle in report.obstacles:
         fail(visible(obstacle))

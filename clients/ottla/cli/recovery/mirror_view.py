@@ -83,14 +83,8 @@ def print_statuses(found: Sequence[LinkStatus], rows_max: int | None = None) -> 
         topics = sorted(status.topics, key=lambda one: (not one.reason, -(one.lag_records or 0)))
         columns = ["topic", "state", "#partitions", "#lag in records", "#lag in time"]
         _print_rows(columns, [_row(one, link) for one in topics], rows_max)
-        if link.is_paused:
-            suggest(f"The link is paused. 'ottla mirror resume {link.name}' continues it.")
-        if status.is_syncing and not status.obstacles:
-            suggest("The link is still copying topics, rights or group offsets.")
-        for sentence in status.obstacles[:rows_max]:
-            suggest(visible(f"problem: {sentence}"))
-        for sentence in status.notes[:rows_max]:
-            suggest(visible(f"note: {sentence}"))
+        for one in status.findings[:rows_max]:
+            suggest(visible(f"{one.severity}: {one}"))
         _print_clients(status, rows_max)
 
 
@@ -101,7 +95,7 @@ def _row(topic: TopicStatus, link: Link) -> list[str]:
     ]
     if topic.state == PROMOTED:
         lag = ["-", "-"]
-    state = "paused" if link.is_paused and topic.state == MIRRORING else topic.state
+    state = "paused" if link.is_paused and topic.state == MIRRORING else topic.shown_state
     return [topic.name, state, str(topic.partition_count), *lag]
 
 

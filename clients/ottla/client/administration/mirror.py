@@ -17,8 +17,12 @@ from ottla.core.backup import as_json, from_json
 from ottla.core.errors import ConfigError, ErrorCode, OttlaError, ProtocolError
 from ottla.core.extensions.archive_names import MIRROR, MIRROR_ARGUMENTS, MIRROR_SETTING
 from ottla.core.mirror import (
+    NOTE,
+    RECORDS,
+    SCHEMAS,
     STILL_WORKING,
     STOPPED,
+    TOPICS,
     Action,
     Comparison,
     Link,
@@ -110,6 +114,8 @@ def links(cluster: Cluster) -> list[Link]:
 
 def define(cluster: Cluster, action: str, request: LinkRequest, validate_only: bool) -> LinkPlan:
     links(cluster)  # a broker without mirroring could log the secret as an unknown setting
+    if action == Action.UPDATE and request.login is not None:
+        action = Action.UPDATE_LOGIN
     return ask(cluster, Action(action), request, LinkPlan, validate_only=validate_only)
 
 
@@ -211,9 +217,11 @@ def verify(
                 return part
             cluster.pause(POLL_MS)
 
-    missing = () if topics else compare(()).differences
+    general = Comparison() if topics else compare(())
     known = status(cluster, name, topics).topics
-    found = Verification(topic_count=len(known), differences=[*missing])
+    found = Verification(
+        topic_count=len(known), differences=[*general.differences], notes=[*general.notes]
+    )
     found.differences += [f"{t.name} is stopped: {t.reason}" for t in known if t.state == STOPPED]
     if not known:
         found.differences.append("the link has no topic so far")
@@ -226,7 +234,26 @@ def verify(
         found.notes += [one for one in part.notes if one not in found.notes]
     found.partition_count = len(ranges)
     _compare_records(cluster, ranges, found, patience_ms, on_progress)
+    _add_findings(found, status(cluster, name, topics), is_whole=not topics)
     return found
+
+
+def _add_findings(found: Verification, latest: LinkStatus, *, is_whole: bool) -> None:
+    """Add what the link's own list has beyond the comparison."""
+    reported = {*latest.skipped_topics, *(t.name for t in latest.topics if t.state == STOPPED)}
+    for one in latest.differences:
+        is_of_copies = one.kind in (RECORDS, SCHEMAS)
+        if str(one) in (*found.differences, *found.notes) or (
+            is_of_copies and one.severity == NOTE
+        ):
+            continue
+        is_reported = (
+            (is_of_copies or one.kind == TOPICS) and one.names and reported >= {*one.names}
+        )
+        if one.severity == NOTE or is_reported or not (is_whole or is_of_copies):
+            found.notes.append(str(one))
+        else:
+            found.differences.append(str(one))
 
 
 def _compare_records(

@@ -6,7 +6,7 @@ from dataclasses import replace
 from fnmatch import fnmatchcase
 
 from ottla.core.configs.topic_configs import is_followed
-from ottla.core.mirror import PROMOTED, Link
+from ottla.core.mirror import PROMOTED, Link, sentence_command
 from ottla.tools.apply.model import Declaration, State, Topic
 
 
@@ -29,7 +29,7 @@ def without_mirrored(wanted: Declaration, state: State, *, prunes: bool) -> Decl
                 del left.topics[name]
                 left.warnings.append(
                     f"topic '{name}' is not created, because {mirror} could then not copy it: "
-                    "create it at the source, or use 'ottla mirror update --exclude-topic'"
+                    f"create it at the source, or use {_excluding(status.link, name)}"
                 )
         if left.schemas and copies & state.internal_topics:
             left.schemas = {}
@@ -48,6 +48,12 @@ def _as_copied(wanted: Topic, copy: Topic) -> tuple[Topic, str]:
     if wanted.partitions not in (None, copy.partitions):
         differing.append("its partitions")
     return replace(wanted, partitions=None, settings=settings), ", ".join(differing)
+
+
+def _excluding(link: Link, name: str) -> str:
+    """The option replaces the stored patterns, so the command repeats them."""
+    patterns = ",".join((*link.excluded_topics, name))
+    return sentence_command("mirror", "update", link.name, "--exclude-topic", patterns)
 
 
 def _selects(link: Link, name: str) -> bool:

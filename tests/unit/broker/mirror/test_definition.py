@@ -1,10 +1,12 @@
 """Requests that create and change links."""
 
+from dataclasses import replace
+
 import pytest
 
 from broker.mirror.definition import changed_link, described, new_link
 from ottla.core.errors import ProtocolError
-from ottla.core.mirror import LinkRequest, SourceSecurity
+from ottla.core.mirror import LinkRequest, LoginChange, SourceSecurity
 
 SECRET = "pass4source"
 CERTIFICATE = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"
@@ -67,3 +69,16 @@ def test_a_wrong_request_is_refused_without_its_secret(fields, words):
     with pytest.raises(ProtocolError, match=words) as found:
         link_with(**fields)
     assert SECRET not in str(found.value)
+
+
+@pytest.mark.parametrize(
+    "change",
+    [{"user": "other"}, {"mechanism": "SCRAM-SHA-256"}, {"tls_ca": CERTIFICATE}, {"tls": False}],
+)
+def test_one_part_of_a_login_changes_only_with_its_password(change):
+    security = replace(LOGINS[0], tls=True)
+    link, request = link_with(security=security), LinkRequest(login=LoginChange(**change))
+    with pytest.raises(ProtocolError, match="password again"):
+        changed_link(link, request)
+    changed = changed_link(link, replace(request, secret=SECRET))
+    assert changed == link_with(security=replace(security, **change))

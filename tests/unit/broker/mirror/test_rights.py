@@ -1,43 +1,74 @@
 from __future__ import annotations
 
+import random
 from dataclasses import replace
+from itertools import product
 
 import pytest
 
-from broker.archive.notes import Notes
-from broker.mirror.syncing import rights
-from broker.mirror.syncing.rights import COPIED, Target, plan_rights
-from controller.metadata.mirror_state import MirrorLink
+from broker.mirror.differences import Differences
+from broker.mirror.syncing import rights_plan as rights
+from broker.mirror.syncing.scope import Scope
+from controller.metadata.mirror_state import MirrorLink, MirrorSecurity
 from ottla.core.errors import ProtocolError
+from ottla.core.security.acls import Operation, ResourceType
+from ottla.core.security.authorization import AccessRules
 from tests.support.mirror.entries import entries
 
 
 class Mirror:
     def __init__(self, *own: str, others=(), **link) -> None:
         self.link = MirrorLink("l", ("source:9092",), "id", **link)
-        self.target = Target(frozenset(entries(*own)), ["a1", "a2", "b"], others=others)
+        self.acls = entries(*own)
+        self.scope = Scope(mirrored=["a1", "a2", "b"], others=others, served=others)
 
     def sync(self, *texts: str):
-        plan = plan_rights(self.link, entries(*texts), self.target, Notes())
-        self.link = replace(self.link, notes={COPIED: plan.copied})
-        acls = self.target.acls.union(plan.added).difference(plan.removed)
-        self.target = replace(self.target, acls=acls)
-        return acls
+        for is_repeated in (False, True):
+            found = Differences("rights")
+            plan = rights.plan_rights(self.link, entries(*texts), self.acls, self.scope, found)
+            assert not (is_repeated and [*plan.steps()])
+            self.acls = self.acls.union(plan.added).difference(plan.removed)
+        self.report = " ".join(map(str, found))
+        return self.acls
+
+    def promote_a1(self):
+        self.scope = Scope(mirrored=["a2", "b"], others=["a1"], served=["a1"], has_promoted=True)
 
 
-def test_revoked_rights_follow_and_the_targets_own_stay() -> None:
-    own, copied = "allow ann read topic b", "allow bob write transactional_id t*"
-    mirror = Mirror(own)
-    assert mirror.sync(own, copied) == entries(own, copied)
-    assert mirror.sync() == entries(own)
-    mirror.sync()
-    assert mirror.link.notes[COPIED] == ""
+@pytest.mark.parametrize(
+    "name", ["topic b", "topic a*", "topic *", "group g", "transactional_id *"]
+)
+def test_a_right_that_the_source_lacks_is_removed_whoever_added_it(name) -> None:
+    """Redpanda pull request 30718: revoked entries lingered on the shadow cluster. Pull request 252
+    of redpanda-operator: prefixed ones were never deleted."""
+    assert not Mirror(f"allow ann read {name}").sync()
 
 
-def test_after_a_reversal_the_originals_are_revoked_too() -> None:
-    mirror = Mirror("allow ann read topic b", generation=1)
-    mirror.sync("allow ann read topic b")
-    assert not mirror.sync()
+def test_a_revoked_pattern_stays_only_on_the_clusters_own_topics() -> None:
+    mirror = Mirror("allow ann read topic *", others=["c"])
+    assert mirror.sync() == entries("allow ann read topic c")
+
+
+def test_local_applications_keep_their_groups_unless_those_are_mirrored() -> None:
+    own = ("allow ann read topic c*", "allow ann read group own", "deny bob read topic *")
+    mirror = Mirror(*own, "allow ann read group g", others=["c"])
+    mirror.scope = replace(mirror.scope, groups=["g"])
+    assert mirror.sync() == entries(*own)
+    assert "'own' for User:ann" in mirror.report
+
+
+def test_a_link_leaves_what_another_link_may_have_copied() -> None:
+    mirror = Mirror("allow ann read group g", "allow ann read topic b")
+    mirror.scope = replace(mirror.scope, other_links=[MirrorLink("m", (), "another")])
+    assert mirror.sync() == entries("allow ann read group g")
+
+
+def test_the_links_user_is_never_narrowed_or_made_a_writer() -> None:
+    mirror, read = Mirror(security=MirrorSecurity(user="link")), "allow link read topic *"
+    assert mirror.sync(read, "allow link write topic *") == entries(read)
+    mirror.scope = replace(mirror.scope, others=["c"])
+    assert mirror.sync("deny link read topic b") == entries(read)
+    assert "User:link" in mirror.report
 
 
 def test_the_denial_for_the_switch_is_the_only_one_that_is_left_out() -> None:
@@ -70,19 +101,13 @@ def test_only_rights_on_selected_topics_and_groups_are_copied() -> None:
 
 
 def test_rights_are_not_overwritten_after_a_promotion() -> None:
-    frozen = ("allow ann read topic a1", "allow cem read topic a*", "allow ann read group g")
+    frozen = ("allow ann read topic a1", "allow cem read topic a1", "allow ann read group g")
     mirror = Mirror()
     mirror.sync(*frozen, "allow ann read topic b")
-    mirror.target = replace(mirror.target, mirrored=["a2", "b"], promoted=["a1"])
+    mirror.promote_a1()
     assert mirror.sync("deny ann read topic a*", "deny ann read group g") == entries(
         *frozen, "deny ann read topic a2"
     )
-
-
-def test_the_stored_digest_stays_the_same() -> None:
-    mirror = Mirror()
-    mirror.sync("allow ann read topic b")
-    assert mirror.link.notes[COPIED] == "RToOD+6M"
 
 
 def test_too_many_entries_are_refused_as_a_whole(monkeypatch) -> None:
@@ -104,9 +129,31 @@ def test_a_narrowed_denial_covers_the_future_topics_of_a_copied_pattern() -> Non
     assert copied == entries("allow * read topic b*", *denials)
 
 
-def test_a_denial_stays_with_the_revoked_pattern_that_a_promotion_keeps() -> None:
-    kept = ("allow ann read topic a*", "deny ann read topic a2")
-    mirror = Mirror()
-    mirror.sync(*kept, "deny ann read topic b")
-    mirror.target = replace(mirror.target, mirrored=["a2", "b"], promoted=["a1"])
-    assert mirror.sync() == entries(*kept)
+def test_a_denial_stays_with_the_local_right_that_it_limits() -> None:
+    kept = ("allow ann read topic c", "allow ann read group *", "deny * read group secret")
+    assert Mirror(*kept, "deny ann read topic b", others=["c"]).sync() == entries(*kept)
+
+
+def test_no_step_allows_what_neither_the_source_nor_this_cluster_allowed() -> None:
+    def allowed(acls):
+        rules = AccessRules(acls)
+        asked = product(("User:ann", "User:bob"), ("a1", "a2", "a3", "b", "c"))
+        read = Operation.READ, ResourceType.TOPIC
+        return {(u, name) for u, name in asked if rules.decide(u, "::1", *read, name).is_allowed}
+
+    names = ("*", "a*", "a1", "a3", "b*", "c")
+    words = product(("allow", "allow", "deny"), ("ann", "bob", "*"), ["read topic"], names)
+    texts, chance = [*map(" ".join, words)], random.Random(1)
+    for _ in range(300):
+        others = sorted(chance.sample(["a3", "c"], chance.randrange(3)))
+        mirror = Mirror(*chance.sample(texts, 3), others=others)
+        theirs, acls, found = entries(*chance.sample(texts, 3)), mirror.acls, Differences("rights")
+        before, due = allowed(acls), allowed(theirs)
+        for adds, some in rights.plan_rights(
+            mirror.link, theirs, acls, mirror.scope, found
+        ).steps():
+            acls = acls.union(some) if adds else acls.difference(some)
+            assert allowed(acls) <= before | due
+            assert not [name for _, name in allowed(acls) ^ before if name in others]
+        unequal = {one for one in allowed(acls) ^ due if one[1] in mirror.scope.mirrored}
+        assert not unequal or (unequal <= due and "DENY" in str([*found]))

@@ -13,6 +13,7 @@ from broker.coordinators.groups.mirrored_offsets import OffsetCopy
 from broker.mirror.reporting.monitor import Monitor
 from broker.mirror.source import SourceTopics
 from broker.mirror.syncing import runner
+from broker.mirror.syncing.client_settings import GroupSettings
 from broker.mirror.syncing.groups import REPEAT_MS
 from broker.mirror.syncing.source_groups import SourceGroups
 from broker.mirror.syncing.source_members import read_members
@@ -43,12 +44,14 @@ class Source:
         await asyncio.sleep(self.delays.get(function.__name__, 0))
         return {
             "read_settings": {"t": SourceSettings(self.settings)},
+            "read_group_settings": GroupSettings(is_complete=True),
             "read_groups": SourceGroups({"g": {("t", 0): (self.offset, "")}}),
         }.get(function.__name__, ())
 
 
 class Context:
     node_id = default_replication_factor = 1
+    audit_topic, schemas_topic = None, "_schemas"
 
     def __init__(self):
         self.state, self.stored, self.actions, self.topic_defaults = mirrored().state, [], {}, {}
@@ -67,7 +70,7 @@ class Context:
 
     async def call(self, broker_id, name, arguments, timeout_ms=0):
         if name != "groups.store":
-            return []
+            return [{}, []] if name == "groups.count" else []
         [(_, _, [row])] = json.loads(arguments[1])
         self.stored.append(OffsetCopy(*row).capped(None))
         return {"kept": [], "faults": []}

@@ -12,11 +12,13 @@ from broker.mirror.admin import MirrorAdmin, NewMirror
 from broker.mirror.calls import AdminCall
 from broker.mirror.context import MirrorContext
 from broker.mirror.links import Links
+from broker.mirror.reporting.monitor import Monitor
 from broker.mirror.source import SourceError
-from broker.mirror.switches import reversal, switching
+from broker.mirror.switches import reversal, switching, tails
 from broker.mirror.switches.late_writes import LateWrites, late_records, read_promotion
 from broker.mirror.switches.tails import Tails
 from broker.mirror.syncing.clients import find_clients
+from broker.mirror.syncing.findings import skipped_topics
 from controller.decisions.commands import apply
 from controller.metadata.mirror_state import MirroredTopicRemoved, MirrorLinkRemoved, MirrorState
 from controller.metadata.state import FeatureChanged
@@ -56,7 +58,7 @@ class Broker(MirrorContext):
         self.controller = SimpleNamespace(catch_up=SimpleNamespace(wait=lambda _: asyncio.sleep(0)))
         self.steps, self.hooks = 0, {}
         """Step 1 precedes the first command, step 2 follows it, and so on."""
-        self.promotion = None
+        self.promotion, self.topic_errors, self.is_syncing = None, {}, False
 
     async def execute(self, command, timeout_ms, **options):
         await self._step()
@@ -72,8 +74,11 @@ class Broker(MirrorContext):
         if self.steps in self.hooks:
             await self.hooks[self.steps]()
 
-    async def final_sync(self, topics):
-        return [], set()
+    async def final_sync(self, topics, group_ids):
+        return set()
+
+    def differences(self, **options):
+        return [*skipped_topics(self.link("link"), self, "_schemas")]
 
     async def offsets(self, partitions, spec=OffsetSpec.LATEST, isolation=None):
         bound = "end" if spec is OffsetSpec.LATEST else "start"
@@ -129,7 +134,8 @@ async def running(settings=None):
             close=target.source.close,
         )
         runners = SimpleNamespace(of=lambda _: broker, running={"link": broker})
-        served = switching.Switching(broker, target.copier, runners, LateWrites(broker))
+        parts = broker, target.copier, runners, LateWrites(broker)
+        served = switching.Switching(*parts, Monitor(*parts).differences)
         Links(broker, Tails(broker, target.copier))
         tasks = [group.create_task(served.run("link")), group.create_task(target.wait(3_600))]
         with pytest.MonkeyPatch.context() as patch:
@@ -185,6 +191,17 @@ async def test_a_copy_that_is_behind_or_not_replicated_is_not_promoted():
         assert "(topic-0), the last records are not replicated" in first
         assert "(topic-1), the copy is behind" in second
         assert not broker.steps
+
+
+@on_virtual_time
+async def test_a_promotion_waits_while_the_bytes_of_one_batch_arrive(monkeypatch):
+    async with running() as (broker, _):
+        loop, log = asyncio.get_running_loop(), broker.logs[0]
+        monkeypatch.setattr(tails, "slow_bytes", lambda link: int(loop.time()))
+        log.high_watermark = 2
+        log.write()
+        loop.call_later(30, setattr, log, "high_watermark", None)
+        assert not (await broker.switch("promote")).obstacles
 
 
 @on_virtual_time
@@ -259,9 +276,7 @@ async def test_a_copy_that_has_just_stopped_keeps_its_records_in_a_failover():
 async def test_a_failover_names_the_topics_that_have_no_copy():
     async with running() as (broker, _):
         broker.skipped["orders"] = "the link's user lacks a right"
-        assert (
-            "not copied the source's 1 topic (orders)" in (await broker.switch("failover")).notes[0]
-        )
+        assert "cannot copy 1 topic (orders)" in str((await broker.switch("failover")).notes)
 
 
 @on_virtual_time
@@ -298,7 +313,7 @@ async def test_resuming_does_not_skip_the_checks_of_an_interrupted_reversal():
         with pytest.raises(Killed):
             await broker.reverse(sets_aside=True)
         wanted = Selection(name="link", topics=("topic",))
-        with pytest.raises(ProtocolError, match="repeat 'ottla mirror reverse'"):
+        with pytest.raises(ProtocolError, match="repeat 'ottla mirror reverse link'"):
             await broker.actions["resume"](AdminCall(lambda kind: wanted))
         await asyncio.sleep(2)
         assert len(target.records()) == 2

@@ -1,0 +1,79 @@
+"""Collects what differs between a cluster and its source, and words the remedies. Pure."""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Final
+
+from controller.metadata.mirror_state import MirrorLink
+from ottla.core.mirror import NOTE, Difference, sentence_command
+
+SHOWN_NAMES_MAX: Final = 20
+NAMES_MAX: Final = 1_000
+SENTENCES_MAX: Final = 50
+
+
+class Differences:
+    """Those of one kind. Names with the same text share a sentence, in which they replace `{}`."""
+
+    def __init__(self, kind: str) -> None:
+        self._kind = kind
+        self._names: dict[tuple[str, str, str], set[str]] = {}
+
+    def add(self, text: str, *names: str, severity: str = NOTE, remedy: str = "") -> None:
+        """A text with `{}` and without names adds nothing."""
+        if "{}" in text and not names:
+            return
+        if len(self._names) >= SENTENCES_MAX and (text, severity, remedy) not in self._names:
+            text, remedy = "These differ for further reasons: {}.", ""
+        self._names.setdefault((text, severity, remedy), set()).update(names)
+
+    def __iter__(self) -> Iterator[Difference]:
+        for (text, severity, remedy), unsorted in sorted(self._names.items()):
+            names = sorted(unsorted)
+            shown = ", ".join(names[:SHOWN_NAMES_MAX])
+            if len(names) > SHOWN_NAMES_MAX:
+                shown += f" and {len(names) - SHOWN_NAMES_MAX} more"
+            yield Difference(
+                kind=self._kind,
+                severity=severity,
+                text=text.replace("{}", shown, 1),
+                remedy=remedy,
+                names=tuple(names[:NAMES_MAX]),
+            )
+
+
+def as_notes(kind: str, sentences: Iterable[str]) -> list[Difference]:
+    return [Difference(kind=kind, severity=NOTE, text=one) for one in sentences]
+
+
+def with_option(link: MirrorLink, *words: str) -> str:
+    """How to set an option of a link, which may not be created yet."""
+    return (
+        sentence_command("mirror", "update", link.name, *words)
+        if link.revision
+        else shlex.join(words)
+    )
+
+
+def excluding_topics(link: MirrorLink, names: Sequence[str]) -> str:
+    return _excluding(link, "--exclude-topic", link.excluded_topics, names)
+
+
+def excluding_groups(link: MirrorLink, names: Sequence[str]) -> str:
+    return _excluding(link, "--exclude-group", link.excluded_groups, names)
+
+
+def _excluding(link: MirrorLink, option: str, stored: Sequence[str], names: Sequence[str]) -> str:
+    """The option replaces the stored patterns, so the command repeats them."""
+    added = [re.sub(r"[*?\[]", r"[\g<0>]", name) for name in names[:SHOWN_NAMES_MAX]]
+    return with_option(link, *(word for one in (*stored, *added) for word in (option, one)))
+
+
+def deleting_groups(names: Sequence[str]) -> str:
+    some = names[:SHOWN_NAMES_MAX]
+    if any(name.startswith("-") for name in some):  # no option may be added after `--`
+        return f"`ottla group delete -- {shlex.join(some)}`"
+    return sentence_command("group", "delete", *some)

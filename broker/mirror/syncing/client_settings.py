@@ -1,0 +1,242 @@
+"""Copies the settings of groups, and quotas.
+
+A cluster that only copies one source becomes equal to it. One that also serves other topics keeps
+the values that its own clients may need. What the link cannot read or store is reported, and
+prevents no switch.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Final
+
+from broker.control.commands import in_parts
+from broker.mirror.differences import Differences
+from broker.mirror.source import Source, SourceError, lacks_right
+from broker.mirror.syncing.scope import Scope
+from broker.mirror.syncing.source_groups import in_requests
+from controller.decisions.quota_commands import QUOTAS, QUOTAS_OF_ADDRESSES
+from controller.metadata.mirror_state import MirrorLink
+from controller.metadata.state import GROUP, QuotaEntity
+from ottla.client import quotas
+from ottla.client.configs import ResourceKind
+from ottla.client.connections.cluster import Cluster
+from ottla.client.errors import protocol_error, sentence
+from ottla.core.configs.config_changes import ConfigChange, ConfigOperation
+from ottla.core.configs.group_configs import GROUP_CONFIGS
+from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.mirror import SETTINGS, WARNING, Difference
+from ottla.core.security.quota_types import QUOTA_TYPES, USER
+from ottla.core.slicing import paced
+from ottla.protocol.api import ApiKey
+from ottla.protocol.messages.describe_configs_request import (
+    DescribeConfigsRequest,
+    DescribeConfigsResource,
+)
+from ottla.protocol.messages.describe_configs_response import DescribeConfigsResponse
+from ottla.protocol.messages.list_config_resources_request import ListConfigResourcesRequest
+from ottla.protocol.messages.list_config_resources_response import ListConfigResourcesResponse
+
+if TYPE_CHECKING:
+    from broker.mirror.context import MirrorContext
+
+TIMEOUT_MS: Final = 15_000
+_OWN_SETTING: Final = 8
+_DESCRIBE_GROUPS_OF_KAFKA_4: Final = 6
+"""Earlier releases have no settings of groups."""
+_PENDING: Final = "The link has yet to copy these: {}."
+_KEPT: Final = "These differ from the source's, and stay for this cluster's own clients: {}."
+
+
+@dataclass(slots=True)
+class GroupSettings:
+    own: dict[str, dict[str, str]] = field(default_factory=dict)
+    """By group id."""
+    errors: dict[str, int] = field(default_factory=dict)
+    is_complete: bool = False
+    """Whether all other groups are known to have no settings."""
+    is_supported: bool = True
+
+
+def read_group_settings(
+    cluster: Cluster, link: MirrorLink, known: Collection[str]
+) -> GroupSettings:
+    """Asks for the `known` groups if the source does not list those that have settings."""
+    connection, found = cluster.control(), GroupSettings()
+    if not connection.serves(ApiKey.DESCRIBE_GROUPS, _DESCRIBE_GROUPS_OF_KAFKA_4):
+        return GroupSettings(is_supported=False)
+    if connection.serves(ApiKey.LIST_CONFIG_RESOURCES, 1):
+        request = ListConfigResourcesRequest([ResourceKind.GROUP])
+        listed = cluster.ask(ApiKey.LIST_CONFIG_RESOURCES, request, ListConfigResourcesResponse)
+        if not listed.error_code:
+            known, found.is_complete = [one.resource_name for one in listed.config_resources], True
+    names = sorted(name for name in known if name and link.selects_group(name))
+    resources = [DescribeConfigsResource(ResourceKind.GROUP, name, None) for name in names]
+    requests = [DescribeConfigsRequest(some) for some in in_requests(resources)]
+    responses = connection.request_all(ApiKey.DESCRIBE_CONFIGS, requests, DescribeConfigsResponse)
+    for group in (one for response in responses for one in response.results):
+        if group.error_code:
+            found.errors[group.resource_name] = group.error_code
+        else:
+            own = (one for one in group.configs if one.config_source == _OWN_SETTING)
+            found.own[group.resource_name] = {one.name: one.value or "" for one in own}
+    return found
+
+
+class ClientSettings:
+    """One round. A trial reports what it would change."""
+
+    def __init__(
+        self, context: MirrorContext, link: MirrorLink, scope: Scope, *, is_trial: bool
+    ) -> None:
+        self._context = context
+        self._link = link
+        self._scope = scope
+        self._is_trial = is_trial
+        self._found = Differences(SETTINGS)
+        self.group_count = 0
+        """How many groups were read."""
+
+    async def sync(self, source: Source) -> list[Difference]:
+        """Returns what still differs. Raises ProtocolError."""
+        if self._link.syncs_groups:
+            await self._sync_groups(source)
+        if self._link.syncs_rights:
+            await self._sync_quotas(source)
+        return [*self._found]
+
+    def _is_due(self, subject: str, *, is_present: bool, may_be_local: bool) -> bool:
+        """Whether to store values that differ. Otherwise the difference is reported."""
+        scope, source_id = self._scope, self._link.source_cluster_id
+        has_rival = any(one.source_cluster_id != source_id for one in scope.other_links)
+        if scope.has_promoted or (has_rival and is_present) or (scope.is_shared and may_be_local):
+            self._found.add(_KEPT, subject)
+            return False
+        if self._is_trial and (self._link.revision or is_present):
+            self._found.add(_PENDING, subject, severity=WARNING)
+        return not self._is_trial
+
+    async def _sync_groups(self, source: Source) -> None:
+        link, scope = self._link, self._scope
+        configs = paced([*self._context.state.configs.items()])
+        ours = {
+            name: one for (kind, name), one in configs if kind == GROUP and link.selects_group(name)
+        }
+        theirs = await source.call(read_group_settings, link, {*scope.groups, *ours})
+        if not theirs.is_supported:
+            return
+        self.group_count = len(theirs.own) + len(theirs.errors)
+        self._report_unread(theirs)
+        for name in paced(sorted({*ours, *theirs.own} - theirs.errors.keys())):
+            wanted = self._accepted(name, theirs.own.get(name, {}))
+            may_be_local = name in ours and not wanted and name not in scope.groups
+            subject = f"the settings of group '{name}'"
+            if wanted != ours.get(name, {}) and self._is_due(
+                subject, is_present=name in ours, may_be_local=may_be_local
+            ):
+                await self._store_group(name, wanted)
+
+    def _report_unread(self, theirs: GroupSettings) -> None:
+        if not theirs.is_complete:
+            self._found.add(
+                "The settings of groups without offsets are not copied. That needs Kafka 4.1 or "
+                "Ottla, and the right DescribeConfigs on the cluster at the source."
+            )
+        for name, code in paced(theirs.errors.items()):
+            reason = sentence(protocol_error(code, "at the source, a group"))
+            if code == ErrorCode.GROUP_AUTHORIZATION_FAILED:
+                reason = lacks_right("DescribeConfigs", "them")
+            self._found.add(
+                "Settings such as share.isolation.level are not copied for the groups {}: "
+                f"{reason}.",
+                name,
+            )
+
+    def _accepted(self, group_id: str, values: Mapping[str, str]) -> dict[str, str]:
+        """A refused value must not keep the group's other settings from being copied."""
+        accepted = {}
+        for key, value in values.items():
+            spec = GROUP_CONFIGS.get(key)
+            if spec is None or spec.fault(spec.canonical(value)) is not None:
+                text = (
+                    f"Ottla lacks the group setting {key}, or its value, and leaves it out: {{}}."
+                )
+                self._found.add(text, group_id)
+            else:
+                accepted[key] = spec.canonical(value)
+        for change in _changes(accepted) * 2:  # a heartbeat interval may need a refused time-out
+            try:
+                if change.key in accepted:
+                    self._context.check_group_settings([change], accepted)
+            except ProtocolError as error:
+                del accepted[change.key]
+                self._report_refusal(f"{change.key} of group '{group_id}'", sentence(error))
+        return accepted
+
+    async def _store_group(self, group_id: str, values: Mapping[str, str]) -> None:
+        self._scope.check_current(self._context, self._link)
+        try:
+            await self._context.controller.configs.alter(
+                GROUP, group_id, _changes(values), replace_all=True, timeout_ms=TIMEOUT_MS
+            )
+        except ProtocolError as error:
+            if error.retriable:
+                raise
+            self._report_refusal(f"the settings of group '{group_id}'", sentence(error))
+
+    def _report_refusal(self, subject: str, reason: str) -> None:
+        self._found.add(f"This cluster refuses {{}}: {reason}.", subject, severity=WARNING)
+
+    async def _sync_quotas(self, source: Source) -> None:
+        if (theirs := await self._read_quotas(source)) is None:
+            return
+        ours, changes = dict(self._context.state.quotas), []
+        for entity in paced({*ours, *theirs}):
+            present, wanted = ours.get(entity, {}), theirs.get(entity, {})
+            if present == wanted:
+                continue
+            subject, is_default = _subject(entity), all(name is None for _, name in entity)
+            if (USER, self._link.security.user) in entity:
+                self._found.add("The link's user keeps its own limits: {}.", subject)
+            elif self._is_due(
+                subject, is_present=bool(present), may_be_local=is_default or not wanted
+            ):
+                changes.append((entity, {key: wanted.get(key) for key in {*present, *wanted}}))
+        for part in in_parts(changes) if changes else ():
+            self._scope.check_current(self._context, self._link)
+            admin = self._context.controller.quotas
+            results = await admin.alter(part, validate_only=False, timeout_ms=TIMEOUT_MS)
+            for (entity, _), (code, message) in zip(part, results, strict=True):
+                if code:
+                    self._report_refusal(_subject(entity), message or code.name)
+
+    async def _read_quotas(self, source: Source) -> dict[QuotaEntity, dict[str, float]] | None:
+        try:
+            listed = await source.call(quotas.describe_quotas, quotas.QuotaEntity({}))
+        except SourceError as error:
+            if error.retriable:
+                raise
+            reason = error.message
+            if error.code is ErrorCode.CLUSTER_AUTHORIZATION_FAILED:
+                reason = lacks_right("DescribeConfigs", "the cluster")
+            self._found.add(f"Quotas are not copied: {reason}.")
+            return None
+        found = {}
+        for described, values in paced(listed):
+            names = described.names
+            entity = tuple((kind, names[kind]) for kind in QUOTA_TYPES if kind in names)
+            known = values.keys() & (QUOTAS | QUOTAS_OF_ADDRESSES)
+            if len(entity) < len(names) or len(known) < len(values):
+                self._found.add("Ottla lacks a kind of quota that these have: {}.", str(described))
+            if len(entity) == len(names):
+                found[entity] = {key: values[key] for key in known}
+        return found
+
+
+def _changes(values: Mapping[str, str]) -> list[ConfigChange]:
+    return [ConfigChange(key, ConfigOperation.SET, value) for key, value in values.items()]
+
+
+def _subject(entity: QuotaEntity) -> str:
+    return f"the quotas of {quotas.QuotaEntity(dict(entity))}"

@@ -1,0 +1,120 @@
+"""What the latest rounds of a link have found, as a list of differences. Pure.
+
+A finding stays while the source is unreachable, because a failover must report it.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+
+from broker.mirror.differences import (
+    NAMES_MAX,
+    Differences,
+    as_notes,
+    deleting_groups,
+    excluding_groups,
+    excluding_topics,
+    with_option,
+)
+from broker.mirror.source import lacks_right
+from broker.mirror.syncing.groups import CopiedGroups
+from broker.mirror.syncing.local_groups import LocalGroups
+from broker.mirror.syncing.topics import TopicPlan
+from controller.metadata.mirror_state import MirrorLink
+from ottla.core.health.problems import named
+from ottla.core.mirror import LINK, OFFSETS, PROBLEM, SCHEMAS, SETTINGS, TOPICS, WARNING, Difference
+
+
+@dataclass(slots=True)
+class Findings:
+    plan: TopicPlan = field(default_factory=TopicPlan)
+    rights: list[Difference] = field(default_factory=list)
+    settings: list[Difference] = field(default_factory=list)
+    hidden: list[Difference] = field(default_factory=list)
+    """What the source does not show to the link's user."""
+    kept_groups: set[str] = field(default_factory=set)
+    forbidden_groups: set[str] = field(default_factory=set)
+    extra_groups: set[str] = field(default_factory=set)
+    """Those with offsets here that the link has not read at the source."""
+    faults: dict[str, str] = field(default_factory=dict)
+    """Why the latest round of a kind has failed."""
+
+    def note_groups(self, groups: CopiedGroups) -> None:
+        """A round that has missed a coordinator withdraws no finding."""
+        if not groups.failures:
+            self.kept_groups, self.forbidden_groups = set(), set()
+        self.kept_groups |= groups.kept
+        self.forbidden_groups |= groups.found.forbidden
+
+    def note_local_groups(self, local: LocalGroups, groups: CopiedGroups) -> None:
+        theirs = groups.found.offsets
+        extra = {name for name, count in local.counts.items() if count > len(theirs.get(name, ()))}
+        self.extra_groups = extra if local.is_complete else extra | self.extra_groups
+
+    def differences(self, link: MirrorLink, schemas_topic: str) -> Iterator[Difference]:
+        if (error := self.faults.get(TOPICS)) is not None:  # the other rounds fail alike
+            yield Difference(kind=LINK, severity=PROBLEM, text=error)
+        else:
+            for kind, fault in sorted(self.faults.items()):
+                yield Difference(
+                    kind=kind, severity=PROBLEM, text=f"{kind} are not copied: {fault}"
+                )
+        yield from skipped_topics(link, self.plan, schemas_topic)
+        yield from self.hidden
+        yield from self._of_groups(link)
+        yield from self.rights
+        yield from self.settings
+        yield from of_plan(self.plan)
+
+    def _of_groups(self, link: MirrorLink) -> Differences:
+        found = Differences(OFFSETS)
+        if not link.syncs_groups:
+            found.add("The link copies no offsets of groups.")
+            return found
+        found.add(
+            f"the offsets of {{}} are not copied: {lacks_right('Describe', 'these groups')}",
+            *self.forbidden_groups,
+            severity=PROBLEM,
+            remedy=f"or use {excluding_groups(link, sorted(self.forbidden_groups))}",
+        )
+        found.add(
+            "These groups have read here, and keep offsets that differ from the source's: {}.",
+            *self.kept_groups,
+            severity=WARNING,
+            remedy="Unless their consumers have moved, run "
+            f"{deleting_groups(sorted(self.kept_groups))} here.",
+        )
+        found.add(
+            "These groups have offsets here that the link excludes, or that the source lacks: {}.",
+            *(self.extra_groups - self.kept_groups),
+            remedy="Delete a group here if it must not continue from them.",
+        )
+        found.add(
+            "The link excludes the groups {}. Their offsets here are missing or outdated.",
+            *link.excluded_groups,
+        )
+        return found
+
+
+def skipped_topics(link: MirrorLink, plan: TopicPlan, schemas_topic: str) -> Iterator[Difference]:
+    by_reason = defaultdict(list)
+    for name, reason in sorted(plan.skipped.items()):
+        by_reason[reason].append(name)
+    for reason, names in by_reason.items():
+        kind, option = TOPICS, excluding_topics(link, names)
+        if names == [schemas_topic]:
+            kind, option = SCHEMAS, with_option(link, "--no-schemas")
+        yield Difference(
+            kind=kind,
+            severity=PROBLEM,
+            text=f"cannot copy {named('topic', names)}: {reason}",
+            remedy=f"or use {option}",
+            names=tuple(names[:NAMES_MAX]),
+        )
+
+
+def of_plan(plan: TopicPlan) -> Iterator[Difference]:
+    yield from plan.unpaired
+    yield from as_notes(SETTINGS, plan.notes.sentences())

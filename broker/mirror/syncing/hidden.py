@@ -1,0 +1,47 @@
+"""Finds out whether a source hides topics or groups. A listing omits them without an error."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from broker.mirror.differences import Differences, as_notes
+from broker.mirror.source import lacks_right
+from broker.mirror.syncing.source_groups import note_hidden_groups
+from controller.metadata.mirror_state import MirrorLink
+from ottla.client.administration.hidden import hides
+from ottla.client.configs import ResourceKind
+from ottla.client.connections.cluster import Cluster
+from ottla.core.configs.topic_configs import DELETION_PROTECTION
+from ottla.core.extensions.hidden import Listing
+from ottla.core.mirror import OFFSETS, PROBLEM, TOPICS, Difference
+from ottla.protocol.api import ApiKey
+from ottla.protocol.messages.describe_configs_request import (
+    DescribeConfigsRequest,
+    DescribeConfigsResource,
+)
+from ottla.protocol.messages.describe_configs_response import DescribeConfigsResponse
+
+
+def find_hidden(cluster: Cluster, link: MirrorLink, topics: Sequence[str]) -> list[Difference]:
+    """`topics` are some that the source has."""
+    found = Differences(TOPICS)
+    has_wildcard = any(not {*one}.isdisjoint("*?[") for one in link.topics or ["*"])
+    if has_wildcard and _is_ottla(cluster, topics) and hides(cluster.control(), Listing.TOPICS):
+        reason = lacks_right("Describe", "some topics")
+        if link.excluded_topics or {*link.topics} - {"*"}:
+            found.add(f"Topics that match the patterns may be hidden: {reason}.")
+        else:
+            text = f"topics may be missing: {reason}, or select topics with --topic"
+            found.add(text, severity=PROBLEM)
+    return [*found, *as_notes(OFFSETS, note_hidden_groups(cluster) if link.syncs_groups else ())]
+
+
+def _is_ottla(cluster: Cluster, topics: Sequence[str]) -> bool:
+    """Kafka would log an error for each question about hidden topics."""
+    asked = [
+        DescribeConfigsResource(ResourceKind.TOPIC, name, [DELETION_PROTECTION])
+        for name in topics[:10]
+    ]
+    request = DescribeConfigsRequest(asked)
+    results = cluster.ask(ApiKey.DESCRIBE_CONFIGS, request, DescribeConfigsResponse).results
+    return any(one.name == DELETION_PROTECTION for topic in results for one in topic.configs)

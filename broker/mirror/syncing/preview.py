@@ -1,0 +1,95 @@
+"""Compares both clusters without changing anything: for `create`, `update` and `verify`."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Collection
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING
+
+from broker.archive.notes import listed
+from broker.mirror.source import Source, lacks_right
+from broker.mirror.syncing.client_settings import ClientSettings
+from broker.mirror.syncing.findings import of_plan
+from broker.mirror.syncing.hidden import find_hidden
+from broker.mirror.syncing.rights import sync_rights
+from broker.mirror.syncing.scope import Scope
+from broker.mirror.syncing.source_groups import read_groups
+from broker.mirror.syncing.topics import TopicSync, mirroring, unreadable
+from controller.metadata.mirror_state import MirrorLink
+from ottla.client.connections.cluster import Cluster
+from ottla.client.errors import ConnectionLostError, sentence
+from ottla.core.errors import ProtocolError
+from ottla.core.mirror import OFFSETS, PROBLEM, RIGHTS, SETTINGS, Difference
+from ottla.core.slicing import run_coroutine
+
+if TYPE_CHECKING:
+    from broker.mirror.context import MirrorContext
+
+
+@dataclass(frozen=True, slots=True)
+class Preview:
+    cluster_id: str
+    topics: list[str]
+    """Those that the link copies."""
+    skipped: dict[str, str]
+    """Why it does not copy other selected topics."""
+    notes: list[str]
+
+
+async def check_source(context: MirrorContext, link: MirrorLink) -> Preview:
+    """What a link would do, even if it is not stored. Raises SourceError."""
+    with contextlib.closing(Source(link)) as source:
+        return await run_coroutine(_preview(context, link, source))
+
+
+async def compare_clients(
+    context: MirrorContext, link: MirrorLink, source: Source, topics: Collection[str]
+) -> list[Difference]:
+    """Rights, quotas and the settings of groups, as if `topics` had copies. Raises SourceError."""
+    found = await source.call(find_hidden, link, [*topics])
+    group_ids: Collection[str] = ()
+    if link.syncs_groups:
+        groups = await source.call(read_groups, link.selects_group, {*topics}.__contains__)
+        found += [_fault(OFFSETS, one) for one in groups.faults[:1]]
+        group_ids = groups.offsets
+    scope = Scope.of(context, link, new_topics=topics, groups=group_ids)
+    try:
+        found += await sync_rights(context, link, source, scope, is_trial=True)
+    except ProtocolError as error:
+        found.append(_fault(RIGHTS, sentence(error)))
+    try:
+        found += await ClientSettings(context, link, scope, is_trial=True).sync(source)
+    except ProtocolError as error:
+        found.append(_fault(SETTINGS, sentence(error)))
+    return found
+
+
+def _fault(kind: str, reason: str) -> Difference:
+    return Difference(kind=kind, severity=PROBLEM, text=f"{kind} are not copied: {reason}")
+
+
+async def _preview(context: MirrorContext, link: MirrorLink, source: Source) -> Preview:
+    sync = TopicSync(context)
+    found = await sync.list_topics(link, source)
+    link = replace(link, source_cluster_id=found.cluster_id)
+    notes = await source.call(_check_brokers)
+    plan = await sync.plan(link, source, found)
+    names = sorted(
+        {one.name for one in plan.new} | mirroring(context, link.name).keys() & found.found.keys()
+    )
+    if forbidden := await source.call(unreadable, names):
+        notes.append(f"Records cannot be copied: {lacks_right('Read', listed(forbidden))}.")
+    if not found.found:
+        notes.append("The source has no topic on which the link's user has the right Describe.")
+    notes += map(str, [*of_plan(plan), *await compare_clients(context, link, source, names)])
+    return Preview(found.cluster_id, names, plan.skipped, notes)
+
+
+def _check_brokers(cluster: Cluster) -> list[str]:
+    """A bootstrap address may work while the advertised ones do not."""
+    try:
+        cluster.for_brokers(sorted(cluster.brokers), cluster.connection)
+    except ConnectionLostError as error:
+        return [f"At the source, {error}. Check its advertised.listeners."]
+    return []

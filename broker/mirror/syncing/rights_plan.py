@@ -1,0 +1,320 @@
+"""Decides which access control entries make the rights on mirrored resources equal. Pure.
+
+The plan compares the two clusters as they are. It does not matter who added an entry.
+
+    entry                                          what happens
+    on the cluster, on users or on tokens          local
+    of an administrator here, or the link's user   local
+    denies Write on topics to everybody            local: it stops a cluster for the switch
+    on other topics, or on a copy set aside        local
+    a pattern on mirrored and other topics         split into one entry for each topic
+    on groups, transactional ids or subjects       equal, unless a local application may need it
+    any other that the link selects                equal
+
+A denial is never split or removed if that would allow what the source does not allow. Whatever
+stays different is reported.
+"""
+
+from __future__ import annotations
+
+import bisect
+import re
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from typing import Final
+
+from broker.mirror.differences import Differences, with_option
+from broker.mirror.syncing.scope import Scope, is_aside
+from controller.metadata.mirror_state import MirrorLink
+from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.security.acls import (
+    GROUP_PREFIX,
+    WILDCARD,
+    Acl,
+    AclPermission,
+    Operation,
+    PatternType,
+    ResourceType,
+)
+from ottla.core.security.authorization import EVERYONE
+
+ENTRIES_MAX: Final = 25_000
+_READING: Final = (Operation.READ, Operation.DESCRIBE, Operation.DESCRIBE_CONFIGS)
+_LOCAL: Final = "Administrators and the link's user keep their own rights, which differ: {}."
+_FROZEN: Final = "These rights differ from the source's, and stay after a promotion: {}."
+
+
+@dataclass(frozen=True, slots=True)
+class RightsPlan:
+    added: Collection[Acl]
+    removed: Collection[Acl]
+    principals: Collection[str]
+    """Those whose rights are copied."""
+
+    def steps(self) -> Iterator[tuple[bool, list[Acl]]]:
+        """Whether to add, and the entries. No state allows what both old and new entries forbid."""
+        for adds, is_denial in ((True, True), (True, False), (False, False), (False, True)):
+            entries = self.added if adds else self.removed
+            if some := [one for one in entries if _denies(one) == is_denial]:
+                yield adds, some
+
+
+def plan_rights(
+    link: MirrorLink, theirs: Iterable[Acl], ours: Iterable[Acl], scope: Scope, found: Differences
+) -> RightsPlan:
+    """Raises POLICY_VIOLATION if there are too many entries."""
+    return _Planner(link, {*theirs}, {*ours}, scope, found).plan()
+
+
+class _Planner:
+    def __init__(
+        self, link: MirrorLink, theirs: set[Acl], ours: set[Acl], scope: Scope, found: Differences
+    ) -> None:
+        self._link = link
+        self._theirs = theirs
+        self._ours = ours
+        self._scope = scope
+        self._found = found
+        self._user = f"User:{link.security.user}"
+        administrators = {one.principal for one in ours if _administers(one)} - {EVERYONE}
+        self._local = administrators | {self._user}
+        self._applications = {
+            one.principal
+            for one in ours - theirs
+            if not _denies(one) and covered(one, scope.served)
+        }
+        """The principals that this cluster's administrator has allowed to use other topics."""
+
+    def plan(self) -> RightsPlan:
+        wanted = self._copies()
+        added = {one for one in wanted - self._ours if self._may_change(one)}
+        extra = filter(self._is_followed, self._ours - wanted - self._theirs)
+        removed = {one for one in extra if self._may_change(one) and self._may_remove(one)}
+        for acl in removed:
+            added.update(literal(acl, name) for name in covered(acl, self._scope.others))
+            self._check_count(added)
+        after = (self._ours | added) - removed
+        removed -= self._needed_denials(
+            removed, after - wanted - self._theirs, self._theirs - after
+        )
+        added |= self._first_rights_of_user()
+        self._report_local(added)
+        return RightsPlan(added - self._ours, removed, {one.principal for one in wanted})
+
+    def _is_local(self, acl: Acl) -> bool:
+        return acl.principal in self._local or stops_all_writes(acl)
+
+    def _is_selected(self, acl: Acl) -> bool:
+        if covered(acl, self._scope.mirrored):
+            return True
+        if acl.resource is ResourceType.TOPIC and is_aside(acl.name):
+            return False
+        return not covered(acl, self._scope.others) and _selects(self._link, acl)
+
+    def _is_followed(self, acl: Acl) -> bool:
+        return not self._is_local(acl) and self._is_selected(acl)
+
+    def _copies(self) -> set[Acl]:
+        scope, wanted = self._scope, set[Acl]()
+        for acl in filter(self._is_followed, self._theirs):
+            if acl in self._ours or not covered(acl, scope.others):
+                wanted.add(acl)
+            else:
+                wanted.update(literal(acl, name) for name in covered(acl, scope.mirrored))
+                self._found.add(
+                    "These patterns of rights also cover topics that are not mirrored, so they are "
+                    "copied for each mirrored topic alone: {}.",
+                    f"{_prefix(acl)}* for {acl.principal}",
+                    remedy="Add them here if they must cover the topics created after a switch.",
+                )
+            self._check_count(wanted)
+        patterns = {(one.resource, _prefix(one)) for one in wanted if not _denies(one)}
+        topics = (one for one in wanted if one.resource is ResourceType.TOPIC and not _denies(one))
+        names = sorted({one.name for one in topics if _prefix(one) is None})
+        for acl in self._theirs - wanted:
+            if _denies(acl) and not self._is_local(acl):
+                parts = [*_within(acl, patterns), *(literal(acl, n) for n in covered(acl, names))]
+                wanted.update(one for one in parts if not covered(one, scope.others))
+                self._check_count(wanted)
+        return wanted
+
+    def _may_change(self, acl: Acl) -> bool:
+        """The applications of a promoted topic may use any group or transactional id."""
+        if self._scope.has_promoted and acl.resource is not ResourceType.TOPIC:
+            self._found.add(_FROZEN, acl.principal)
+            return False
+        return True
+
+    def _may_remove(self, acl: Acl) -> bool:
+        scope = self._scope
+        if covered(acl, scope.mirrored):
+            is_needed = _denies(acl) and bool(covered(acl, scope.others))
+        elif (
+            acl.resource is ResourceType.GROUP and _prefix(acl) is None and acl.name in scope.groups
+        ):
+            is_needed = self._is_of_other_link(acl)
+        else:
+            is_used = acl.resource is not ResourceType.TOPIC and acl.principal in self._applications
+            is_needed = is_used or self._is_of_other_link(acl)
+        if is_needed:
+            self._found.add(
+                "The source lacks these rights or denials. They stay, since other topics or links "
+                "of this cluster may need them: {}.",
+                str(acl),
+                remedy="Remove those that are not needed.",
+            )
+        return not is_needed
+
+    def _is_of_other_link(self, acl: Acl) -> bool:
+        """Two links would otherwise add and remove the entry in turn."""
+        source_id = self._link.source_cluster_id
+        return any(
+            link.syncs_rights and link.source_cluster_id != source_id and _selects(link, acl)
+            for link in self._scope.other_links
+        )
+
+    def _needed_denials(self, removed: set[Acl], own: set[Acl], missing: set[Acl]) -> set[Acl]:
+        """Those that limit one of the `own` rights, or may stand in for a `missing` denial."""
+        rights = [one for one in own if not _denies(one) and not self._is_local(one)]
+        split = [one for one in missing if _denies(one) and not self._is_local(one)]
+        needed = set()
+        for denial in filter(_denies, removed):
+            is_replaced = _prefix(denial) is None and covered(denial, self._scope.mirrored)
+            if any(_limits(denial, one) for one in (rights if is_replaced else rights + split)):
+                needed.add(denial)
+        self._found.add(
+            "The source lacks these denials. They stay, since they limit local rights: {}.",
+            *map(str, needed),
+        )
+        return needed
+
+    def _first_rights_of_user(self) -> set[Acl]:
+        """A link's user without rights here receives those that a reversed link needs."""
+        here = [one for one in self._ours if one.principal == self._user and self._is_selected(one)]
+        there = [one for one in self._theirs if one.principal == self._user]
+        if here or self._link.generation or self._scope.has_promoted or any(map(_denies, there)):
+            return set()
+        reading = (one for one in there if one.operation in _READING and self._is_selected(one))
+        return {one for one in reading if not covered(one, self._scope.others)}
+
+    def _report_local(self, added: set[Acl]) -> None:
+        found = self._found
+        for acl in self._theirs ^ (self._ours | added):
+            if acl.resource is ResourceType.CLUSTER:
+                if acl.principal != self._user:
+                    found.add("Rights on the cluster itself are not copied: {}.", acl.principal)
+            elif not self._is_local(acl) or not self._is_selected(acl):
+                continue
+            elif not stops_all_writes(acl):
+                found.add(_LOCAL, acl.principal)
+            elif acl in self._theirs:
+                found.add("The source denies Write to all users. That is not copied: {}.", acl.name)
+            else:
+                found.add("Only this cluster denies Write to all users: {}.", acl.name)
+
+    def _check_count(self, entries: Collection[Acl]) -> None:
+        if len(entries) > ENTRIES_MAX:
+            raise ProtocolError(
+                ErrorCode.POLICY_VIOLATION,
+                f"a link copies at most {ENTRIES_MAX:,} entries; use "
+                f"{with_option(self._link, '--no-rights')}, and copy them with 'ottla export' and "
+                "'ottla apply'",
+            )
+
+
+def denied_to_all(acls: Iterable[Acl], topics: Sequence[str]) -> list[str]:
+    """Those of the sorted `topics` to which nobody may write, as during a switch."""
+    return sorted({name for one in filter(stops_all_writes, acls) for name in covered(one, topics)})
+
+
+def denials_for_aside(acls: Iterable[Acl], name: str, aside_name: str) -> list[Acl]:
+    """Without them, a wildcard would open the renamed topic to those who may not use it."""
+    denials = (one for one in acls if _denies(one) and not stops_all_writes(one))
+    lost = (one for one in denials if covered(one, [name]) and not covered(one, [aside_name]))
+    return [*{literal(one, aside_name) for one in lost}]
+
+
+def stops_all_writes(acl: Acl) -> bool:
+    is_for_all = (acl.principal, acl.host) == (EVERYONE, WILDCARD)
+    is_writing = (acl.resource, acl.operation) == (ResourceType.TOPIC, Operation.WRITE)
+    return _denies(acl) and is_for_all and is_writing
+
+
+def covered(acl: Acl, topics: Sequence[str]) -> Sequence[str]:
+    """Those of the sorted `topics` to which the entry applies."""
+    if acl.resource is not ResourceType.TOPIC:
+        return ()
+    prefix = _prefix(acl)
+    first, last = (acl.name, acl.name) if prefix is None else (prefix, prefix + "\x7f")
+    return topics[bisect.bisect_left(topics, first) : bisect.bisect_right(topics, last)]
+
+
+def literal(acl: Acl, name: str) -> Acl:
+    return replace(acl, pattern=PatternType.LITERAL, name=name)
+
+
+def _denies(acl: Acl) -> bool:
+    return acl.permission is AclPermission.DENY
+
+
+def _administers(acl: Acl) -> bool:
+    may_alter = acl.operation in (Operation.ALTER, Operation.ALL)
+    return acl.resource is ResourceType.CLUSTER and may_alter and not _denies(acl)
+
+
+def _prefix(acl: Acl) -> str | None:
+    """None if the entry names one resource."""
+    if acl.pattern is PatternType.PREFIXED:
+        return acl.name
+    return "" if acl.name == WILDCARD else None
+
+
+def _selects(link: MirrorLink, acl: Acl) -> bool:
+    """Whether the entry may apply to a name that the link's patterns select."""
+    if acl.resource is ResourceType.TOPIC:
+        selects, included, excluded = link.selects_topic, link.topics, link.excluded_topics
+    elif acl.resource is ResourceType.GROUP:
+        selects, included, excluded = link.selects_group, link.groups, link.excluded_groups
+    else:
+        is_on_subjects = acl.resource is ResourceType.SUBJECT and link.syncs_schemas
+        return is_on_subjects or acl.resource is ResourceType.TRANSACTIONAL_ID
+    if (prefix := _prefix(acl)) is None:
+        return selects(acl.name)
+    if any(one == f"{_head(one)}*" and prefix.startswith(_head(one)) for one in excluded):
+        return False
+    return any(
+        _head(one).startswith(prefix) or (one != _head(one) and prefix.startswith(_head(one)))
+        for one in included or [WILDCARD]
+    )
+
+
+def _head(pattern: str) -> str:
+    return re.split(r"[*?\[]", pattern)[0]
+
+
+def _within(denial: Acl, patterns: Collection[tuple[ResourceType, str | None]]) -> list[Acl]:
+    """The parts of a denial that the patterns cover. Principals may overlap through groups."""
+    own = _prefix(denial)
+    name = denial.name if own is None else own
+    parts = [
+        replace(denial, pattern=PatternType.PREFIXED, name=prefix)
+        for resource, prefix in (() if own is None else patterns)
+        if resource is denial.resource and prefix and prefix.startswith(name)
+    ]
+    if any((denial.resource, name[:length]) in patterns for length in range(len(name) + 1)):
+        parts.append(denial)
+    return parts
+
+
+def _limits(denial: Acl, right: Acl) -> bool:
+    """Whether both may apply to one client and one resource."""
+    principals = {denial.principal, right.principal}
+    are_many = any(one == EVERYONE or one.startswith(GROUP_PREFIX) for one in principals)
+    if denial.resource is not right.resource or (len(principals) > 1 and not are_many):
+        return False
+    return _includes(denial, right) or _includes(right, denial)
+
+
+def _includes(wide: Acl, narrow: Acl) -> bool:
+    prefix = _prefix(wide)
+    return wide.name == narrow.name if prefix is None else narrow.name.startswith(prefix)

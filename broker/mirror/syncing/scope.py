@@ -1,0 +1,78 @@
+"""What belongs to a link in this cluster, and what is the cluster's own. Pure."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final
+
+from controller.metadata.mirror_state import MirrorLink, MirrorState
+from controller.metadata.state import INTERNAL_TOPICS
+from ottla.core.errors import ErrorCode, ProtocolError
+
+if TYPE_CHECKING:
+    from broker.mirror.context import MirrorContext
+
+LEFT_BEHIND: Final = "reversal.left"
+"""A note of a topic that was promoted before the latest reversal, and is not followed since."""
+_ASIDE: Final = re.compile(r"^diverged-(\d+\.|\d*$)|\.stopped-([0-9a-f]{8})?$")
+
+
+def is_aside(name: str) -> bool:
+    """Whether `--set-aside` or `--copy-anew` gives such a name, or it is a prefix only of those."""
+    return _ASIDE.search(name) is not None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Scope:
+    """The lists have sorted names of topics. A copy that is set aside is in none of them."""
+
+    mirrored: Sequence[str]
+    others: Sequence[str] = ()
+    served: Sequence[str] = ()
+    """Those of `others` that applications use: not the audit log or the schemas."""
+    groups: Collection[str] = ()
+    """Those with offsets in mirrored topics at the source."""
+    other_links: Sequence[MirrorLink] = ()
+    """Those that still follow their sources."""
+    has_promoted: bool = False
+
+    @property
+    def is_shared(self) -> bool:
+        """Whether the cluster is more than a copy of the link's source."""
+        return bool(self.served or self.other_links)
+
+    @classmethod
+    def of(
+        cls,
+        context: MirrorContext,
+        link: MirrorLink,
+        *,
+        new_topics: Collection[str] = (),
+        groups: Collection[str] = (),
+    ) -> Scope:
+        state = context.state
+        states = {state.topics[t.topic_id].name: t.state for t in state.topics_of_link(link.name)}
+        mirrored = {name for name, one in states.items() if one is not MirrorState.PROMOTED}
+        mirrored.update(name for name in new_topics if name not in state.topic_ids)
+        names = state.topic_ids.keys() - mirrored - {*INTERNAL_TOPICS}
+        others = sorted(name for name in names if not is_aside(name))
+        own = context.audit_topic, context.schemas_topic
+        links = state.mirror_links.values()
+        return cls(
+            mirrored=sorted(mirrored),
+            others=others,
+            served=[name for name in others if name not in own],
+            groups=groups,
+            other_links=[one for one in links if one.name != link.name and not one.is_promoted],
+            has_promoted=any(
+                one.state is MirrorState.PROMOTED and LEFT_BEHIND not in one.notes
+                for one in state.topics_of_link(link.name)
+            ),
+        )
+
+    def check_current(self, context: MirrorContext, link: MirrorLink) -> None:
+        """A round must not write after a switch that has overtaken it. REQUEST_TIMED_OUT."""
+        if context.link(link.name).is_promoted or Scope.of(context, link).others != self.others:
+            raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, "the topics have just changed here")
