@@ -12,6 +12,7 @@ import obstore
 from obstore.exceptions import NotFoundError
 
 from storage.archive.cloud_clients import Client, create_client
+from storage.archive.layout import may_be_object
 from storage.archive.store import Listed, MissingObject, StoreError
 from storage.archive.urls import Bucket, check_key
 from storage.vfs import Buffer
@@ -41,6 +42,12 @@ _MAY_EXIST: Final = ("400", "403", "405", "409", "412", "429")
 """The statuses with which servers refuse to overwrite an object."""
 _NO_BULK: Final = ("400", "404", "405", "501")
 _NO_BUCKET: Final = ("NoSuchBucket", "ContainerNotFound")
+_COLD: Final = {
+    "InvalidObjectState": "restore it ('aws s3api restore-object')",
+    "BlobArchived": "move it to the tier Hot, Cool or Cold ('az storage blob set-tier')",
+    "BlobBeingRehydrated": "wait until its rehydration ends",
+}
+"""The remedies for an object in cold storage, by the error code. GCS serves every class at once."""
 _HINTS: Final = {
     "301": "check the region",
     "401": "check the credentials",
@@ -201,7 +208,31 @@ class CloudStore:
             if page is None:
                 return
             for found in page:
-                yield Listed(found["path"], found["size"])
+                listed = Listed(found["path"], found["size"])
+                if not await self._is_folder_marker(listed, prefix):
+                    yield listed
+
+    async def _is_folder_marker(self, listed: Listed, prefix: str) -> bool:
+        """Consoles and copying tools mark a folder with `NAME/`, `NAME_$folder$` or `NAME/.keep`.
+
+        obstore lists `NAME/` without its slash. An object of the archive that has lost its bytes
+        looks the same, and must stay in the list as evidence of damage.
+        """
+        key = listed.key
+        if not key or not key.startswith(prefix) or "/." in f"/{key}" or key.endswith("$folder$"):
+            return True
+        if listed.size:
+            return False
+        if not may_be_object(key):
+            return True
+        async with self._request(f"read {key}") as client:
+            try:
+                await obstore.head_async(client, key)
+            except Exception as error:
+                if _is_missing(error):
+                    return True
+                raise
+        return False
 
     @contextlib.asynccontextmanager
     async def _request(
@@ -226,7 +257,7 @@ class CloudStore:
             cause = str(error)
         except Exception as error:  # obstore raises its own errors, OSError and ValueError
             cause, status, code = _cause(error), _status(error), _code(error)
-            if status in ("400", "401", "403"):
+            if status in ("400", "401", "403") and code not in _COLD:
                 self._clients.clear()  # a file may have newer credentials
         message = f"cannot {action} in the archive {self.url}: {cause}"
         raise _Failure(message, status, code) from None
@@ -259,6 +290,11 @@ def _cause(error: Exception) -> str:
     text, status, code = str(error), _status(error), _code(error)
     if _IDENTITY.search(text):
         return "no credentials are set, and the machine has no identity"
+    if code in _COLD:
+        return (
+            f"the object is in cold storage ({code}); {_COLD[code]}, and exempt the archive from "
+            "the bucket's rule that moves objects there"
+        )
     if status or code:
         said = " ".join(filter(None, (status, code)))
         hint = _HINTS.get("403" if code == "AccessDenied" else status or "")

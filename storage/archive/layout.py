@@ -66,6 +66,15 @@ def owner_of(key: str) -> str:
     return key.partition("/")[0]
 
 
+def may_be_object(key: str) -> bool:
+    """Whether a key is directly in one of the archive's folders."""
+    match key.split("/"):
+        case ["clusters", _] | [_, "data" | "manifests" | "heads" | "pins", _]:
+            return True
+        case _:
+            return False
+
+
 def generation_of(key: str) -> int | None:
     """The generation of a data object, a manifest or a head. None for any other key."""
     _, _, rest = key.partition("/")

@@ -406,3 +406,61 @@ async def test_a_machine_without_an_identity_is_not_a_missing_bucket(server, sch
     url = f"{server.endpoint}/metadata/identity/oauth2/token"
     with pytest.raises(StoreError, match="the machine has no identity"):
         await server.store(scheme, **NO_KEYS, AZURE_MSI_ENDPOINT=url).get(KEY)
+
+
+def listing(scheme, sizes):
+    if scheme == "az":
+        whole = "<EnumerationResults><Blobs>{}</Blobs></EnumerationResults>"
+        row = (
+            "<Blob><Name>prefix/{}</Name><Properties><Content-Length>{}</Content-Length>"
+            "<Last-Modified>Thu, 01 Jan 2026 00:00:00 GMT</Last-Modified>"
+            "<Content-Type>text/plain</Content-Type></Properties></Blob>"
+        )
+    else:
+        whole = "<ListBucketResult>{}</ListBucketResult>"
+        row = (
+            "<Contents><Key>prefix/{}</Key><Size>{}</Size>"
+            "<LastModified>2026-01-01T00:00:00Z</LastModified></Contents>"
+        )
+    return 200, whole.format("".join(row.format(*one) for one in sizes.items())).encode()
+
+
+@pytest.mark.parametrize("scheme", ["s3", "gs", "az"])
+@pytest.mark.parametrize("prefix", ["", "id/", "id/pins/", "clusters/"])
+@in_loop
+async def test_folder_markers_are_not_listed(server, scheme, prefix):
+    """apache/arrow-rs-object-store 511, ray-project/kuberay 5236, marmos91/cubbit-ds3-drive 165."""
+    objects = {"clusters/id": 5, "id/pins/one": 5}
+    markers = ["", "clusters/", "id/", "id/data", "id/pins/", "id/pins_$folder$", "id/pins/.keep"]
+    sizes = dict.fromkeys(markers, 0) | {prefix: 1, "clusters/.DS_Store": 9} | objects
+    below = {key: size for key, size in sizes.items() if key.startswith(prefix)}
+    server.responses = [listing(scheme, below)]
+    found = {one.key async for one in server.store(scheme).list(prefix)}
+    assert found == objects.keys() & below.keys()
+    assert len(server.requests) == 1
+
+
+@pytest.mark.parametrize("scheme", ["s3", "gs", "az"])
+@in_loop
+async def test_an_emptied_object_is_listed_but_a_folder_beside_it_is_not(server, scheme):
+    """atlanhq/application-sdk 1622."""
+    sizes = {"id/pins/emptied": 0, "id/pins/folder/": 0}
+    server.responses = [listing(scheme, sizes), (200, b""), (404, b"")]
+    assert [one.key async for one in server.store(scheme).list("id/")] == ["id/pins/emptied"]
+
+
+@pytest.mark.parametrize(
+    ("scheme", "status", "code", "remedy"),
+    [
+        ("s3", 403, "InvalidObjectState", "restore-object"),
+        ("az", 409, "BlobArchived", "set-tier"),
+        ("az", 409, "BlobBeingRehydrated", "wait"),
+    ],
+)
+@in_loop
+async def test_an_object_in_cold_storage_is_no_damage(server, scheme, status, code, remedy):
+    """Yelp/mrjob 1887, e2b-dev/infra 3138."""
+    server.responses = [refusal(status, code)]
+    with pytest.raises(StoreError, match=f"{KEY} .* cold storage .*{remedy}") as raised:
+        await server.store(scheme).get(KEY, 1, 5)
+    assert "credentials" not in str(raised.value)
