@@ -58,6 +58,12 @@ class Exchange:
         self._kept: list[Response] | None = None
         """Receives the response during `post_to`."""
 
+    def close(self) -> None:
+        """Free the request's records. A client that is kept for later still refers to `self`."""
+        self.request = msgspec.structs.replace(self.request, body=b"")
+        self._arrived = queue.SimpleQueue()
+        self._replies.clear()
+
     @property
     def is_idle(self) -> bool:
         """Whether every call has ended well, so that no connection of a client awaits a reply."""
@@ -140,6 +146,7 @@ class Exchange:
             for piece in body:
                 self._has_begun = True
                 self.call(Respond(response.status, headers, piece, has_more=True))
+                del piece  # the next one may take long
             body = b""
         self._send(frame_of(self._request_id, 0, Respond(response.status, headers, body, False)))
 

@@ -16,6 +16,7 @@ from typing import Final
 import msgspec
 
 from broker.common.fair_share import owner_of
+from broker.common.memory_use import process_bytes
 from broker.http.routes import CONSOLE, is_registry
 from broker.http.site import messages
 from broker.http.site.messages import LENGTH_BYTES, Cancel, Reply, Request, Settings, frame_of
@@ -40,6 +41,8 @@ about eight calls. More threads would prolong a burst, and make their attempts t
 _WRITING: Final = ("/records", "/batches")
 SWITCH_SECONDS: Final = 0.001
 """How long a search keeps the interpreter's lock from a request that has received a reply."""
+GARBAGE_BYTES_MAX: Final = 16 * 1024 * 1024
+"""If the process has grown by this much, the end of a request starts a garbage collection."""
 _NICENESS: Final = 5
 _DECODER: Final = msgspec.msgpack.Decoder(tuple[int, int, messages.FromNode])
 
@@ -52,6 +55,8 @@ class Server:
         self._frames = node.makefile("rb")
         self._sending = threading.Lock()
         self._exchanges: dict[int, Exchange] = {}
+        self._least_bytes = 0
+        """The least memory of the process since the last collection."""
         settings = self._receive()[2]
         assert isinstance(settings, Settings)
         writer = Writer()
@@ -67,8 +72,8 @@ class Server:
             if isinstance(message, Request):
                 self._exchanges[request_id] = Exchange(request_id, message, self._send)
                 owner = owner_of(message.principal, message.host)
-                writes = message.method == "POST" and message.path.endswith(_WRITING)
-                (writers if writes else threads).submit(owner, partial(self._serve, request_id))
+                pool = writers if _writes(message) else threads
+                pool.submit(owner, partial(self._serve, request_id))
             elif (exchange := self._exchanges.get(request_id)) is not None:
                 exchange.on_reply(call_id, message if isinstance(message, Reply) else None)
             if isinstance(message, Cancel):
@@ -102,6 +107,23 @@ class Server:
                 exchange.respond(problem_response(failure))
             finally:
                 del self._exchanges[request_id]
+                exchange.close()
+        if not _writes(request):
+            self._collect_if_grown()
+
+    def _collect_if_grown(self) -> None:
+        """Templates and readers leave records in reference cycles. Python starts a collection by
+        the number of objects, whatever their size."""
+        used_bytes = process_bytes(os.getpid())
+        if used_bytes > self._least_bytes + GARBAGE_BYTES_MAX:
+            gc.collect()
+            self._least_bytes = process_bytes(os.getpid())
+        else:
+            self._least_bytes = min(self._least_bytes, used_bytes)
+
+
+def _writes(request: Request) -> bool:
+    return request.method == "POST" and request.path.endswith(_WRITING)
 
 
 def main(node_version: str) -> None:

@@ -29,9 +29,14 @@ START_SECONDS_MAX: Final = 120.0
 """The same until its first frame. On a busy machine, each start would otherwise be cut short."""
 FRAMES_PER_TURN: Final = 8
 _START: Final = "from broker.web.main import main; main(sys.argv[1])"
-_ALLOCATOR: Final = {"MALLOC_MMAP_THRESHOLD_": "4194304", "MALLOC_TRIM_THRESHOLD_": "8388608"}
-"""Without them, glibc returns the buffers of each fetch to the kernel. The page faults of the next
-fetch then take a third of a search's time."""
+_ALLOCATOR: Final = {
+    "MALLOC_MMAP_THRESHOLD_": "4194304",
+    "MALLOC_TRIM_THRESHOLD_": "8388608",
+    "MALLOC_ARENA_MAX": "2",
+}
+"""Without the thresholds, glibc returns the buffers of each fetch to the kernel. The page faults of
+the next fetch then take a third of a search's time. Each arena keeps that much freed memory, and
+by default the threads get eight arenas for each core."""
 _DECODER: Final = msgspec.msgpack.Decoder(tuple[int, int, messages.FromWeb])
 
 Inbox = asyncio.Queue[tuple[int, Any] | None]

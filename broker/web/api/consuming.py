@@ -172,6 +172,16 @@ def read(call: Call[Reading, None]) -> Records:
     )
 
 
+def _events(records: list[Record], cursor: dict[int, int]) -> list[bytes]:
+    """One event for each record. Advances `cursor`."""
+    events = []
+    for record in records:
+        cursor[record.partition] = record.offset + 1
+        data = msgspec.json.encode(record)
+        events.append(b"id: %b\ndata: %b\n\n" % (cursor_text(cursor).encode(), data))
+    return events
+
+
 def follow(call: Call[Following, None]) -> Iterator[bytes]:
     query, user = call.query, call.user
     session = _Session(call, call.headers.get("last-event-id") or query.start)
@@ -191,21 +201,17 @@ def follow(call: Call[Following, None]) -> Iterator[bytes]:
                 added = parse_partitions("", reader.topic, partitions, PARTITIONS_MAX)
                 reader.assign(dict.fromkeys(added, 0) | reader.cursor())
             cursor = reader.cursor()
-            records = session.take(limit, min(query.idle or 1, 1))
-            events = bytearray()
-            for record in records:
-                cursor[record.partition] = record.offset + 1
-                data = msgspec.json.encode(record)
-                events += b"id: %b\ndata: %b\n\n" % (cursor_text(cursor).encode(), data)
-            count += len(records)
+            events = _events(session.take(limit, min(query.idle or 1, 1)), cursor)
+            count += len(events)
             now = time.monotonic()
-            if records or reader.left:
+            if events or reader.left:
                 heard = now
             elif query.idle and now - heard >= query.idle:
                 return
-            if records or now - sent >= KEEP_ALIVE_SECONDS:
+            if events or now - sent >= KEEP_ALIVE_SECONDS:
                 progress = f"id: {cursor_text(reader.cursor())}" if session.filter else ":"
-                yield bytes(events) or f"{progress}\n\n".encode()
+                yield b"".join(events) or f"{progress}\n\n".encode()
+                del events  # a waiting stream keeps no record
                 sent = now
 
     return stream()

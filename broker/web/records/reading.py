@@ -73,6 +73,7 @@ class Reader(TopicLog):
 
     def assign(self, positions: Mapping[int, int]) -> None:
         """Begin to read at these offsets."""
+        self._fetcher.assign({})  # frees its batches
         self._fetching.close()
         self._fetching.stale = True
         self._fetcher = self._new_fetcher()

@@ -190,6 +190,8 @@ class Fetcher:
 
     def assign(self, starts: Mapping[TopicPartition, int]) -> None:
         """Replace the assignment; values are offsets or `OffsetSpec`s."""
+        for partition in self._partitions.values():
+            partition.records = None  # they refer to the partition, so only a collection frees them
         self._partitions = {key: _Partition(key, start) for key, start in starts.items()}
         self._error = None
 
