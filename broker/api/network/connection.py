@@ -34,7 +34,6 @@ from time import perf_counter_ns
 from typing import Any, Final, Protocol, cast
 
 from broker.api.handlers.spec import CloseConnection
-from broker.api.network import socket_buffers
 from broker.api.network.accounts import NodeAccount, OwnerAccount
 from broker.api.network.buffer_pool import BufferPool
 from broker.api.network.client_log import ClientLog
@@ -49,6 +48,7 @@ from broker.api.network.framing import (
 )
 from broker.api.network.limits import NetworkLimits
 from broker.api.network.mute import Mute
+from broker.api.network.socket_buffers import SocketBuffers, discard_at_close, queued_bytes
 from broker.api.network.transfer import ResponseWriter
 from broker.api.network.unsent import UnsentResponses
 from broker.api.security.principal_rules import PrincipalRules
@@ -100,6 +100,8 @@ class Host(Protocol):
     def account(self) -> NodeAccount: ...
     @property
     def unsent(self) -> UnsentResponses: ...
+    @property
+    def socket_buffers(self) -> SocketBuffers: ...
     @property
     def guests(self) -> NodeAccount:
         """The account of clients that have not authenticated."""
@@ -206,6 +208,7 @@ class Connection(asyncio.BufferedProtocol):
             transport.abort()
             return
         self._is_admitted = True
+        self._host.socket_buffers.add(transport)
         end_when_revoked(transport, self.abort)
         self._writer = ResponseWriter(
             self._loop,
@@ -291,6 +294,8 @@ class Connection(asyncio.BufferedProtocol):
                 self._frames.pending_bytes,
             )
         self._is_ending = True
+        if self._transport is not None:
+            self._host.socket_buffers.discard(self._transport)
         self._transport = None
         if self._writer is not None:
             self._writer.close()
@@ -338,19 +343,15 @@ class Connection(asyncio.BufferedProtocol):
             + self._slot_bytes
             + len(self._slots) * _SLOT_BYTES
             + self._writer.held_bytes
-            + socket_buffers.queued_bytes(self._transport)
+            + queued_bytes(self._transport)
         )
-
-    def limit_socket_buffers(self) -> None:
-        if self._transport is not None:
-            socket_buffers.fix_size(self._transport)
 
     def shed(self, reason: str) -> None:
         """Close at once, to free memory."""
         if self._transport is not None and self._writer is not None:
             self._log(f"closed: {reason}")
             self._writer.close()
-            socket_buffers.discard_at_close(self._transport)
+            discard_at_close(self._transport)
             self.abort()
 
     def maybe_expire(self, now_ms: int) -> None:
@@ -543,6 +544,11 @@ class Connection(asyncio.BufferedProtocol):
         if self._writer is not None:
             self._is_backed_up = self._writer.unsent_bytes > self._limits.unsent_bytes_max
             self._host.unsent.note(self, self._writer.held_bytes, has_sent=has_sent)
+            self._need_large_buffers()
+
+    def _need_large_buffers(self) -> None:
+        if self._transport is not None and not self._is_guest:
+            self._host.socket_buffers.note_need(self._transport)
 
     def _on_sent(self) -> None:
         self._note_unsent(has_sent=True)
@@ -598,6 +604,8 @@ class Connection(asyncio.BufferedProtocol):
         """Reserve memory for the rest of the frame in progress. False if the node has no capacity
         yet."""
         frames = self._frames
+        if frames.pending_bytes:
+            self._need_large_buffers()
         wanted = frames.bytes_wanted()
         if wanted:
             account = self._host.guests.of(self._session.host) if self._is_guest else self._account

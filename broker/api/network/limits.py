@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from typing import Final
 
 from broker.api.network.proxy_protocol import ProxySettings
 from ottla.core.configs.broker_configs import (
@@ -12,6 +13,9 @@ from ottla.core.configs.broker_configs import (
 )
 from ottla.core.errors import ConfigError
 from storage.setting_fields import run_time_setting, setting
+
+AUTOMATIC: Final = -1
+"""As the size of a socket buffer: the system grows the buffer as the connection needs."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,6 +43,22 @@ class NetworkLimits:
         minimum=1,
     )
     """A connection is idle while it receives no byte and has no request in flight."""
+    send_buffer_bytes: int = setting(
+        "socket.send.buffer.bytes",
+        AUTOMATIC,
+        "The send buffer (SO_SNDBUF) of a client's connection. With -1, the system grows it "
+        "as needed, which suits distant clients.",
+        minimum=AUTOMATIC,
+        maximum=2**31 - 1,
+    )
+    receive_buffer_bytes: int = setting(
+        "socket.receive.buffer.bytes",
+        AUTOMATIC,
+        "The receive buffer (SO_RCVBUF) of a client's connection. With -1, the system grows it "
+        "as needed, which suits distant clients.",
+        minimum=AUTOMATIC,
+        maximum=2**31 - 1,
+    )
     connections_max: int = run_time_setting(MAX_CONNECTIONS)
     connections_per_address_max: int = run_time_setting(MAX_CONNECTIONS_PER_IP)
     connections_by_host: str = run_time_setting(MAX_CONNECTIONS_PER_IP_OVERRIDES)
@@ -71,3 +91,8 @@ class NetworkLimits:
     def __post_init__(self) -> None:
         if (fault := MAX_CONNECTIONS_PER_IP_OVERRIDES.fault(self.connections_by_host)) is not None:
             raise ConfigError(fault)
+        if 0 in (self.send_buffer_bytes, self.receive_buffer_bytes):
+            raise ConfigError(
+                "socket.send.buffer.bytes and socket.receive.buffer.bytes cannot be 0; write -1 to "
+                "let the system choose"
+            )

@@ -18,7 +18,6 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
-from broker.api.network import socket_buffers
 from broker.api.network.acceptor import Acceptor, Handshake
 from broker.api.network.accounts import NodeAccount
 from broker.api.network.address_limits import AddressLimits
@@ -31,6 +30,7 @@ from broker.api.network.eviction import EvictionPolicy
 from broker.api.network.limits import NetworkLimits
 from broker.api.network.pending import contained
 from broker.api.network.proxy_protocol import Network
+from broker.api.network.socket_buffers import SocketBuffers
 from broker.api.network.unsent import UnsentResponses
 from broker.api.security.principal_rules import KEEP_NAMES, PrincipalRules
 from broker.api.security.sasl.authentication import SaslListener
@@ -126,6 +126,7 @@ class Server:
         self.ports: dict[str, int] = {}
         """The port of each bound listener, by its name."""
         self.unsent = UnsentResponses(budget)
+        self.socket_buffers = SocketBuffers(self.limits, budget, self.clock)
         self.fit_to_memory()
 
     @property
@@ -297,8 +298,6 @@ class Server:
         self._by_address[address] += 1
         self._eviction.add_guest(connection, address)
         self._open.add_guest(connection, address)
-        if len(self._connections) > budget.count_for(Use.SOCKETS, socket_buffers.GROWN_BYTES):
-            connection.limit_socket_buffers()
         delay_ms = self.connection_delay_ms(address)
         if delay_ms:
             self.refused += 1
@@ -416,6 +415,8 @@ class Server:
                 client_log=self.client_log,
             )
         )
+        for listening in self._servers[-1].sockets:
+            self.socket_buffers.prepare(listening)
 
     def _sweep_ms(self) -> float:
         shortest = min(self.limits.idle_ms_max, self.limits.partial_frame_ms_max)

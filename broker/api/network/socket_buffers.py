@@ -1,4 +1,8 @@
-"""The kernel's buffers of a connection, which count against a container's limit in cgroup v2."""
+"""The kernel's buffers of client connections. They count against a container's limit in cgroup v2.
+
+TCP carries at most one buffer in each round trip, so a distant client needs large ones. The memory
+limit may not allow them for all connections. They then belong to those that transfer much data.
+"""
 
 from __future__ import annotations
 
@@ -8,17 +12,118 @@ import fcntl
 import socket
 import struct
 import termios
+from collections import OrderedDict
 from typing import Final
+
+from broker.api.network.limits import AUTOMATIC, NetworkLimits
+from ottla.core.clock import Clock
+from ottla.core.system.operating_system import let_buffers_grow
+from storage.runtime.memory import MemoryBudget, Use
 
 GROWN_BYTES: Final = 4 * 1024 * 1024
 """About the size to which Linux grows the buffers of a busy connection."""
-FIXED_BYTES: Final = 100 * 1024
-"""Kafka's default for each direction. Linux doubles it."""
+SMALL_BYTES: Final = 100 * 1024
+"""Kafka's default for each direction. Linux doubles every size that a program sets."""
+KEPT_MS: Final = 2_000
+"""A connection keeps large buffers for at least this time after it has needed them."""
 
 
-def fix_size(transport: asyncio.BaseTransport) -> None:
-    for option in (socket.SO_SNDBUF, socket.SO_RCVBUF):
-        _set(transport, option, FIXED_BYTES)
+class SocketBuffers:
+    """Decides which connections have large buffers: those of the settings, or growing ones.
+
+    A new connection begins with large buffers if an idle one can yield them. Only Linux 5.14 and
+    later can let a buffer grow again once its size was set.
+    """
+
+    def __init__(self, limits: NetworkLimits, budget: MemoryBudget, clock: Clock) -> None:
+        self._budget = budget
+        self._clock = clock
+        self._sizes = {
+            socket.SO_SNDBUF: limits.send_buffer_bytes,
+            socket.SO_RCVBUF: limits.receive_buffer_bytes,
+        }
+        self._large_bytes = max(
+            GROWN_BYTES if size == AUTOMATIC else 2 * size for size in self._sizes.values()
+        )
+        self._unused: OrderedDict[asyncio.BaseTransport, None] = OrderedDict()
+        """Connections that have large buffers and have never needed them, the oldest first."""
+        self._needed_ms: OrderedDict[asyncio.BaseTransport, int] = OrderedDict()
+        """When each other connection with large buffers last needed them, the earliest first."""
+
+    def prepare(self, listening: socket.socket) -> None:
+        """Connections inherit the sizes, early enough for the window of TCP's handshake."""
+        for option, size in self._sizes.items():
+            if size != AUTOMATIC:
+                with contextlib.suppress(OSError):  # `size_warnings` reports it
+                    listening.setsockopt(socket.SOL_SOCKET, option, size)
+
+    def add(self, transport: asyncio.BaseTransport) -> None:
+        if self._find_memory():
+            self._unused[transport] = None
+        else:
+            self._shrink(transport)
+
+    def discard(self, transport: asyncio.BaseTransport) -> None:
+        self._unused.pop(transport, None)
+        self._needed_ms.pop(transport, None)
+
+    def note_need(self, transport: asyncio.BaseTransport) -> None:
+        """The connection transfers a request or a response in several pieces."""
+        if transport not in self._needed_ms and transport not in self._unused:
+            if not self._find_memory():
+                return
+            self._enlarge(transport)
+        self.discard(transport)
+        self._needed_ms[transport] = self._clock.now_ms()
+
+    def _find_memory(self) -> bool:
+        """Whether one more connection may have large buffers. An idle one may lose its own."""
+        count_max = self._budget.count_for(Use.SOCKETS, self._large_bytes)
+        while len(self._unused) + len(self._needed_ms) >= count_max:
+            oldest = next(iter(self._unused or self._needed_ms))
+            if not self._unused and self._clock.now_ms() - self._needed_ms[oldest] < KEPT_MS:
+                return False
+            if queued_bytes(oldest) > 2 * SMALL_BYTES:  # a smaller size would free nothing
+                self.note_need(oldest)
+            else:
+                self.discard(oldest)
+                self._shrink(oldest)
+        return True
+
+    def _shrink(self, transport: asyncio.BaseTransport) -> None:
+        for option, size in self._sizes.items():
+            if size == AUTOMATIC or size > SMALL_BYTES:
+                _set(transport, option, SMALL_BYTES)
+
+    def _enlarge(self, transport: asyncio.BaseTransport) -> None:
+        found = _socket_of(transport)
+        can_grow = found is not None and let_buffers_grow(found)
+        for option, size in self._sizes.items():
+            if size != AUTOMATIC:
+                _set(transport, option, size)
+            elif not can_grow:
+                _set(transport, option, GROWN_BYTES // 2)
+
+
+def size_warnings(limits: NetworkLimits) -> list[str]:
+    """Linux silently lowers a size to its own maximum, which is often 208 KiB."""
+    warnings = []
+    for direction, option, size, maximum in (
+        ("send", socket.SO_SNDBUF, limits.send_buffer_bytes, "net.core.wmem_max"),
+        ("receive", socket.SO_RCVBUF, limits.receive_buffer_bytes, "net.core.rmem_max"),
+    ):
+        if size == AUTOMATIC:
+            continue
+        with socket.socket() as probe:
+            with contextlib.suppress(OSError):
+                probe.setsockopt(socket.SOL_SOCKET, option, size)
+            granted = probe.getsockopt(socket.SOL_SOCKET, option)
+        if granted < size:
+            warnings.append(
+                f"socket.{direction}.buffer.bytes is {size}, but the system grants only {granted}; "
+                f"remove the setting, so that buffers grow as needed, or raise {maximum}"
+            )
+    return warnings
 
 
 def discard_at_close(transport: asyncio.BaseTransport) -> None:
@@ -29,14 +134,18 @@ def discard_at_close(transport: asyncio.BaseTransport) -> None:
 def queued_bytes(transport: asyncio.BaseTransport) -> int:
     """In both directions, as far as the system reports them."""
     total = 0
-    if (found := transport.get_extra_info("socket")) is not None:
+    if (found := _socket_of(transport)) is not None:
         with contextlib.suppress(OSError, ValueError):
             for request in (termios.FIONREAD, termios.TIOCOUTQ):
                 total += struct.unpack("i", fcntl.ioctl(found.fileno(), request, bytes(4)))[0]
     return total
 
 
+def _socket_of(transport: asyncio.BaseTransport) -> socket.socket | None:
+    return None if transport.is_closing() else transport.get_extra_info("socket")
+
+
 def _set(transport: asyncio.BaseTransport, option: int, value: int | bytes) -> None:
-    if not transport.is_closing() and (found := transport.get_extra_info("socket")) is not None:
+    if (found := _socket_of(transport)) is not None:
         with contextlib.suppress(OSError):
             found.setsockopt(socket.SOL_SOCKET, option, value)

@@ -10,6 +10,7 @@ from functools import partial
 
 from broker.api.network.proxy_protocol import TRUSTED_PROXIES
 from broker.api.network.settings import ClientListener
+from broker.api.network.socket_buffers import size_warnings
 from broker.api.security.sasl.issuers import check_tokens
 from broker.common.addresses import ListenerAddress, has_placeholder, is_loopback, is_wildcard
 from broker.common.internal.tls import check_node_tls
@@ -256,7 +257,7 @@ def _validate_client_listeners(settings: NodeSettings) -> list[str]:
     settings.client_tls.principal_rules()
     settings.access.super_principals()
     _check_listener_names(settings, bound)
-    warnings = []
+    warnings = size_warnings(settings.network)
     if "CONTROLLER" in bound:
         warnings.append(
             "listeners: clients are served on the listener CONTROLLER; if only controllers should "
@@ -299,7 +300,7 @@ def _validate_client_listener(
         if not tls.certificate or not tls.key:
             raise ConfigError(
                 f"listener {bound.name} uses {bound.security_protocol}: set "
-                "ssl.certificate.location and ssl.key.location to PEM files"
+                "ssl.certificate.location and ssl.key.location to PEM files, or to a key store"
             )
         if reads_files:
             _require_files("ssl", certificate=tls.certificate, key=tls.key, ca=tls.authority)

@@ -28,6 +28,8 @@ from storage.setting_fields import SettingSpec, environment_name
 
 ANY_CLUSTER_ID: Final = uuid_text(NIL_UUID)
 """Replaces a missing cluster.id, so that the other settings can be checked."""
+_STOCK_BUFFER_BYTES: Final = 102_400
+"""Kafka's example files set this size, so it is rarely an operator's choice."""
 _PLACEHOLDER: Final = re.compile(r"\$\{.*\}|\{\{.*\}\}")
 _PRINTABLE_NAME: Final = re.compile(r"port|[a-z]+(\.[\w-]+)+")
 """Any other name may be a line of a password or key whose backslash is missing."""
@@ -125,6 +127,9 @@ def _convert_special_values(draft: Draft) -> None:
         draft.refuse("log.retention.*: a time of 0 deletes every record; write -1 for no limit")
     if draft.number("queued.max.request.bytes", 1) <= 0:
         draft.drop("queued.max.request.bytes", "Ottla always limits the waiting requests")
+    for name in ("socket.send.buffer.bytes", "socket.receive.buffer.bytes"):
+        if draft.number(name, 0) == _STOCK_BUFFER_BYTES:
+            draft.drop(name, "Kafka's default would slow distant clients; buffers grow as needed")
     if "broker.heartbeat.interval.ms" in values:  # Ottla's default needs faster heartbeats
         values.setdefault("broker.session.timeout.ms", "9000")
     is_tiered = values.get("remote.log.storage.system.enable", "").lower() == "true"

@@ -20,7 +20,7 @@ import struct
 import sys
 import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from importlib import import_module
 from io import FileIO
 from pathlib import Path
@@ -49,6 +49,7 @@ LOCKS_FILE = Path("/proc/locks")
 _PROGRAM_SECONDS_MAX: Final = 10.0
 _PARENT_POLL_SECONDS: Final = 0.02
 _PR_SET_PDEATHSIG: Final = 1
+_SO_BUF_LOCK: Final = 72
 _SYNC_FILE_RANGE_WAIT_AFTER: Final = 4
 _SYNC_FILE_RANGE_WRITE: Final = 2
 DIRECT_BYTES: Final = 4_096
@@ -346,6 +347,32 @@ def _has_open(pid: int, found: os.stat_result) -> bool:
         return any(os.path.samestat(one.stat(), found) for one in os.scandir(f"/proc/{pid}/fd"))
     except OSError:  # it ended, or belongs to another user
         return False
+
+
+def let_buffers_grow(connected: socket.socket) -> bool:
+    """Undo the fixed sizes of SO_SNDBUF and SO_RCVBUF. False without Linux 5.14 or later."""
+    if hasattr(socket, "SO_MARK"):  # the option's number is valid only on Linux
+        with contextlib.suppress(OSError):
+            connected.setsockopt(socket.SOL_SOCKET, _SO_BUF_LOCK, 0)
+            return True
+    return False
+
+
+@contextlib.contextmanager
+def secret_file(data: bytes) -> Iterator[str]:
+    """The path of a temporary file that only this user can read. On Linux, it is on no disk."""
+    if hasattr(os, "memfd_create") and _has_process_folder():
+        with open(_os.memfd_create("secret"), "wb") as file:
+            file.write(data)
+            file.flush()
+            yield f"/proc/self/fd/{file.fileno()}"
+        return
+    import tempfile
+
+    with tempfile.TemporaryDirectory() as folder:
+        path = Path(folder, "secret")
+        path.write_bytes(data)
+        yield str(path)
 
 
 def boot_id() -> str | None:

@@ -18,6 +18,7 @@ from broker.api.network.client_log import ClientLog
 from broker.api.network.connection import Connection
 from broker.api.network.dispatch import Dispatcher
 from broker.api.network.limits import NetworkLimits
+from broker.api.network.socket_buffers import SocketBuffers
 from broker.api.network.unsent import UnsentResponses
 from broker.api.quotas.table import Client, QuotaKind
 from broker.api.security.authorizer import AllowAll
@@ -43,6 +44,7 @@ class FakeHost:
         self.guests = NodeAccount(limits.node_requests_max, limits.guest_bytes_max)
         self.unsent = UnsentResponses(MemoryBudget())
         self.clock = ManualClock()
+        self.socket_buffers = SocketBuffers(limits, MemoryBudget(), self.clock)
         self.executor = ThreadPoolExecutor(1)
         self.client_log = ClientLog(self.clock)
         self.refusal: str | None = None
