@@ -12,6 +12,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 from typing import Final, Generic, TypeAlias, TypeVar
 
+from broker.common.tls_files import converted_certificates, load_authorities, load_identity
 from ottla.core.errors import ConfigError
 
 logger = logging.getLogger(__name__)
@@ -27,7 +28,9 @@ Mark: TypeAlias = "tuple[int, ...] | None"
 
 
 def read_pem(setting_name: str, path: str) -> bytes:
-    """Return the bytes of a PEM file. If it cannot be read, ConfigError names the setting."""
+    """Return the bytes of a PEM file, or a store's certificates. ConfigError names the setting."""
+    if (converted := converted_certificates(path)) is not None:
+        return converted.encode()
     try:
         return Path(path).read_bytes().replace(codecs.BOM_UTF8 + b"-----", b"-----")
     except OSError as error:
@@ -171,7 +174,7 @@ class Renewed(Generic[T]):
 def plain_context(certificate: str, key: str | None, password: str | None) -> ssl.SSLContext:
     """A server's context that only presents this certificate. Raises OSError."""
     serving = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    serving.load_cert_chain(certificate, key, lambda: password or "")
+    load_identity(serving, certificate, key, password)
     return serving
 
 
@@ -195,7 +198,7 @@ def shake_hands(
 def trusting(authority: str) -> ssl.SSLContext:
     """A client's context that trusts each certificate in a file, be it a root or not."""
     dialing = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    dialing.load_verify_locations(authority)
+    load_authorities(dialing, authority)
     dialing.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     return dialing
 

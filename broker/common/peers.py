@@ -21,6 +21,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
 from broker.common.certificates import Renewed
+from broker.common.tls_files import load_authorities
 
 if TYPE_CHECKING:
     import asyncio
@@ -124,7 +125,7 @@ class CheckedContext(ssl.SSLContext):
 
     def trust(self, authority: str, mode: ssl.VerifyMode) -> None:
         """Accept peers below any certificate in the file, be it a root or not. Raises OSError."""
-        self.load_verify_locations(authority)
+        load_authorities(self, authority)
         self.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
         self.verify_mode = mode
         self._chains = {}

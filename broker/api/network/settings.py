@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
+from broker.api.network.store_path import StorePath
 from broker.api.network.suites import OUTDATED_PROTOCOLS, PROTOCOLS
 from broker.api.network.tls import server_context
 from broker.api.security.principal_rules import PrincipalRules
@@ -36,7 +37,7 @@ _REMEDIES: Final = {
 
 @dataclass(frozen=True, slots=True)
 class ClientTlsSettings:
-    """TLS of the listeners that have the protocol SSL or SASL_SSL. All files are PEM."""
+    """TLS of the listeners that have the protocol SSL or SASL_SSL. Files are PEM, or stores."""
 
     certificate: str | None = setting(
         "ssl.certificate.location",
@@ -97,6 +98,29 @@ class ClientTlsSettings:
         "suites of TLS 1.3, and those of TLS 1.2 with forward secrecy and without SHA-1.",
         per_listener=True,
     )
+    key_store_password: str | None = setting(
+        "ssl.keystore.password",
+        None,
+        "The password of ssl.certificate.location, if that is a store of JKS or PKCS #12.",
+        secret=True,
+        per_listener=True,
+    )
+    trust_store_password: str | None = setting(
+        "ssl.truststore.password",
+        None,
+        "The password of ssl.ca.location, if that is a store of JKS or PKCS #12.",
+        secret=True,
+        per_listener=True,
+    )
+
+    @property
+    def _shown(self) -> StorePath:
+        password = self.key_store_password or ""
+        return StorePath(self.certificate or "", password, self.key_password or password)
+
+    @property
+    def _trusted(self) -> str | None:
+        return self.authority and StorePath(self.authority, self.trust_store_password or "")
 
     def renewed(
         self, purpose: str = "clients", hosts: Sequence[str] = ()
@@ -111,7 +135,7 @@ class ClientTlsSettings:
 
         def load() -> tuple[ssl.SSLContext, float | None]:
             context = self.context(revocations)
-            return context, expiry_timestamp(self._plain(), self.certificate or "", self.authority)
+            return context, expiry_timestamp(self._plain(), self._shown, self._trusted)
 
         files = (self.certificate, self.key, self.authority)
         return Renewed(
@@ -130,9 +154,14 @@ class ClientTlsSettings:
         warnings = self._faults([host]) + self._chain().faults()
         if revocations is not None:
             warnings += revocations.list.current().warnings
+        if (store := self._shown.read()) is not None and store.has_other_keys:
+            warnings.append(
+                f"ssl.certificate.location: {self.certificate} has several keys, and clients see "
+                "only the first; remove those that you do not need with 'keytool -delete'"
+            )
         if outdated := [name for name in self.protocols if name in OUTDATED_PROTOCOLS]:
             warnings.append(f"ssl.enabled.protocols: {', '.join(outdated)} is never offered")
-        if self.client_auth != "none" and root_beside_intermediate(self.authority or ""):
+        if self.client_auth != "none" and root_beside_intermediate(self._trusted or ""):
             warnings.append(
                 f"ssl.ca.location: {self.authority} contains an authority and the one above it, so "
                 "all certificates below the upper one are users; remove it, unless you want that"
@@ -142,10 +171,10 @@ class ClientTlsSettings:
     def context(self, revocations: Revocations | None = None) -> ssl.SSLContext:
         """The context of an SSL listener. Raises ConfigError if a file cannot be used."""
         return server_context(
-            certificate=self.certificate,
+            certificate=self.certificate and self._shown,
             key=self.key,
             key_password=self.key_password,
-            ca=self.authority,
+            ca=self._trusted,
             client_auth=self.client_auth,
             protocols=self.protocols,
             suites=self.suites,
@@ -155,10 +184,10 @@ class ClientTlsSettings:
     def _chain(self) -> ServedChain:
         from broker.api.network.served_chain import ServedChain  # loads `cryptography`
 
-        return ServedChain(self.certificate or "", self.authority)
+        return ServedChain(self._shown, self._trusted)
 
     def _plain(self) -> ssl.SSLContext:
-        return plain_context(self.certificate or "", self.key, self.key_password)
+        return plain_context(self._shown, self.key, self.key_password)
 
     def _faults(self, hosts: Sequence[str]) -> list[str]:
         """Why clients would refuse the certificate, whoever has signed it."""
@@ -166,13 +195,13 @@ class ClientTlsSettings:
             f"ssl.certificate.location: clients connect to {host} and refuse {self.certificate}: "
             f"{fault}; {_REMEDIES.get(fault, 'take a certificate that is valid for this name')}"
             for host in dict.fromkeys(hosts)
-            if (fault := refusal(self._plain(), self.certificate or "", host)) is not None
+            if (fault := refusal(self._plain(), self._shown, host)) is not None
         ]
 
     def _revocations(self, purpose: str) -> Revocations | None:
-        if not self.revocation_list or not self.authority or self.client_auth == "none":
+        if not self.revocation_list or not self._trusted or self.client_auth == "none":
             return None
-        return Revocations(purpose, "ssl.crl.location", self.revocation_list, self.authority)
+        return Revocations(purpose, "ssl.crl.location", self.revocation_list, self._trusted)
 
     def principal_rules(self) -> PrincipalRules:
         """The parsed rules. Raises ConfigError, which names the rule, if one is wrong."""

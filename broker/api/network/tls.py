@@ -1,4 +1,4 @@
-"""The TLS contexts of client listeners: PEM files, TLS 1.2 and above."""
+"""The TLS contexts of client listeners: TLS 1.2 and above."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from typing import Final
 from broker.api.network.suites import EVERY_SUITE, restrict
 from broker.common.certificates import shake_hands
 from broker.common.peers import CheckedContext, Revocations
+from broker.common.tls_files import load_identity
 from ottla.client.settings.pem_files import pair_fault
 from ottla.core.errors import ConfigError
 
@@ -49,10 +50,9 @@ def server_context(
     context = CheckedContext(ssl.PROTOCOL_TLS_SERVER)
     context.revocations = revocations
     restrict(context, protocols, suites)
-    # Without any password, OpenSSL would ask for one on the terminal and wait forever.
     password = key_password or ""
     try:
-        context.load_cert_chain(certificate, key, lambda: password)
+        load_identity(context, certificate, key, password)
     except OSError as error:  # ssl.SSLError is one
         names = ("ssl.certificate.location", "ssl.key.location")
         remedy = "ssl.key.password must fit" if password else "set ssl.key.password"
@@ -80,7 +80,7 @@ def _check_suites(
 ) -> None:
     """ConfigError if the certificate's key fits none of the suites."""
     serving = CheckedContext(ssl.PROTOCOL_TLS_SERVER)
-    serving.load_cert_chain(certificate, key, lambda: password)
+    load_identity(serving, certificate, key, password)
     restrict(serving, protocols, suites)
     dialing = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     dialing.check_hostname = False

@@ -19,8 +19,8 @@ _NO_CLASSES: Final = (
     "sasl.enabled.mechanisms names the mechanisms"
 )
 _PRINCIPALS: Final = "ssl.principal.mapping.rules makes the names of users from certificates"
-_PEM: Final = (
-    "certificates are PEM files: ssl.certificate.location, ssl.key.location, ssl.ca.location"
+_STORES: Final = (
+    "ssl.certificate.location, ssl.key.location and ssl.ca.location name PEM files or stores"
 )
 _TUNING: Final = "Ottla has no such threads, buffers or intervals to tune"
 
@@ -34,7 +34,7 @@ _NOT_NEEDED: Final = {
         "Kafka 4 has removed it as well"
     ),
     r"num\.(network|io|recovery|replica)\..*|background\.threads|.*\.threads": _TUNING,
-    r"socket\.(send|receive|listen|connection)\..*|replica\.(fetch|socket)\..*": _TUNING,
+    r"socket\.(listen|connection)\..*|replica\.(fetch|socket)\..*": _TUNING,
     r"queued\.max\.requests|.*\.purgatory\..*|.*\.checkpoint\.interval\.ms": _TUNING,
     r"log\.cleaner\.io\..*|.*\.load\.buffer\.size": _TUNING,
     r"(offsets\.topic|transaction\.state\.log)\.(segment\.bytes|compression\.codec)": _TUNING,
@@ -54,7 +54,7 @@ _NOT_OFFERED: Final = {
     r"listener\.name\.\w+\.[\w\-]+\.connections\.max\.reauth\.ms": (
         "a listener has one value for all mechanisms: listener.name.NAME.connections.max.reauth.ms"
     ),
-    r"(listener\.name\..*)?ssl\.(keystore|truststore)\..*": _PEM,
+    r"(listener\.name\..*)?ssl\.(keystore|truststore)\.(?!password$).*": _STORES,
     r"remote\.(log|fetch|list)\..*|log\.remote\..*": "ottla.archive.url configures tiered storage",
     r"group\.streams\.(.*warmup\.replicas|acceptable\.recovery\.lag)": (
         "streams groups have no warm-up tasks"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
 from typing import Final
 
 from broker.api.security.sasl.settings import MECHANISMS
@@ -35,6 +36,8 @@ _LIMITS: Final = re.compile(
     r"(listener\.name\.\w+\.)?max\.connection\.creation\.rate|listener\.name\.\w+\.max\.connections"
     r"|quota\.(producer|consumer)\.default|max\.decompressed\.message\.bytes|cordoned\.log\.dirs"
 )
+_STORE_TYPES: Final = ("JKS", "PKCS12", "PEM")
+_STORE_PASSWORDS: Final = ("ssl.keystore.password", "ssl.truststore.password")
 _JAAS_ENTRY: Final = re.compile(r"""(?:"(?:\\.|[^"\\])*"|'[^']*'|[^;])++""")
 _UNLIMITED: Final = ("", "2147483639", str(2**31 - 1), str(2**63 - 1))
 
@@ -45,6 +48,7 @@ def convert_security(draft: Draft, clients: list[ListenerAddress]) -> None:
     with_sasl = [one for one in clients if one.uses_sasl]
     for listener in with_tls:
         _convert_stores(draft, listener)
+    passwords = {name for listener in with_tls for name in _store_passwords(draft, listener)}
     for listener in with_sasl:
         _check_mechanisms(draft, listener)
         _convert_reauthentication(draft, listener)
@@ -56,6 +60,8 @@ def convert_security(draft: Draft, clients: list[ListenerAddress]) -> None:
             draft.values[name] = ",".join(offered)
         elif name.endswith("ssl.key.password") and not with_tls:
             draft.drop(name, "no listener of clients uses TLS")
+        elif name.endswith(_STORE_PASSWORDS) and name not in passwords:
+            draft.drop(name, "no listener of clients reads that store")
         elif _PLUGINS.fullmatch(name) and _BUILT_IN.fullmatch(value):
             draft.drop(name, "Ottla has this behaviour built in")
         elif _PLUGINS.fullmatch(name):
@@ -98,15 +104,25 @@ def _convert_store(draft: Draft, listener: ListenerAddress, store: str, *files: 
     if all(values.get(own + name) or values.get(scope + name) for name in files):
         return
     location = values.get(f"{scope}{store}.location")
-    if location and values.get(_applying(draft, listener, f"{store}.type"), "").upper() == "PEM":
+    kind = values.get(_applying(draft, listener, f"{store}.type")) or "JKS"
+    if location and kind.upper() in _STORE_TYPES:
         for name in files:
             values[scope + name] = values.get(scope + name) or location
     else:
         draft.refuse(
-            f"{scope}{store}: Ottla reads only PEM files; export the store with keytool and "
-            f"openssl, and set {' and '.join(scope + name for name in files)}",
+            f"{scope}{store}: Ottla needs a file of JKS, PKCS12 or PEM; set "
+            f"{' and '.join(scope + name for name in files)} to such a file",
             *files,
         )
+
+
+def _store_passwords(draft: Draft, listener: ListenerAddress) -> Iterator[str]:
+    """The settings with the passwords of the stores that the converted listener reads."""
+    for store, ours in (("ssl.keystore", "ssl.certificate"), ("ssl.truststore", "ssl.ca")):
+        file = draft.values.get(_applying(draft, listener, f"{ours}.location"))
+        location = draft.values.get(_applying(draft, listener, f"{store}.location"), file)
+        if file and file == location:
+            yield _applying(draft, listener, f"{store}.password")
 
 
 def _mechanisms(draft: Draft, listener: ListenerAddress) -> list[str]:

@@ -1,7 +1,8 @@
 """Reads Kafka's properties from the variables of apache/kafka, cp-kafka and Bitnami's image.
 
 The first two read KAFKA_NAME, where `_` is a dot, `__` an underscore and `___` a hyphen. Bitnami's
-reads KAFKA_CFG_NAME, some names also without CFG, and has defaults and variables of its own.
+reads KAFKA_CFG_NAME, some names also without CFG, and has defaults and variables of its own. All
+write the values into a properties file, so a backslash continues a line or begins an escape.
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from broker.common.settings.loading import unwrapped
+from ottla.core.text.properties import property_value
 from storage.setting_fields import LISTENER_PREFIX
 
 ONE_BROKER: Final = {
@@ -44,7 +46,9 @@ _BITNAMI_NAMES: Final = {
     "certificate.password": "ssl.key.password",
     "tls.client.auth": "ssl.client.auth",
 }
-_BITNAMI_CERTIFICATES: Final = "/opt/bitnami/kafka/config/certs"
+BITNAMI_CERTIFICATES: Final = "/opt/bitnami/kafka/config/certs"
+SECRETS: Final = "/etc/kafka/secrets"
+"""The folder of the stores in the other images."""
 
 
 def properties_of(
@@ -70,14 +74,14 @@ def properties_of(
         found["listeners"] = re.sub(r"://[^,]*:", "://0.0.0.0:", found["advertised.listeners"])
     for store in ("ssl.keystore", "ssl.truststore"):
         if name := found.pop(f"{store}.filename", ""):
-            found[f"{store}.location"] = f"/etc/kafka/secrets/{name}"
+            found[f"{store}.location"] = f"{SECRETS}/{name}"
     listeners = re.findall(r"([\w-]+)://", found.get("listeners", "").lower())
     return {_with_listener(name, listeners): value for name, value in found.items()}
 
 
 def _read(environment: Mapping[str, str], is_bitnami: bool) -> dict[str, str]:
     given = {
-        variable: unwrapped(value)
+        variable: _value(variable, unwrapped(value))
         for variable, value in sorted(environment.items())
         if variable.startswith("KAFKA_")
         and not _NO_PROPERTY.fullmatch(variable)
@@ -98,6 +102,11 @@ def _read(environment: Mapping[str, str], is_bitnami: bool) -> dict[str, str]:
     return found
 
 
+def _value(variable: str, text: str) -> str:
+    is_property = variable not in ("KAFKA_CLIENT_USERS", "KAFKA_CLIENT_PASSWORDS")
+    return property_value(text) if is_property else text
+
+
 def _apply_bitnami(found: dict[str, str], *, has_file: bool) -> None:
     defaults = {} if has_file else dict(ONE_BROKER)
     protocols = (
@@ -107,13 +116,9 @@ def _apply_bitnami(found: dict[str, str], *, has_file: bool) -> None:
         defaults["sasl.enabled.mechanisms"] = "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512"
     if "SSL" in protocols and not has_file:
         defaults["ssl.client.auth"] = "required"
-    if found.pop("tls.type", "").upper() == "PEM" and "ssl.keystore.location" not in found:
-        defaults["ssl.certificate.location"] = f"{_BITNAMI_CERTIFICATES}/kafka.keystore.pem"
-        defaults["ssl.key.location"] = f"{_BITNAMI_CERTIFICATES}/kafka.keystore.key"
-        defaults["ssl.truststore.type"] = "PEM"
-        defaults["ssl.truststore.location"] = (
-            found.pop("tls.truststore.file", "") or f"{_BITNAMI_CERTIFICATES}/kafka.truststore.pem"
-        )
+    is_pem = found.pop("tls.type", "").upper() == "PEM"
+    if is_pem or "SSL" in protocols:
+        defaults |= _bitnami_stores(found, is_pem=is_pem)
     for name in list(found):
         if own := re.fullmatch(r"tls\.(.+)\.client\.auth", name):
             defaults[f"{LISTENER_PREFIX}{own[1]}.ssl.client.auth"] = found.pop(name)
@@ -121,6 +126,23 @@ def _apply_bitnami(found: dict[str, str], *, has_file: bool) -> None:
         defaults["controller.quorum.voters"] = re.sub(r":[\w-]{22}(?=,|$)", "", voters)
     for name, value in defaults.items():
         found.setdefault(name, value)
+
+
+def _bitnami_stores(found: dict[str, str], *, is_pem: bool) -> dict[str, str]:
+    """The defaults for the files of TLS, and for their passwords."""
+    defaults, stem = {}, f"{BITNAMI_CERTIFICATES}/kafka"
+    if not is_pem and (password := found.get("ssl.key.password")):
+        defaults = {"ssl.keystore.password": password, "ssl.truststore.password": password}
+    if "ssl.keystore.location" in found:
+        return defaults
+    if is_pem:
+        defaults["ssl.certificate.location"] = f"{stem}.keystore.pem"
+        defaults["ssl.key.location"] = f"{stem}.keystore.key"
+    else:
+        defaults["ssl.keystore.location"] = f"{stem}.keystore.jks"
+    trusted = f"{stem}.truststore.{'pem' if is_pem else 'jks'}"
+    defaults["ssl.truststore.location"] = found.pop("tls.truststore.file", "") or trusted
+    return defaults
 
 
 def _with_listener(name: str, listeners: list[str]) -> str:

@@ -35,7 +35,7 @@ def read_client_properties(path: str) -> tuple[str, SourceSecurity]:
     try:
         protocol, security = _protocol(given, bool(bootstrap)), SourceSecurity()
         if protocol.endswith("SSL"):
-            security = _tls(given, Path(path).parent)
+            security = tls_of(given, Path(path).parent)
         if protocol.startswith("SASL"):
             security = _with_sasl(security, given)
     except ConfigError as error:
@@ -74,7 +74,9 @@ def _with_sasl(security: SourceSecurity, given: Mapping[str, str]) -> SourceSecu
     return replace(security, mechanism=mechanism, user=user, secret=secret)
 
 
-def _tls(given: Mapping[str, str], folder: Path) -> SourceSecurity:
+def tls_of(given: Mapping[str, str], folder: Path) -> SourceSecurity:
+    """The certificates and the key, as PEM. A relative path may also begin in `folder`."""
+
     def first(part: str, password: str, key_password: str | None, *names: str) -> str:
         for name in filter(given.get, names):
             if name.endswith(".location"):

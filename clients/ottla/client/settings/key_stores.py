@@ -9,17 +9,27 @@ import base64
 import hashlib
 import io
 import re
+import ssl
 import textwrap
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from ottla.client.settings.pem_files import PKCS12
 from ottla.core.errors import ConfigError
+from ottla.core.system.operating_system import secret_file
 from ottla.core.text.text_files import decode_text
 
 if TYPE_CHECKING:
     from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
+    from cryptography.x509 import Certificate
 
 FILE_BYTES_MAX: Final = 1024 * 1024
 _JKS: Final = b"\xfe\xed\xfe\xed\x00\x00\x00\x02"
+_JKS_SALT: Final = b"Mighty Aphrodite"
+_JCEKS: Final = b"\xce\xce\xce\xce"
+_KEY_BAG: Final = bytes.fromhex("060b2a864886f70d010c0a0102")
+"""The identifier before each encrypted key of PKCS #12 (RFC 7292, section 4.2.2)."""
+_SUBJECT: Final = re.compile(rb"([A-Z]+|[0-9.]+)=")
+"""Java names the certificates of a key's chain by their subjects. Aliases are in lower case."""
 _BLOCK: Final = re.compile(r"-----BEGIN ([A-Z ]+)-----(.*?)-----END \1-----", re.DOTALL)
 _DIGEST_BYTES: Final = 20
 _UNREADABLE: Final = "its password is wrong or missing, or it is damaged"
@@ -29,6 +39,32 @@ class Store(NamedTuple):
     certificates: str
     """The key's own comes first."""
     key: str = ""
+    has_other_keys: bool = False
+    """`key` is the first of several."""
+    fits_password: bool = True
+    """False if the checksum of a JKS file contradicts the given password. Reading needs neither."""
+
+
+def is_store(path: str) -> bool:
+    """Whether the file is readable, and has one of Java's formats."""
+    try:
+        with open(path, "rb") as file:
+            start = file.read(len(_JKS))
+    except OSError:
+        return False
+    return start.startswith((_JKS, _JCEKS)) or bool(PKCS12.match(start))
+
+
+def present(context: ssl.SSLContext, store: Store, name: str) -> None:
+    """Let `context` present the store's certificate. ConfigError begins with `name`."""
+    try:
+        # Python's ssl loads a key only from a file.
+        with secret_file((store.certificates + store.key).encode()) as path:
+            context.load_cert_chain(path, password="")
+    except OSError as error:
+        raise ConfigError(
+            f"{name}: the certificate and its key cannot be used ({error.strerror or error})"
+        ) from None
 
 
 def read_store(path: str, password: str = "", key_password: str | None = None) -> Store:
@@ -42,11 +78,15 @@ def read_store(path: str, password: str = "", key_password: str | None = None) -
 
 
 def parse_store(data: bytes, name: str, password: str, key_password: str | None) -> Store:
+    if data.startswith(_JCEKS):
+        raise ConfigError(
+            f"{name} is JCEKS; convert it with 'keytool -importkeystore -deststoretype PKCS12'"
+        )
     try:
         if data.startswith(_JKS):
-            return _from_jks(data, key_password)
+            return _from_jks(data, password, key_password)
         if data.startswith((b"\x30\x80", b"\x30\x82", b"\x30\x83")):
-            return _from_pkcs12(data, password)
+            return _from_pkcs12(data, password or key_password or "", key_password is not None)
         return _from_pem(decode_text(data, name), key_password)
     except ImportError:
         raise ConfigError(
@@ -78,12 +118,37 @@ def _from_pem(text: str, key_password: str | None) -> Store:
     return Store(certificates, key)
 
 
-def _from_pkcs12(data: bytes, password: str) -> Store:
+def _from_pkcs12(data: bytes, password: str, wants_key: bool) -> Store:
+    """As in Java, a trust store does not trust the authorities in the chain of a key."""
     from cryptography.hazmat.primitives.serialization import Encoding, pkcs12
 
-    key, own, others = pkcs12.load_key_and_certificates(data, password.encode() or None)
-    chain = b"".join(one.public_bytes(Encoding.PEM) for one in (own, *others) if one)
-    return Store(chain.decode(), _key_text(key) if key else "")
+    found = pkcs12.load_pkcs12(data, password.encode() or None)
+    others = found.additional_certs
+    if found.cert is None:
+        chosen = [one.certificate for one in others]
+    elif wants_key:
+        chosen = _chain(found.cert.certificate, [one.certificate for one in others])
+    else:
+        named = [
+            one for one in others if one.friendly_name and not _SUBJECT.match(one.friendly_name)
+        ]
+        chosen = [one.certificate for one in (found.cert, *named)]
+    return Store(
+        "".join(one.public_bytes(Encoding.PEM).decode() for one in chosen),
+        _key_text(found.key) if found.key and wants_key else "",
+        has_other_keys=data.count(_KEY_BAG) > 1,
+    )
+
+
+def _chain(own: Certificate, others: list[Certificate]) -> list[Certificate]:
+    """`own` and the authorities above it. A store also has those of its other entries."""
+    chain = [own]
+    while chain[-1].issuer != chain[-1].subject:
+        above = [one for one in others if one.subject == chain[-1].issuer and one not in chain]
+        if not above:
+            break
+        chain.append(above[0])
+    return chain
 
 
 def _key_text(key: PrivateKeyTypes) -> str:
@@ -92,9 +157,9 @@ def _key_text(key: PrivateKeyTypes) -> str:
     return key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode()
 
 
-def _from_jks(data: bytes, key_password: str | None) -> Store:
+def _from_jks(data: bytes, password: str, key_password: str | None) -> Store:
     """After the header and a count, each entry has a kind (1: key, 2: certificate), an alias and a
-    time. A key is followed by its chain. Only keys are encrypted."""
+    time. A key is followed by its chain. Only keys are encrypted. A checksum ends the file."""
     stream = io.BytesIO(data[len(_JKS) :])
 
     def take(size: int) -> bytes:
@@ -109,16 +174,22 @@ def _from_jks(data: bytes, key_password: str | None) -> Store:
         take(number(2))  # "X.509"
         return _pem("CERTIFICATE", take(number(4)))
 
-    trusted = ""
+    trusted, keys = "", []
     for _ in range(number(4)):
         has_key = number(4) == 1
         take(number(2) + 8)
         encrypted = take(number(4)) if has_key else b""
         chain = [certificate() for _ in range(number(4) if has_key else 1)]
-        if has_key and key_password is not None:
-            return Store("".join(chain), _pem("PRIVATE KEY", _jks_key(encrypted, key_password)))
+        if has_key:
+            keys.append(("".join(chain), encrypted))
         trusted += chain[0]
-    return Store(trusted)
+    signed = password.encode("utf-16-be") + _JKS_SALT + data[: len(_JKS) + stream.tell()]
+    fits_password = not password or hashlib.sha1(signed).digest() == take(_DIGEST_BYTES)
+    if key_password is None or not keys:
+        return Store(trusted, fits_password=fits_password)
+    certificates, encrypted = keys[0]
+    key = _pem("PRIVATE KEY", _jks_key(encrypted, key_password))
+    return Store(certificates, key, has_other_keys=len(keys) > 1, fits_password=fits_password)
 
 
 def _jks_key(der: bytes, password: str) -> bytes:

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final
 
 _CERTIFICATE: Final = re.compile(rb"-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----")
-_PKCS12: Final = re.compile(rb"\x30(\x80|\x82..|\x83...)\x02\x01\x03", re.DOTALL)
+PKCS12: Final = re.compile(rb"\x30(\x80|\x82..|\x83...)\x02\x01\x03", re.DOTALL)
 """A sequence that begins with the version 3 (RFC 7292, section 4)."""
 _KEY_STORE: Final = b"\xfe\xed\xfe\xed"
 _FILE_BYTES_MAX: Final = 1024 * 1024
@@ -61,7 +61,7 @@ def pair_fault(
 
 
 def _other_format(data: bytes, label: str, tool: str) -> str:
-    if _PKCS12.match(data):
+    if PKCS12.match(data):
         return "is PKCS #12, not PEM; convert it with 'openssl pkcs12 -nodes -in FILE'"
     if data.startswith(_KEY_STORE):
         return "is a Java key store, not PEM; convert it with keytool and 'openssl pkcs12'"

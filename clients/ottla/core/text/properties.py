@@ -29,6 +29,15 @@ def parse_properties(text: str) -> dict[str, str]:
     return found
 
 
+def property_value(text: str) -> str:
+    """The value that Kafka reads if a script writes `text` after `name=` into its file.
+
+    A line end without a backslash stays in the value, although Java would drop what follows it.
+    """
+    joined = re.sub(r"(\\\\)|\\(?:(?:\r\n?|\n)[ \t\f]*|\Z)", r"\1", text)
+    return _unescaped(joined).strip()
+
+
 def jaas_options(value: str) -> tuple[str, dict[str, str]]:
     """The login module and the options of a `sasl.jaas.config`. ConfigError quotes none of it."""
     entry = _ENTRY.fullmatch(value.strip())

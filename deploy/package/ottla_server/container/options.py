@@ -5,11 +5,14 @@ from __future__ import annotations
 import argparse
 import re
 from collections.abc import Sequence
+from pathlib import Path
 from typing import Final, NoReturn, cast
 
 from ottla.client.admin import Admin
 from ottla.client.errors import ConnectionLostError, NoClusterError
 from ottla.client.security import Mechanism, Security, client_context
+from ottla.client.settings.kafka_properties import tls_of
+from ottla.client.settings.key_stores import Store, present
 from ottla.core.errors import ConfigError
 from ottla.core.text.properties import jaas_options, parse_properties
 from ottla.core.text.text_files import read_text_file
@@ -78,15 +81,13 @@ def _security(file: str) -> Security:
     context = None
     if protocol.endswith("SSL"):
         try:
-            context = client_context(properties.get("ssl.truststore.location"))
-            context.check_hostname = properties.get("ssl.endpoint.identification.algorithm") != ""
-            if key := properties.get("ssl.keystore.location"):
-                context.load_cert_chain(key, password=properties.get("ssl.key.password", ""))
-        except OSError as error:
-            raise ConfigError(
-                f"{file}: ssl.truststore.location and ssl.keystore.location must name PEM files "
-                f"({error.strerror or error})"
-            ) from None
+            tls = tls_of(properties, Path(file).parent)
+            context = client_context(cadata=tls.tls_ca or None)
+        except (ConfigError, OSError) as error:
+            raise ConfigError(f"{file}: {error}") from None
+        context.check_hostname = tls.checks_hostname
+        if tls.tls_cert:
+            present(context, Store(tls.tls_cert, tls.tls_key), file)
     if not protocol.startswith("SASL"):
         return Security(tls=context or False)
     _, login = jaas_options(properties.get("sasl.jaas.config", ""))

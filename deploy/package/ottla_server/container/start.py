@@ -15,11 +15,11 @@ from broker.common.settings.declared import declared
 from broker.main import EXIT_USAGE, main
 from broker.server.settings import NodeSettings
 from broker.server.settings.kafka.conversion import Conversion, convert
-from broker.server.settings.kafka.variables import properties_of
+from broker.server.settings.kafka.variables import BITNAMI_CERTIFICATES, SECRETS, properties_of
 from controller.generated.metadata_pb2 import ScramCredentialRecord
 from controller.quorum.first_users import new_user
 from ottla.core.errors import ConfigError
-from ottla.core.text.properties import parse_properties
+from ottla.core.text.properties import parse_properties, property_value
 from ottla.core.text.text_files import read_text_file
 from ottla_server.container.volumes import folder_settings
 from storage.setting_fields import LISTENER_PREFIX, environment_name
@@ -97,6 +97,8 @@ def converted(
     file = file or _mounted("server.properties")
     of_file = parse_properties(read_text_file(file, "latin-1")) if file else {}
     properties = properties_of(environment, of_file) | parse_properties("\n".join(overrides))
+    _read_store_passwords(properties)
+    _find_bitnami_stores(properties)
     # Without any setting, apache/kafka advertises localhost.
     hostname = socket.gethostname() if properties else "localhost"
     problems, folders = [], {}
@@ -115,6 +117,24 @@ def converted(
         heading = "Ottla cannot start in Kafka's place (a setting a.b is the variable KAFKA_A_B):"
         raise ConfigError("\n- ".join([heading, *dict.fromkeys(problems)]))
     return conversion
+
+
+def _read_store_passwords(properties: dict[str, str]) -> None:
+    """apache/kafka and cp-kafka read them from files. A store that lacks one reports that."""
+    for part in ("ssl.keystore", "ssl.key", "ssl.truststore"):
+        if name := properties.pop(f"{part}.credentials", ""):
+            try:
+                properties[f"{part}.password"] = property_value(read_text_file(f"{SECRETS}/{name}"))
+            except ConfigError as error:
+                sys.stderr.write(f"note: {part}.credentials: {error}\n")
+
+
+def _find_bitnami_stores(properties: dict[str, str]) -> None:
+    """Bitnami's image copies the files that are mounted below /bitnami to /opt/bitnami."""
+    for name, value in properties.items():
+        mounted = value.removeprefix("/opt")
+        if value.startswith(BITNAMI_CERTIFICATES) and os.path.isfile(mounted):
+            properties[name] = mounted
 
 
 def _mounted(name: str) -> str | None:

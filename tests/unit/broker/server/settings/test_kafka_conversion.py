@@ -71,6 +71,12 @@ def of_variables(**variables: str) -> Conversion:
             SASL + "listener.name.in.plain.connections.max.reauth.ms=5",
             "listener.name.in.connections.max.reauth.ms=5",
         ),
+        ("socket.send.buffer.bytes=1048576", "socket.send.buffer.bytes=1048576"),
+        (
+            TLS + "ssl.client.auth=required\nssl.ca.location=/all.pem\n"
+            "listener.name.ssl.ssl.truststore.location=/few.jks",
+            "listener.name.ssl.ssl.ca.location=/few.jks",
+        ),
         (TLS, "ssl.key.location=/node.pem"),
         (
             "authorizer.class.name=kafka.security.authorizer.AclAuthorizer",
@@ -117,11 +123,11 @@ def test_a_setting_keeps_the_meaning_that_it_has_in_kafka(text: str, expected: s
             + "sasl.enabled.mechanisms=PLAIN\nlistener.name.in.sasl.enabled.mechanisms=OAUTHBEARER",
             "jwks",
         ),
-        (TLS + "ssl.keystore.type=JKS", "only PEM"),
+        (TLS + "ssl.keystore.type=PKCS11", "JKS, PKCS12 or PEM"),
         (TLS + "ssl.client.auth=REQUIRED", "set ssl.ca.location"),
         (
             TLS + "ssl.client.auth=required\nssl.ca.location=/all.pem\n"
-            "listener.name.ssl.ssl.truststore.location=/few.jks",
+            "listener.name.ssl.ssl.truststore.certificates=inline",
             "set listener.name.ssl.ssl.ca.location",
         ),
         (QUORUM + f"{MAP}=CONTROLLER:SASL_PLAINTEXT", "need certificates"),
@@ -140,7 +146,7 @@ def test_what_would_be_wrong_or_less_safe_is_exactly_one_problem(text: str, prob
 
 
 def test_all_problems_are_reported_at_once() -> None:
-    text = TLS + "ssl.keystore.type=JKS\nnum.partitions=0\nlog.roll.hours=x\nsuper.users=admin\n"
+    text = TLS + "ssl.keystore.type=PKCS11\nnum.partitions=0\nlog.roll.hours=x\nsuper.users=admin\n"
     assert len(converted(text + "group.max.session.timeout.ms=1").problems) == 5
 
 
@@ -245,3 +251,37 @@ def test_a_variable_whose_effect_cannot_be_kept_is_a_problem(variables: dict[str
 def test_an_overridden_setting_names_the_one_that_the_file_has():
     result = converted("log.retention.hours=1\nlog.retention.minutes=10")
     assert "log.retention.minutes takes precedence" in result.unused[0]
+
+
+def test_the_socket_buffers_of_kafkas_example_file_are_left_out():
+    found = settings("socket.send.buffer.bytes=102400\nsocket.receive.buffer.bytes=102400")
+    assert not [name for name in found if name.startswith("socket.")]
+
+
+def test_the_password_of_a_store_that_no_listener_reads_is_left_out():
+    assert "ssl.truststore.password" not in settings(TLS + "ssl.truststore.password=${file:/a:b}")
+
+
+@pytest.mark.parametrize("line_end", [" \\\n  ", "\\\r\n\\ ", " \\ ", "\n", " \\ \n"])
+def test_every_variable_may_have_several_lines(line_end):
+    result = of_variables(
+        KAFKA_ADVERTISED_LISTENERS=f"A://here:1,{line_end}B://here:2",
+        KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=f"A:SASL_PLAINTEXT,{line_end}B:PLAINTEXT",
+        KAFKA_SASL_ENABLED_MECHANISMS=f"SCRAM-SHA-256,{line_end}PLAIN",
+        KAFKA_LISTENER_NAME_A_PLAIN_SASL_JAAS_CONFIG=line_end.join(
+            [PLAIN, 'user_ann="one"', r"user_bo=\"two\";", ""]
+        ),
+    )
+    assert (result.problems, result.users) == ((), {"ann": "one", "bo": "two"})
+
+
+@pytest.mark.parametrize("value", [r"RULE:^CN=(\\w+)$/$1/", "a\\\\", "a\\\\\\\n b", r"\u00e4"])
+def test_a_variable_has_the_escapes_of_a_properties_file(value):
+    assert properties_of({"KAFKA_A_B": value}) == parse_properties(f"a.b={value}")
+
+
+def test_bitnamis_stores_are_found_by_their_usual_names():
+    found = of_variables(KAFKA_CFG_LISTENERS="SSL://:1", KAFKA_CERTIFICATE_PASSWORD="pw").settings
+    assert found["ssl.key.location"].endswith("/certs/kafka.keystore.jks")
+    assert found["ssl.ca.location"].endswith("/certs/kafka.truststore.jks")
+    assert found["ssl.keystore.password"] == found["ssl.truststore.password"] == "pw"
