@@ -14,11 +14,15 @@ from typing import Final
 import grpc
 import grpc.aio
 
+from controller import distance
+
 CONNECT_MS_MAX: Final = 3_000
 """Limit for one attempt to connect. With a round trip of 300 ms and TLS, an attempt takes 1.2 s."""
 KEEPALIVE_MS: Final = 500
 PING_MS_MAX: Final = 1_000
 """A silent connection is closed at most KEEPALIVE_MS + PING_MS_MAX after its last byte."""
+SERVER_PING_MS_MAX: Final = distance.SILENCE_MS_MAX
+"""A server fixes this before it knows the distance of its callers. They reconnect by themselves."""
 MESSAGE_BYTES_MAX: Final = 128 * 1024 * 1024
 """Also the limit of the internal listener, so that a node accepts what another one may send."""
 HANDSHAKE_MS_MAX: Final = 5_000
@@ -40,9 +44,9 @@ _BOTH_ENDS: Final = (
     ("grpc.http2.max_pings_without_data", 0),
     # No pings that measure the bandwidth. Their responses wait behind bulk data, so a slow
     # connection would look like a silent one. Without this measurement, a peer may send this many
-    # bytes of a call ahead.
+    # bytes of a call ahead. The response to a ping can wait behind all of them.
     ("grpc.http2.bdp_probe", 0),
-    ("grpc.http2.lookahead_bytes", 4 * 1024 * 1024),
+    ("grpc.http2.lookahead_bytes", 512 * 1024),
     ("grpc.max_receive_message_length", MESSAGE_BYTES_MAX),
 )
 
@@ -66,7 +70,10 @@ CHANNEL_OPTIONS: Final = (
 )
 
 SERVER_OPTIONS: Final = (
-    *_BOTH_ENDS,
+    *(
+        (name, SERVER_PING_MS_MAX if name in _PING_TIMEOUTS else value)
+        for name, value in _BOTH_ENDS
+    ),
     # Never close a connection with "too_many_pings", which servers do after too many pings.
     ("grpc.http2.max_ping_strikes", 0),
     ("grpc.so_reuseport", 0),
@@ -79,13 +86,17 @@ SERVER_OPTIONS: Final = (
 responds to pings without counting them."""
 
 
+def channel_options(ping_ms_max: int = PING_MS_MAX) -> list[tuple[str, object]]:
+    """The options of a new channel. They are fixed, so a long line gets the longest time-out."""
+    ping_ms = max(ping_ms_max, distance.SILENCE_MS_MAX if distance.is_far() else 0)
+    return [(name, ping_ms if name in _PING_TIMEOUTS else value) for name, value in CHANNEL_OPTIONS]
+
+
 def open_channel(
     address: str, credentials: grpc.ChannelCredentials | None, ping_ms_max: int = PING_MS_MAX
 ) -> grpc.aio.Channel:
     """A channel to host:port; without credentials, plaintext."""
-    options = [
-        (name, ping_ms_max if name in _PING_TIMEOUTS else value) for name, value in CHANNEL_OPTIONS
-    ]
+    options = channel_options(ping_ms_max)
     if credentials is None:
         return grpc.aio.insecure_channel(address, options=options)
     return grpc.aio.secure_channel(address, credentials, options=options)

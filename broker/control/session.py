@@ -12,6 +12,7 @@ import grpc.aio
 
 from broker.control.locator import KnownController
 from broker.control.metadata_cache import MetadataCache
+from controller import distance
 from controller.active.leases import LONGER_MAX
 from controller.decisions.upgrades import THIS_RELEASE
 from controller.generated import control_pb2 as pb
@@ -30,6 +31,9 @@ RECORDS_MAX: Final = 10_000_000
 """Records in one change or snapshot. If a controller sends more, the broker ends the session."""
 OVERDUE_MS: Final = 250
 """The response to a heartbeat is overdue if it is this late."""
+LONG_MESSAGE_MS_MAX: Final = 600_000
+"""The wait for a message that the controller has announced as long. If no bytes arrive meanwhile,
+gRPC closes the connection far sooner (locator.PING_MS_MAX)."""
 
 
 class MetadataReceiver:
@@ -172,11 +176,13 @@ class ControlSession:
 
     async def _read(self, call: Call, group: asyncio.TaskGroup) -> ProtocolError:
         receiver = MetadataReceiver(self._cache)
+        is_long = False
         while True:
             began_ms = _now_ms()
             wait_ms = self._delay.timeout_ms(
                 began_ms, self._silence_ms, LONGER_MAX * self._silence_ms
             )
+            wait_ms = max(wait_ms, LONG_MESSAGE_MS_MAX if is_long else distance.silence_ms_min())
             try:
                 async with asyncio.timeout(wait_ms / 1000) as waiting:
                     search = group.create_task(self._end_if_replaced(waiting))
@@ -193,6 +199,7 @@ class ControlSession:
             if not isinstance(message, pb.SessionResponse):
                 return _lost("the controller closed the stream")
             self._delay.note(_now_ms() - began_ms - self._heartbeat_ms, _now_ms())
+            is_long = message.more and not message.records
             if message.error_code:
                 return ProtocolError(ErrorCode(message.error_code), message.message)
             self._on_response(message)

@@ -34,9 +34,8 @@ class ControlSettings:
     )
     silence_ms: int = 3_000
     """If no complete message arrives from the controller for this long, the broker ends the session
-    and looks for the active controller again. The controller responds to each heartbeat, but a part
-    of a snapshot takes a while on a slow link. Where responses are usually late, the time grows
-    as a lease does."""
+    and looks for the active controller again. The controller responds to each heartbeat. Where
+    responses are usually late, the time grows as a lease does."""
     locate_ms: int = 5_000
     """The longest time to ask one controller whether it is active, including the connect."""
     retry_ms_min: int = 50

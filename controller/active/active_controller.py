@@ -25,6 +25,7 @@ from collections.abc import Callable, Coroutine, Mapping, Sequence
 from functools import partial
 from typing import Final
 
+from controller import distance
 from controller.active.fencing import REDIAL_PAUSES_MS, Refuses, Responds
 from controller.active.leases import LONGER_MAX, Leases
 from controller.active.sessions import BrokerSession, Sessions
@@ -378,7 +379,7 @@ class ActiveController:
             self._leases.extend(gap_ms - STALL_MS, now_ms)
         for broker_id in self._leases.due_for_ping(now_ms):
             self._ping(broker_id, now_ms)
-        for broker_id, broker_epoch, why in self._leases.expired(now_ms):
+        for broker_id, broker_epoch, why in self._leases.expired(now_ms, distance.silence_ms_min()):
             if broker_id not in self._busy:
                 self._spawn(self._fence(broker_id, broker_epoch, why.value))
 

@@ -133,13 +133,18 @@ class Leases:
             if lease.pinged_at_ms is not None:
                 lease.pinged_at_ms = min(lease.pinged_at_ms + by_ms, now_ms)
 
-    def expired(self, now_ms: int) -> list[tuple[int, int, Expiry]]:
-        """(broker id, broker epoch, why) of the expired leases. They stay until `end`."""
+    def expired(self, now_ms: int, silence_ms_min: int = 0) -> list[tuple[int, int, Expiry]]:
+        """(broker id, broker epoch, why) of the expired leases. They stay until `end`.
+
+        No lease expires within `silence_ms_min` of its last heartbeat (distance.py).
+        """
         if now_ms < self._safe_until_ms:
             return []
         self._safe_until_ms = min(map(self._earliest_end_ms, self._leases.values()), default=now_ms)
         found = []
         for broker_id, lease in self._leases.items():
+            if now_ms - lease.renewed_at_ms < silence_ms_min:
+                continue
             delays = self._delays[broker_id]
             if self._is_over(lease.renewed_at_ms, self._lease_ms, delays.of_heartbeats, now_ms):
                 found.append((broker_id, lease.broker_epoch, Expiry.NO_HEARTBEAT))

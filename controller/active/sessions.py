@@ -11,12 +11,14 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Iterable, Iterator
-from typing import Protocol
+from typing import Final, Protocol
 
 from controller.decisions.upgrades import FIRST_RELEASE
 from controller.generated import control_pb2 as pb
 from controller.image import MetadataImage, Signal, chunks_of
 from ottla.core.errors import ProtocolError
+
+UNANNOUNCED_BYTES_MAX: Final = 4 * 1024
 
 
 class Connection(Protocol):
@@ -97,9 +99,19 @@ def _messages(
     for chunk in chunks:
         if message.records:
             message.more = True
-            yield message
+            yield from _announced(message)
             message = pb.SessionResponse(controller_epoch=controller_epoch, offset=offset)
         message.MergeFrom(chunk)
+    yield from _announced(message)
+
+
+def _announced(message: pb.SessionResponse) -> Iterator[pb.SessionResponse]:
+    """An empty part precedes a long one. gRPC does not show a broker the bytes of an incomplete
+    message, so the broker would take a slow line for a silent controller."""
+    if message.ByteSize() > UNANNOUNCED_BYTES_MAX:
+        yield pb.SessionResponse(
+            controller_epoch=message.controller_epoch, offset=message.offset, more=True
+        )
     yield message
 
 

@@ -533,7 +533,9 @@ class SessionResponse(_message.Message):
     snapshot_start: _builtins.bool
     """The records are the first of a snapshot: what was there before is forgotten."""
     more: _builtins.bool
-    """The next message goes on with the same change; nothing counts before its last message is there."""
+    """The next message goes on with the same change; nothing counts before its last message is there.
+    Without records, it announces that the next message is long.
+    """
     wants_disks: _builtins.bool
     """Asks for one DiskReport. From level 28 on, and only while the mover has work."""
     @_builtins.property

@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from controller.generated import control_pb2 as controller_dot_generated_dot_control__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1f\x63ontroller/generated/raft.proto\x12\rottla.raft.v1\x1a\"controller/generated/control.proto\"A\n\rStatusRequest\x12\x30\n\x07join_at\x18\x01 \x01(\x0b\x32\x1f.ottla.control.v1.QuorumAddress\"\xb0\x01\n\x0bVoterStatus\x12\x14\n\x0c\x64irectory_id\x18\x01 \x01(\x0c\x12\x10\n\x08is_empty\x18\x02 \x01(\x08\x12\x11\n\tvoter_ids\x18\x03 \x03(\x05\x12\x11\n\tobjection\x18\x04 \x01(\t\x12\x15\n\rhas_caught_up\x18\x05 \x01(\x08\x12\x11\n\tis_leader\x18\x06 \x01(\x08\x12\x15\n\rwaits_because\x18\x07 \x01(\t\x12\x12\n\nhas_joined\x18\x08 \x01(\x08\"\x8e\x02\n\x05Hello\x12\x18\n\x10protocol_version\x18\x01 \x01(\r\x12\x12\n\ncluster_id\x18\x02 \x01(\t\x12\x11\n\tsender_id\x18\x03 \x01(\x05\x12\x13\n\x0breceiver_id\x18\x04 \x01(\x05\x12\x14\n\x0c\x64irectory_id\x18\x05 \x01(\x0c\x12\x13\n\x0bincarnation\x18\x06 \x01(\x04\x12\x12\n\nconnection\x18\x07 \x01(\x04\x12,\n\x08software\x18\x08 \x01(\x0b\x32\x1a.ottla.control.v1.Software\x12\x0f\n\x07process\x18\t \x01(\x04\x12\x31\n\x08internal\x18\n \x01(\x0b\x32\x1f.ottla.control.v1.QuorumAddress\"0\n\x07Welcome\x12\x0f\n\x07node_id\x18\x01 \x01(\x05\x12\x14\n\x0c\x64irectory_id\x18\x02 \x01(\x0c\"0\n\x0f\x43ommittedVoters\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x0e\n\x06voters\x18\x02 \x01(\x0c\"\t\n\x07Nothing\"]\n\x05\x42\x61tch\x12(\n\x08messages\x18\x01 \x03(\x0b\x32\x16.ottla.raft.v1.Message\x12\x19\n\x0ctimestamp_ms\x18\x02 \x01(\x03H\x00\x88\x01\x01\x42\x0f\n\r_timestamp_ms\"\xf1\x02\n\x07Message\x12\x32\n\x0crequest_vote\x18\x01 \x01(\x0b\x32\x1a.ottla.raft.v1.RequestVoteH\x00\x12#\n\x04vote\x18\x02 \x01(\x0b\x32\x13.ottla.raft.v1.VoteH\x00\x12\x36\n\x0e\x61ppend_entries\x18\x03 \x01(\x0b\x32\x1c.ottla.raft.v1.AppendEntriesH\x00\x12\x34\n\rappend_result\x18\x04 \x01(\x0b\x32\x1b.ottla.raft.v1.AppendResultH\x00\x12\x30\n\x0btimeout_now\x18\x05 \x01(\x0b\x32\x19.ottla.raft.v1.TimeoutNowH\x00\x12\x39\n\x10pre_vote_request\x18\x06 \x01(\x0b\x32\x1d.ottla.raft.v1.PreVoteRequestH\x00\x12*\n\x08pre_vote\x18\x07 \x01(\x0b\x32\x16.ottla.raft.v1.PreVoteH\x00\x42\x06\n\x04\x62ody\"`\n\x0bRequestVote\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\x16\n\x0elast_log_index\x18\x02 \x01(\x04\x12\x15\n\rlast_log_term\x18\x03 \x01(\x04\x12\x14\n\x0c\x64irectory_id\x18\x04 \x01(\x0c\"\x14\n\x04Vote\x12\x0c\n\x04term\x18\x01 \x01(\x04\"5\n\x05\x45ntry\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x0c\n\x04term\x18\x02 \x01(\x04\x12\x0f\n\x07\x63ommand\x18\x03 \x01(\x0c\"\x9c\x01\n\rAppendEntries\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\x14\n\x0c\x63ommit_index\x18\x02 \x01(\x04\x12*\n\x06suffix\x18\x03 \x01(\x0b\x32\x18.ottla.raft.v1.LogSuffixH\x00\x12\x30\n\x08snapshot\x18\x04 \x01(\x0b\x32\x1c.ottla.raft.v1.SnapshotPieceH\x00\x42\t\n\x07\x63ontent\"a\n\tLogSuffix\x12\x16\n\x0eprevious_index\x18\x01 \x01(\x04\x12\x15\n\rprevious_term\x18\x02 \x01(\x04\x12%\n\x07\x65ntries\x18\x03 \x03(\x0b\x32\x14.ottla.raft.v1.Entry\"\x1d\n\rSnapshotPiece\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\"P\n\x0c\x41ppendResult\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\x12\n\nnext_index\x18\x02 \x01(\x04\x12\r\n\x05reset\x18\x03 \x01(\x08\x12\x0f\n\x07success\x18\x04 \x01(\x08\"\x1a\n\nTimeoutNow\x12\x0c\n\x04term\x18\x01 \x01(\x04\"y\n\x0ePreVoteRequest\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\x16\n\x0elast_log_index\x18\x02 \x01(\x04\x12\x15\n\rlast_log_term\x18\x03 \x01(\x04\x12\x14\n\x0c\x64irectory_id\x18\x04 \x01(\x0c\x12\x14\n\x0cvoters_index\x18\x05 \x01(\x04\"f\n\x07PreVote\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\x16\n\x0erequested_term\x18\x02 \x01(\x04\x12\x0f\n\x07granted\x18\x03 \x01(\x08\x12\x14\n\x0cvoters_index\x18\x04 \x01(\x04\x12\x0e\n\x06voters\x18\x05 \x01(\x0c\x32\x8a\x01\n\x04Raft\x12<\n\x08\x45xchange\x12\x14.ottla.raft.v1.Batch\x1a\x16.ottla.raft.v1.Nothing(\x01\x30\x01\x12\x44\n\x06Status\x12\x1c.ottla.raft.v1.StatusRequest\x1a\x1a.ottla.raft.v1.VoterStatus(\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1f\x63ontroller/generated/raft.proto\x12\rottla.raft.v1\x1a\"controller/generated/control.proto\"A\n\rStatusRequest\x12\x30\n\x07join_at\x18\x01 \x01(\x0b\x32\x1f.ottla.control.v1.QuorumAddress\"\xb0\x01\n\x0bVoterStatus\x12\x14\n\x0c\x64irectory_id\x18\x01 \x01(\x0c\x12\x10\n\x08is_empty\x18\x02 \x01(\x08\x12\x11\n\tvoter_ids\x18\x03 \x03(\x05\x12\x11\n\tobjection\x18\x04 \x01(\t\x12\x15\n\rhas_caught_up\x18\x05 \x01(\x08\x12\x11\n\tis_leader\x18\x06 \x01(\x08\x12\x15\n\rwaits_because\x18\x07 \x01(\t\x12\x12\n\nhas_joined\x18\x08 \x01(\x08\"\x8e\x02\n\x05Hello\x12\x18\n\x10protocol_version\x18\x01 \x01(\r\x12\x12\n\ncluster_id\x18\x02 \x01(\t\x12\x11\n\tsender_id\x18\x03 \x01(\x05\x12\x13\n\x0breceiver_id\x18\x04 \x01(\x05\x12\x14\n\x0c\x64irectory_id\x18\x05 \x01(\x0c\x12\x13\n\x0bincarnation\x18\x06 \x01(\x04\x12\x12\n\nconnection\x18\x07 \x01(\x04\x12,\n\x08software\x18\x08 \x01(\x0b\x32\x1a.ottla.control.v1.Software\x12\x0f\n\x07process\x18\t \x01(\x04\x12\x31\n\x08internal\x18\n \x01(\x0b\x32\x1f.ottla.control.v1.QuorumAddress\"K\n\x07Welcome\x12\x0f\n\x07node_id\x18\x01 \x01(\x05\x12\x14\n\x0c\x64irectory_id\x18\x02 \x01(\x0c\x12\x19\n\x11\x61\x63\x63\x65pts_fragments\x18\x03 \x01(\x08\"0\n\x0f\x43ommittedVoters\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x0e\n\x06voters\x18\x02 \x01(\x0c\"\t\n\x07Nothing\"\x89\x01\n\x05\x42\x61tch\x12(\n\x08messages\x18\x01 \x03(\x0b\x32\x16.ottla.raft.v1.Message\x12\x19\n\x0ctimestamp_ms\x18\x02 \x01(\x03H\x00\x88\x01\x01\x12\x10\n\x08\x66ragment\x18\x03 \x01(\x0c\x12\x18\n\x10is_last_fragment\x18\x04 \x01(\x08\x42\x0f\n\r_timestamp_ms\"\xf1\x02\n\x07Message\x12\x32\n\x0crequest_vote\x18\x01 \x01(\x0b\x32\x1a.ottla.raft.v1.RequestVoteH\x00\x12#\n\x04vote\x18\x02 \x01(\x0b\x32\x13.ottla.raft.v1.VoteH\x00\x12\x36\n\x0e\x61ppend_entries\x18\x03 \x01(\x0b\x32\x1c.ottla.raft.v1.AppendEntriesH\x00\x12\x34\n\rappend_result\x18\x04 \x01(\x0b\x32\x1b.ottla.raft.v1.AppendResultH\x00\x12\x30\n\x0btimeout_now\x18\x05 \x01(\x0b\x32\x19.ottla.raft.v1.TimeoutNowH\x00\x12\x39\n\x10pre_vote_request\x18\x06 \x01(\x0b\x32\x1d.ottla.raft.v1.PreVoteRequestH\x00\x12*\n\x08pre_vote\x18\x07 \x01(\x0b\x32\x16.ottla.raft.v1.PreVoteH\x00\x42\x06\n\x04\x62ody\"`\n\x0bRequestVote\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\x16\n\x0elast_log_index\x18\x02 \x01(\x04\x12\x15\n\rlast_log_term\x18\x03 \x01(\x04\x12\x14\n\x0c\x64irectory_id\x18\x04 \x01(\x0c\"\x14\n\x04Vote\x12\x0c\n\x04term\x18\x01 \x01(\x04\"5\n\x05\x45ntry\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x0c\n\x04term\x18\x02 \x01(\x04\x12\x0f\n\x07\x63ommand\x18\x03 \x01(\x0c\"\x9c\x01\n\rAppendEntries\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\x14\n\x0c\x63ommit_index\x18\x02 \x01(\x04\x12*\n\x06suffix\x18\x03 \x01(\x0b\x32\x18.ottla.raft.v1.LogSuffixH\x00\x12\x30\n\x08snapshot\x18\x04 \x01(\x0b\x32\x1c.ottla.raft.v1.SnapshotPieceH\x00\x42\t\n\x07\x63ontent\"a\n\tLogSuffix\x12\x16\n\x0eprevious_index\x18\x01 \x01(\x04\x12\x15\n\rprevious_term\x18\x02 \x01(\x04\x12%\n\x07\x65ntries\x18\x03 \x03(\x0b\x32\x14.ottla.raft.v1.Entry\"\x1d\n\rSnapshotPiece\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\"P\n\x0c\x41ppendResult\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\x12\n\nnext_index\x18\x02 \x01(\x04\x12\r\n\x05reset\x18\x03 \x01(\x08\x12\x0f\n\x07success\x18\x04 \x01(\x08\"\x1a\n\nTimeoutNow\x12\x0c\n\x04term\x18\x01 \x01(\x04\"y\n\x0ePreVoteRequest\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\x16\n\x0elast_log_index\x18\x02 \x01(\x04\x12\x15\n\rlast_log_term\x18\x03 \x01(\x04\x12\x14\n\x0c\x64irectory_id\x18\x04 \x01(\x0c\x12\x14\n\x0cvoters_index\x18\x05 \x01(\x04\"f\n\x07PreVote\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\x16\n\x0erequested_term\x18\x02 \x01(\x04\x12\x0f\n\x07granted\x18\x03 \x01(\x08\x12\x14\n\x0cvoters_index\x18\x04 \x01(\x04\x12\x0e\n\x06voters\x18\x05 \x01(\x0c\x32\x8a\x01\n\x04Raft\x12<\n\x08\x45xchange\x12\x14.ottla.raft.v1.Batch\x1a\x16.ottla.raft.v1.Nothing(\x01\x30\x01\x12\x44\n\x06Status\x12\x1c.ottla.raft.v1.StatusRequest\x1a\x1a.ottla.raft.v1.VoterStatus(\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -39,35 +39,35 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_HELLO']._serialized_start=333
   _globals['_HELLO']._serialized_end=603
   _globals['_WELCOME']._serialized_start=605
-  _globals['_WELCOME']._serialized_end=653
-  _globals['_COMMITTEDVOTERS']._serialized_start=655
-  _globals['_COMMITTEDVOTERS']._serialized_end=703
-  _globals['_NOTHING']._serialized_start=705
-  _globals['_NOTHING']._serialized_end=714
-  _globals['_BATCH']._serialized_start=716
-  _globals['_BATCH']._serialized_end=809
-  _globals['_MESSAGE']._serialized_start=812
-  _globals['_MESSAGE']._serialized_end=1181
-  _globals['_REQUESTVOTE']._serialized_start=1183
-  _globals['_REQUESTVOTE']._serialized_end=1279
-  _globals['_VOTE']._serialized_start=1281
-  _globals['_VOTE']._serialized_end=1301
-  _globals['_ENTRY']._serialized_start=1303
-  _globals['_ENTRY']._serialized_end=1356
-  _globals['_APPENDENTRIES']._serialized_start=1359
-  _globals['_APPENDENTRIES']._serialized_end=1515
-  _globals['_LOGSUFFIX']._serialized_start=1517
-  _globals['_LOGSUFFIX']._serialized_end=1614
-  _globals['_SNAPSHOTPIECE']._serialized_start=1616
-  _globals['_SNAPSHOTPIECE']._serialized_end=1645
-  _globals['_APPENDRESULT']._serialized_start=1647
-  _globals['_APPENDRESULT']._serialized_end=1727
-  _globals['_TIMEOUTNOW']._serialized_start=1729
-  _globals['_TIMEOUTNOW']._serialized_end=1755
-  _globals['_PREVOTEREQUEST']._serialized_start=1757
-  _globals['_PREVOTEREQUEST']._serialized_end=1878
-  _globals['_PREVOTE']._serialized_start=1880
-  _globals['_PREVOTE']._serialized_end=1982
-  _globals['_RAFT']._serialized_start=1985
-  _globals['_RAFT']._serialized_end=2123
+  _globals['_WELCOME']._serialized_end=680
+  _globals['_COMMITTEDVOTERS']._serialized_start=682
+  _globals['_COMMITTEDVOTERS']._serialized_end=730
+  _globals['_NOTHING']._serialized_start=732
+  _globals['_NOTHING']._serialized_end=741
+  _globals['_BATCH']._serialized_start=744
+  _globals['_BATCH']._serialized_end=881
+  _globals['_MESSAGE']._serialized_start=884
+  _globals['_MESSAGE']._serialized_end=1253
+  _globals['_REQUESTVOTE']._serialized_start=1255
+  _globals['_REQUESTVOTE']._serialized_end=1351
+  _globals['_VOTE']._serialized_start=1353
+  _globals['_VOTE']._serialized_end=1373
+  _globals['_ENTRY']._serialized_start=1375
+  _globals['_ENTRY']._serialized_end=1428
+  _globals['_APPENDENTRIES']._serialized_start=1431
+  _globals['_APPENDENTRIES']._serialized_end=1587
+  _globals['_LOGSUFFIX']._serialized_start=1589
+  _globals['_LOGSUFFIX']._serialized_end=1686
+  _globals['_SNAPSHOTPIECE']._serialized_start=1688
+  _globals['_SNAPSHOTPIECE']._serialized_end=1717
+  _globals['_APPENDRESULT']._serialized_start=1719
+  _globals['_APPENDRESULT']._serialized_end=1799
+  _globals['_TIMEOUTNOW']._serialized_start=1801
+  _globals['_TIMEOUTNOW']._serialized_end=1827
+  _globals['_PREVOTEREQUEST']._serialized_start=1829
+  _globals['_PREVOTEREQUEST']._serialized_end=1950
+  _globals['_PREVOTE']._serialized_start=1952
+  _globals['_PREVOTE']._serialized_end=2054
+  _globals['_RAFT']._serialized_start=2057
+  _globals['_RAFT']._serialized_end=2195
 # @@protoc_insertion_point(module_scope)

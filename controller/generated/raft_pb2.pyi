@@ -160,17 +160,21 @@ class Welcome(_message.Message):
 
     NODE_ID_FIELD_NUMBER: _builtins.int
     DIRECTORY_ID_FIELD_NUMBER: _builtins.int
+    ACCEPTS_FRAGMENTS_FIELD_NUMBER: _builtins.int
     node_id: _builtins.int
     directory_id: _builtins.bytes
+    accepts_fragments: _builtins.bool
+    """The caller may set Batch.fragment. Releases up to 0.4.0 lack both fields."""
     def __init__(
         self,
         *,
         node_id: _builtins.int = ...,
         directory_id: _builtins.bytes = ...,
+        accepts_fragments: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["directory_id", b"directory_id", "node_id", b"node_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepts_fragments", b"accepts_fragments", "directory_id", b"directory_id", "node_id", b"node_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -223,8 +227,15 @@ class Batch(_message.Message):
 
     MESSAGES_FIELD_NUMBER: _builtins.int
     TIMESTAMP_MS_FIELD_NUMBER: _builtins.int
+    FRAGMENT_FIELD_NUMBER: _builtins.int
+    IS_LAST_FRAGMENT_FIELD_NUMBER: _builtins.int
     timestamp_ms: _builtins.int
     """The sender's wall clock. Releases up to 0.3.0 neither send nor read it."""
+    fragment: _builtins.bytes
+    """The next bytes of a long, encoded Batch (controller/quorum/fragments.py). The receiver responds
+    to each fragment with Nothing.
+    """
+    is_last_fragment: _builtins.bool
     @_builtins.property
     def messages(self) -> _containers.RepeatedCompositeFieldContainer[Global___Message]: ...
     def __init__(
@@ -232,10 +243,12 @@ class Batch(_message.Message):
         *,
         messages: _abc.Iterable[Global___Message] | None = ...,
         timestamp_ms: _builtins.int | None = ...,
+        fragment: _builtins.bytes = ...,
+        is_last_fragment: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_timestamp_ms", b"_timestamp_ms", "timestamp_ms", b"timestamp_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_timestamp_ms", b"_timestamp_ms", "messages", b"messages", "timestamp_ms", b"timestamp_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_timestamp_ms", b"_timestamp_ms", "fragment", b"fragment", "is_last_fragment", b"is_last_fragment", "messages", b"messages", "timestamp_ms", b"timestamp_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__timestamp_ms: _TypeAlias = _typing.Literal["timestamp_ms"]  # noqa: Y015
     _WhichOneofArgType__timestamp_ms: _TypeAlias = _typing.Literal["_timestamp_ms", b"_timestamp_ms"]  # noqa: Y015

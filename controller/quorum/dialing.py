@@ -13,8 +13,10 @@ from typing import Any
 
 import grpc
 
-from controller.channels import CHANNEL_OPTIONS
+from controller import distance
+from controller.channels import channel_options
 from controller.generated import raft_pb2, raft_pb2_grpc
+from controller.quorum.fragments import FRAGMENT_BYTES, FragmentSender
 from controller.quorum.messages import (
     HELLO,
     OTHER_CLUSTER,
@@ -30,7 +32,6 @@ from controller.quorum.tls import QuorumTls
 from ottla.core.addresses import Address
 from ottla.core.clock import SystemClock
 from ottla.core.health.problems import Problem, ProblemKind
-from ottla.core.identifiers import Uuid
 
 _log = logging.getLogger(__name__)
 
@@ -40,16 +41,16 @@ _POLL_SECONDS = 0.5
 _REDIAL_PAUSES_MS = (0, 10, 30)
 """The pause before each attempt to connect. A process that dies may accept connections for a moment
 after its calls have ended."""
-DUPLICATE_SECONDS = 3.0
-"""After a restart, the call of the previous process may stay open for up to 1.5 s."""
+DUPLICATE_SECONDS = 10.0
+"""After a restart, the call of the previous process may stay open for up to 9.5 s."""
 REFUSED_PAUSES = 5  # times the usual pause after a refusal; a call from the voter ends it early
 
 
 def open_channel(where: Address, peer_id: int, tls: QuorumTls | None) -> grpc.Channel:
     """A channel to the Raft listener of that node."""
     if tls is None or not tls.dials:
-        return grpc.insecure_channel(str(where), options=CHANNEL_OPTIONS)
-    options = (*CHANNEL_OPTIONS, ("grpc.ssl_target_name_override", tls.name_of(peer_id)))
+        return grpc.insecure_channel(str(where), options=channel_options())
+    options = (*channel_options(), ("grpc.ssl_target_name_override", tls.name_of(peer_id)))
     return grpc.secure_channel(str(where), tls.channel_credentials(), options=options)
 
 
@@ -60,6 +61,8 @@ class Outgoing:
         self._queue: SimpleQueue[raft_pb2.Message | None] = SimpleQueue()
         self._closed = False
         self._put_bytes = self._taken_bytes = 0  # each has one writer, so they need no lock
+        self.fragments: FragmentSender | None = None
+        """Set before the first message, if the receiver accepts fragments."""
 
     @property
     def queued_bytes(self) -> int:
@@ -85,7 +88,11 @@ class Outgoing:
             size += message.ByteSize()
             if size >= BATCH_BYTES_MAX or self._queue.empty():
                 self._taken_bytes += size
-                yield raft_pb2.Batch(messages=messages, timestamp_ms=SystemClock().timestamp_ms())
+                if size > FRAGMENT_BYTES and self.fragments is not None:
+                    yield from self.fragments.split(messages)
+                else:
+                    timestamp_ms = SystemClock().timestamp_ms()
+                    yield raft_pb2.Batch(messages=messages, timestamp_ms=timestamp_ms)
                 messages, size = [], 0
 
 
@@ -202,6 +209,7 @@ class Peer:
             # numbers.
             self._call_number = next(self._call_numbers)
             if self._closing.is_set():
+                distance.forget(self)
                 return
             where = self.addresses[number % len(self.addresses)]
             self._address = str(where)
@@ -236,7 +244,8 @@ class Peer:
         # The thread above waits for the call, and this one only watches it. gRPC can end a call
         # without waking the thread that waits for its metadata or messages. If this thread waited
         # there, that voter would never be dialed again.
-        was_called = False
+        was_called = is_measured = is_outdated = False
+        was_far = distance.is_far()
         while not attempt.ended.wait(_POLL_SECONDS):
             if call.done() and not attempt.ended.wait(_POLL_SECONDS):
                 _log.warning("gRPC did not report the end of a call to voter %d", self._peer_id)
@@ -244,6 +253,11 @@ class Peer:
             if was_called and not attempt.connected:
                 break  # the voter is up, but this attempt hangs: its host name may have moved
             was_called = self._dial.is_set()
+            if is_outdated:
+                break  # one poll late, so that the other voter has extended its election time
+            if attempt.connected and not is_measured:
+                is_measured = self._try_measure(where)
+                is_outdated = distance.is_far() and not was_far  # its pings need more time
         timer.cancel()
         with self._event_lock:
             attempt.is_over = True
@@ -255,6 +269,15 @@ class Peer:
             self._emit(lambda: self._events.disconnected(self._peer_id))
             if self._is_gone(where):
                 self._emit(lambda: self._events.gone(self._peer_id))
+
+    def _try_measure(self, where: Address) -> bool:
+        """Measure the distance with a connection of its own, since gRPC hides that of the call."""
+        try:
+            with socket.create_connection(where, _POLL_SECONDS) as probe:
+                distance.measure(self, probe)
+        except OSError:
+            return False
+        return True
 
     def _is_gone(self, where: Address) -> bool:
         """Whether no process listens at that address. The kernel then refuses connections at once.
@@ -275,10 +298,12 @@ class Peer:
         try:
             if self._closing.is_set():
                 return
-            directory_id = self._welcome(call)
+            welcome = self._welcome(call)
             timer.cancel()
-            if directory_id is None:
+            if welcome is None:
                 return
+            if welcome.accepts_fragments:
+                attempt.outgoing.fragments = FragmentSender(call, SystemClock())
             with self._event_lock:
                 if self._closing.is_set() or attempt.is_over:
                     return
@@ -286,7 +311,7 @@ class Peer:
                 self.fault, self.problem, self._duplicate_since = "", None, None
                 self.connected_at = attempt.where
                 attempt.connected = True
-                self._events.connected(self._peer_id, directory_id)
+                self._events.connected(self._peer_id, welcome.directory_id)
             # gRPC would wake a thread that reads the call after each message that is sent.
             call.add_done_callback(lambda _: attempt.closed.set())
             attempt.closed.wait()
@@ -305,9 +330,8 @@ class Peer:
             if not self._closing.is_set():
                 event()
 
-    def _welcome(self, call: Any) -> Uuid | None:
-        """The directory id of the voter that responded; None if it is not the expected voter or
-        disk."""
+    def _welcome(self, call: Any) -> raft_pb2.Welcome | None:
+        """The response to the handshake; None if it is not from the expected voter or disk."""
         found = dict(call.initial_metadata()).get(WELCOME)
         if found is None:
             for _ in call:  # ends with the reason of the refusal
@@ -325,7 +349,7 @@ class Peer:
         if fault is not None:
             self._warn(fault)
             return None
-        return welcome.directory_id
+        return welcome
 
     def _report(self, error: grpc.RpcError) -> None:
         code, details = error.code(), error.details() or ""

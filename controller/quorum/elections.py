@@ -42,6 +42,7 @@ class Elections:
         self._leader_heard = float("-inf")
         self._is_leader_gone = False
         self._delay = UsualDelay()
+        self._silence_ms_min = 0
 
     # Waiting for a leader
 
@@ -51,13 +52,18 @@ class Elections:
         if self._seconds_min / MARGIN < seconds < self._seconds_max * self.slowness(now):
             self._delay.note(1000 * seconds, 1000 * now)
 
+    def note_distance(self, silence_ms_min: int) -> None:
+        """The network alone can cause a silence of this length (controller/distance.py)."""
+        self._silence_ms_min = silence_ms_min
+
     def slowness(self, now: float) -> float:
         """The factor by which waits grow, from 1 to SLOWER_MAX. It does not delay the replacement
         of a leader whose process has ended."""
         if self._is_leader_gone:
             return 1.0
         least_ms = 1000 * self._seconds_min
-        return self._delay.timeout_ms(1000 * now, least_ms, SLOWER_MAX * least_ms) / least_ms
+        distant_ms = max(least_ms, self._silence_ms_min)
+        return self._delay.timeout_ms(1000 * now, distant_ms, SLOWER_MAX * least_ms) / least_ms
 
     def leader_silence(self, now: float) -> float:
         """The time since this voter heard from a leader."""

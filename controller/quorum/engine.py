@@ -26,6 +26,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any
 
+from controller import distance
 from controller.quorum import library
 from controller.quorum.applied import AppliedState
 from controller.quorum.commands import encode_voters
@@ -442,6 +443,7 @@ class GuardedSyncObj(SyncObj):  # type: ignore[misc]
         It should last so many `heartbeats`."""
         timings = self._timings
         self._elections.note_delay(seconds - heartbeats * timings.heartbeat_ms / 1000, now)
+        self._elections.note_distance(distance.silence_ms_min())
         slowness = self._elections.slowness(now)
         self.conf.leaderFallbackTimeout = slowness * timings.leader_fallback_ms / 1000
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import threading
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from typing import Any
@@ -17,6 +17,7 @@ from controller.channels import SERVER_OPTIONS
 from controller.decisions.upgrades import Software
 from controller.generated import raft_pb2, raft_pb2_grpc
 from controller.metadata.rules import RULES_FEATURE
+from controller.quorum.fragments import FragmentReceiver
 from controller.quorum.journal import AGAIN
 from controller.quorum.messages import (
     HELLO,
@@ -146,18 +147,26 @@ class RaftListener(raft_pb2_grpc.RaftServicer):
     ) -> Iterator[raft_pb2.Nothing]:
         link = self._accept(context)
         welcome = raft_pb2.Welcome(
-            node_id=self._identity.node_id, directory_id=self._identity.directory_id
+            node_id=self._identity.node_id,
+            directory_id=self._identity.directory_id,
+            accepts_fragments=True,
         )
         context.send_initial_metadata(((WELCOME, welcome.SerializeToString()),))
         shown = b"" if self._tls is None else shown_chain(context)
         encoded = None
+        fragments = FragmentReceiver(SystemClock())
         try:
             for batch in request_iterator:
                 if self._tls is not None and (fault := self._tls.revocation_of(shown)):
                     self._refusals.warn(context.peer(), fault)
                     break
-                if encoded is None or batch.messages != encoded:  # an idle voter repeats itself
-                    encoded = batch.messages
+                arrived: Sequence[raft_pb2.Message] = batch.messages
+                if batch.fragment:
+                    yield raft_pb2.Nothing()
+                    if not (arrived := fragments.receive(batch)):
+                        continue
+                if encoded is None or arrived != encoded:  # an idle voter repeats itself
+                    encoded = arrived
                     messages = [decode_message(message) for message in encoded]
                 if not self._is_current(link):
                     break
@@ -168,7 +177,6 @@ class RaftListener(raft_pb2_grpc.RaftServicer):
             _log.warning("voter %d is disconnected: %s", link.peer_id, error)
         except grpc.RpcError:
             pass  # the sender hung up
-        yield from ()
 
     def Status(  # noqa: N802 - the name in the proto
         self, request_iterator: Any, context: Any
@@ -220,7 +228,7 @@ class RaftListener(raft_pb2_grpc.RaftServicer):
             if link.number > current.number:
                 return None
             return grpc.StatusCode.ABORTED, "a newer call of this voter is in use"
-        # The call of a process that has ended closes within 1.5 s (channels.py). A process with a
+        # The call of a process that has ended closes within 9.5 s (channels.py). A process with a
         # copy of the folder must not silence the voter that runs (SAFETY.md, rule 23).
         if current.context.is_active():
             return (

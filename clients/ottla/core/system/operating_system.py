@@ -24,7 +24,7 @@ from collections.abc import Callable, Iterator, Sequence
 from importlib import import_module
 from io import FileIO
 from pathlib import Path
-from typing import Any, Final, cast
+from typing import Any, Final, NamedTuple, cast
 
 from ottla.core.errors import OttlaError
 
@@ -97,6 +97,36 @@ def detect_dead_peer(connection: socket.socket, seconds: int) -> None:
     ):
         if hasattr(socket, name):
             connection.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
+
+
+class TcpState(NamedTuple):
+    arrivals: int = 0
+    """Grows when new bytes reach the socket, even behind a lost packet."""
+    shortest_round_trip_ms: float = 0
+    recent_round_trip_ms: float = 0
+    """The smoothed mean, plus twice the deviation."""
+
+
+_TCP_INFO: Final = struct.Struct("=68xII52xQ12xI72xI")
+"""Of Linux's struct tcp_info: rtt, rttvar, bytes_received, min_rtt and rcv_ooopack."""
+
+
+def read_tcp_state(connection: socket.socket) -> TcpState:
+    """What the kernel has measured. All is 0 on macOS, and for a closed socket."""
+    option = getattr(socket, "TCP_INFO", None)
+    if option is None:
+        return TcpState()
+    try:
+        info = connection.getsockopt(socket.IPPROTO_TCP, option, _TCP_INFO.size)
+    except (OSError, ValueError):
+        return TcpState()
+    info = info.ljust(_TCP_INFO.size, b"\0")  # an older kernel has fewer fields
+    mean_us, deviation_us, received, shortest_us, out_of_order = _TCP_INFO.unpack(info)
+    if not mean_us:  # the other times are placeholders until the first measurement
+        return TcpState(received + out_of_order)
+    return TcpState(
+        received + out_of_order, shortest_us / 1000, (mean_us + 2 * deviation_us) / 1000
+    )
 
 
 # Files

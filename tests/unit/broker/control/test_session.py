@@ -8,11 +8,14 @@ import pytest
 from broker.control.locator import KnownController
 from broker.control.metadata_cache import MetadataCache
 from broker.control.session import ControlSession, MetadataReceiver
+from controller.active.sessions import BrokerSession
 from controller.decisions.upgrades import THIS_RELEASE
 from controller.generated import control_pb2 as pb
 from controller.generated import control_pb2_grpc
+from controller.image import MetadataImage
 from controller.metadata.codec import record_message
 from controller.metadata.state import ProducerIdsAllocated
+from controller.state_machine import Applied
 from controller.timeouts import UsualDelay
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.core.slicing import finish
@@ -240,5 +243,26 @@ def test_a_controller_that_is_usually_late_gets_more_time() -> None:
         for _ in range(2):
             harness.delay.note(1_000, 1000 * asyncio.get_running_loop().time())
         assert "silent for 60 ms" in str(await harness.running)
+
+    run(test)
+
+
+def test_a_long_change_may_outlast_the_silence_of_its_controller() -> None:
+    cluster = Cluster(2)
+    cluster.topic("wide", *[[1, 2]] * 500)
+    image = MetadataImage()
+    finish(image.apply(Applied(4, tuple(cluster.state.to_records()))))
+    messages = [*BrokerSession(5, 6, 0).next_messages(image, 1)]
+    bytes_per_second = 3_000
+    assert max(one.ByteSize() for one in messages) > 3 * bytes_per_second
+
+    async def test() -> None:
+        harness = Harness(heartbeat_ms=500, silence_ms=3_000)
+        call = await harness.call()
+        for message in messages:
+            await asyncio.sleep(message.ByteSize() / bytes_per_second)
+            call.tell(**{field.name: value for field, value in message.ListFields()})
+        assert "silent for 3000 ms" in str(await harness.running)
+        assert harness.cache.state == cluster.state
 
     run(test)

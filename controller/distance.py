@@ -1,0 +1,54 @@
+"""The shortest time-out that suits the lines between this process and other nodes.
+
+A saturated line drops packets, also those of heartbeats. TCP repeats a packet after about two round
+trips, and doubles that time after each further loss. A connection over a long or full line is
+therefore silent for seconds now and then, although both ends are well. `UsualDelay` cannot learn
+that, because the first such silence already exceeds its limit.
+
+So no peer counts as silent before `silence_ms_min()`. The value comes from the round trips that the
+kernel measures, which a busy or stuck process does not extend. Within one region it is 0.
+
+A process has one value, that of its worst line. Its connections share the queues of its site, and
+gRPC hides its own sockets. Any thread may call these functions.
+"""
+
+from __future__ import annotations
+
+import socket
+from typing import Final
+
+from ottla.core.system.operating_system import read_tcp_state
+
+ROUND_TRIPS: Final = 30
+"""TCP can repeat a packet four times in so many round trips."""
+SILENCE_MS_MAX: Final = 9_000
+"""Kafka's broker.session.timeout.ms."""
+NEAR_MS: Final = 10
+"""A round trip up to this long extends no time-out."""
+NOISE_MS: Final = 100
+"""Delayed acknowledgements can add this much to the recent round trips of an empty line."""
+
+_round_trips_ms: dict[object, float] = {}
+
+
+def measure(owner: object, connection: socket.socket) -> None:
+    """Count the round trip of a connection, until `owner` measures again or calls `forget`."""
+    state = read_tcp_state(connection)
+    round_trip_ms = max(state.shortest_round_trip_ms, state.recent_round_trip_ms - NOISE_MS)
+    if round_trip_ms > NEAR_MS:
+        _round_trips_ms[owner] = round_trip_ms
+    else:
+        forget(owner)
+
+
+def forget(owner: object) -> None:
+    _round_trips_ms.pop(owner, None)
+
+
+def is_far() -> bool:
+    return bool(_round_trips_ms)
+
+
+def silence_ms_min() -> int:
+    longest_ms = max(_round_trips_ms.copy().values(), default=0)
+    return min(int(ROUND_TRIPS * longest_ms), SILENCE_MS_MAX)

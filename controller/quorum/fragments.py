@@ -1,0 +1,102 @@
+"""Sends long batches between voters in fragments, so that a slow line does not look silent.
+
+gRPC delivers only whole messages. Entries or a snapshot that need longer than an election time on
+the wire would therefore depose their leader, and each successor too. Two measures prevent that:
+
+- Each fragment carries a *sign of life*: an empty piece of a snapshot. It restarts the receiver's
+  election time, gets a response, and changes no log.
+- The receiver sends a *receipt* for each fragment, and the sender limits the fragments in flight.
+  Otherwise gRPC's pings would wait behind them until gRPC closes the connection.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterator, Sequence
+
+import grpc
+from google.protobuf.message import DecodeError as ProtobufDecodeError
+
+from controller.channels import MESSAGE_BYTES_MAX
+from controller.generated import raft_pb2
+from ottla.core.clock import Clock
+from ottla.core.errors import DecodeError
+
+FRAGMENT_BYTES = 4 * 1024  # 33 ms at 1 Mbit/s
+WINDOW_MIN, WINDOW_MAX = 2, 128  # fragments in flight
+RECEIPT_MS_MAX = 350  # a later receipt shrinks the window; a third of the time that a ping has
+SIGN_MS_MIN = 30  # between two signs of life that the receiver passes on
+
+
+class FragmentSender:
+    """The sending end of one call. `receipts` blocks until the next one arrives."""
+
+    def __init__(self, receipts: Iterator[object], clock: Clock) -> None:
+        self._receipts = receipts
+        self._clock = clock
+        self._window: float = WINDOW_MIN
+        self._sent_ms: deque[int] = deque()
+        """When each fragment was sent whose receipt is unread."""
+
+    def split(self, messages: Sequence[raft_pb2.Message]) -> Iterator[raft_pb2.Batch]:
+        """Blocks while the window is full. Ends early if the call has ended."""
+        encoded = raft_pb2.Batch(messages=messages).SerializeToString()
+        sign = _sign_of_life(messages)
+        for start in range(0, len(encoded), FRAGMENT_BYTES):
+            try:
+                self._wait_for_window()
+            except (grpc.RpcError, StopIteration):
+                return
+            self._sent_ms.append(self._clock.now_ms())
+            yield raft_pb2.Batch(
+                messages=sign,
+                timestamp_ms=self._clock.timestamp_ms(),
+                fragment=encoded[start : start + FRAGMENT_BYTES],
+                is_last_fragment=start + FRAGMENT_BYTES >= len(encoded),
+            )
+
+    def _wait_for_window(self) -> None:
+        while len(self._sent_ms) >= self._window:
+            next(self._receipts)
+            if self._clock.now_ms() - self._sent_ms.popleft() <= RECEIPT_MS_MAX:
+                self._window = min(self._window + 0.5, WINDOW_MAX)
+            else:
+                self._window = max(self._window - 1, WINDOW_MIN)
+
+
+def _sign_of_life(messages: Sequence[raft_pb2.Message]) -> list[raft_pb2.Message]:
+    """It has the term of the first message that the sender sent as a leader."""
+    for message in messages:
+        if message.HasField("append_entries"):
+            empty = raft_pb2.AppendEntries(
+                term=message.append_entries.term,
+                commit_index=message.append_entries.commit_index,
+                snapshot=raft_pb2.SnapshotPiece(),
+            )
+            return [raft_pb2.Message(append_entries=empty)]
+    return []
+
+
+class FragmentReceiver:
+    """The receiving end of one call."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._encoded = bytearray()
+        self._next_sign_ms = clock.now_ms()
+
+    def receive(self, batch: raft_pb2.Batch) -> Sequence[raft_pb2.Message]:
+        """Return the messages for the voter, if any. Raises DecodeError."""
+        self._encoded += batch.fragment
+        if len(self._encoded) > MESSAGE_BYTES_MAX:
+            raise DecodeError(f"the fragments of a batch exceed {MESSAGE_BYTES_MAX} bytes")
+        if batch.is_last_fragment:
+            encoded, self._encoded = bytes(self._encoded), bytearray()
+            try:
+                return raft_pb2.Batch.FromString(encoded).messages
+            except ProtobufDecodeError:
+                raise DecodeError("the fragments do not form a batch") from None
+        if (now_ms := self._clock.now_ms()) < self._next_sign_ms:
+            return ()
+        self._next_sign_ms = now_ms + SIGN_MS_MIN
+        return batch.messages
