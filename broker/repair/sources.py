@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from google.protobuf.message import DecodeError as MessageError
 
+from broker.common.internal.links import Transport, call_with_records
 from broker.generated.repair_pb2 import EMPTY, INTACT, MISSING, UNAVAILABLE, Copy, Read, Request
 from broker.repair.copies import (
     best_copy,
@@ -27,7 +28,6 @@ from storage.repair.ranges import damaged_bytes
 
 if TYPE_CHECKING:
     from broker.archive.view import ArchiveView
-    from broker.common.internal.links import Transport
     from broker.control.metadata_cache import MetadataCache
     from broker.repair.set_aside_source import SetAsideSource
     from storage.damage.log_damage import Damage
@@ -112,8 +112,8 @@ class Sources:
             raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, "that needs metadata.version 28")
         request.topic_id, request.partition = log.topic_id, log.partition
         try:
-            async with asyncio.timeout(wait_ms / 1000):
-                return await self._transport.call(broker_id, request.SerializeToString())
+            payload = request.SerializeToString()
+            return await call_with_records(self._transport, broker_id, payload, wait_ms / 1000)
         except TimeoutError:
             message = f"broker {broker_id} does not respond"
             raise ProtocolError(ErrorCode.NETWORK_EXCEPTION, message) from None

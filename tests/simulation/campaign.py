@@ -37,6 +37,7 @@ from tests.simulation.report import EventLog, Report
 from tests.simulation.settings import KINDS, Settings, settings_of
 from tests.simulation.shares.planted import SHARE_PLANTED
 from tests.simulation.shares.world import ShareWorld
+from tests.simulation.slow_lines import LINE_PLANTED, LineSettings, LineWorld
 from tests.simulation.world import World
 
 ALL_PLANTED = (
@@ -48,6 +49,7 @@ ALL_PLANTED = (
     *HISTORY_PLANTED,
     *FILES_PLANTED,
     *MOVE_PLANTED,
+    *LINE_PLANTED,
 )
 SEEN_ELSEWHERE = (
     "slow messages",
@@ -101,6 +103,8 @@ def _draw(seed: int) -> Settings:
 
 
 def _world_for(settings: Settings) -> type[World]:
+    if isinstance(settings, LineSettings):
+        return LineWorld
     if isinstance(settings, MoveSettings):
         return MoveWorld
     if isinstance(settings, FileSettings):

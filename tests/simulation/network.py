@@ -63,6 +63,8 @@ class Network:
         self.slow: dict[tuple[str, str], float] = {}
         """Links with their longest delay in seconds."""
         self.slow_share = 1.0
+        self.replication_bytes_per_second: int | None = None
+        """The rate of each replication stream in each direction; None is unlimited."""
         self.overtaking = False
         """See `Settings.overtaking`."""
         self.lose_share = 0.0

@@ -158,6 +158,7 @@ class ReplicaEnd(ReplicaStream):
 
     def __init__(self, end: End) -> None:
         self._end = end
+        end.on_transit = lambda: self.on_transit and self.on_transit()
 
     async def read(self) -> bytes:
         try:

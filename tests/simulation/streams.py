@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from collections import deque
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
@@ -30,6 +31,7 @@ class End:
         "host",
         "incoming",
         "on_reset",
+        "on_transit",
         "owner",
         "peer",
         "reset",
@@ -46,6 +48,7 @@ class End:
         self.reset = False
         """Told to the owner once it has read what came before."""
         self.on_reset: Callable[[], object] | None = None
+        self.on_transit: Callable[[], object] = lambda: None
         self._reader: asyncio.Future[None] | None = None
         self._writer: asyncio.Future[None] | None = None
         self._loop = stream.network.loop
@@ -95,6 +98,10 @@ class End:
         if self._reader is not None and not self._reader.done():
             self._reader.set_result(None)
 
+    def deliver_part(self) -> None:
+        if self.owner is not None and not self.reset:
+            self._loop.call_soon(self.on_transit, context=self.owner.context)
+
     def end(self, *, at_once: bool) -> None:
         if self.reset:
             return
@@ -109,6 +116,7 @@ class End:
 
 
 _RESET = object()
+_TRANSIT_S = 0.25
 _OVERTAKING_DELAY_S = 0.5
 
 
@@ -142,6 +150,12 @@ class Stream:
         now = network.loop.now
         delay = network.delay(source.host, source.peer.host)
         arrival = max(now + delay, self._last_arrival[source] + 1e-6)
+        rate = network.replication_bytes_per_second
+        if rate and self.kind == "replication" and message is not _RESET:
+            seconds = len(message) / rate
+            for part in range(math.ceil(seconds / _TRANSIT_S)):
+                network.loop.schedule(arrival - now + part * _TRANSIT_S, source.peer.deliver_part)
+            arrival += seconds
         self._last_arrival[source] = arrival
         network.loop.schedule(arrival - now, self._arrive, source, message)
 

@@ -13,6 +13,10 @@ h2 never sees them.
 
 A received message is copied once, out of the receive buffer. A message that is larger than this
 buffer is read directly into a buffer of its own.
+
+On a slow line, a message can be in transit for longer than any time-out. The connection reports its
+progress to the streams (`Http2Stream.on_transit`). The listening end also reports it to the caller,
+with a *receipt*: a ping that has the payload `_RECEIPT`.
 """
 
 from __future__ import annotations
@@ -33,10 +37,11 @@ import h2.settings
 
 from broker.common.internal.messages import PREFIX, FlowControlError, MessageError
 from broker.common.internal.proof import PeerCertificate
-from broker.common.internal.silence import SilenceWatch, set_socket_options
+from broker.common.internal.silence import TICK_MS, DistanceWatch, SilenceWatch, set_socket_options
 from broker.common.internal.status import Headers, problem_of
 from broker.common.internal.stream import Http2Stream, StreamClosed
 from broker.common.peers import end_when_revoked
+from ottla.core.system.operating_system import read_tcp_state
 from storage.vfs import Buffer
 
 logger = logging.getLogger(__name__)
@@ -50,6 +55,7 @@ _WINDOW_UPDATE_FRAME: Final = Struct(">HBBBII")
 _DATA, _WINDOW_UPDATE = 0x0, 0x8
 _END_STREAM, _PADDED = 0x1, 0x8
 _PREFACE_BYTES: Final = 24
+_RECEIPT: Final = b"arriving"
 
 _BUFFER_BYTES: Final = 64 * 1024
 _CONTROL_FRAME_BYTES_MAX: Final = 32 * 1024
@@ -100,7 +106,10 @@ class Http2Connection(asyncio.BufferedProtocol):
         self._transport: asyncio.Transport | None = None
         self._drained: asyncio.Future[None] | None = None
         self._deadline: asyncio.TimerHandle | None = None
-        self._silence = SilenceWatch(self._ping, self._give_up)
+        self._silence = SilenceWatch(self._ping, self._give_up, self._is_arriving)
+        self._distance = DistanceWatch()
+        self._arrivals = 0
+        self._next_transit_at = 0.0
         self._on_pong: Callable[[], None] | None = None
         self._buffer = bytearray(_BUFFER_BYTES)
         self._view = memoryview(self._buffer)
@@ -251,6 +260,7 @@ class Http2Connection(asyncio.BufferedProtocol):
         if self._deadline is not None:
             self._deadline.cancel()
         self._silence.stop()
+        self._distance.stop()
         self._resume()
         reason = f"the connection was lost: {error}" if error else "the connection was closed"
         streams, self._streams = self._streams, {}
@@ -322,6 +332,31 @@ class Http2Connection(asyncio.BufferedProtocol):
         except _Broken as error:
             self._fail(str(error))
         self._is_between_frames = not (self._filled or self._data_left or self._preface_left)
+        if self._data_left or not all(one.is_between_messages for one in self._streams.values()):
+            self._report_transit()
+
+    def _is_arriving(self) -> bool:
+        """Whether the kernel has new bytes, none of which could be read yet."""
+        if self._transport is None or self._transport.is_closing():
+            return False
+        if (channel := self._transport.get_extra_info("socket")) is None:
+            return False
+        before, self._arrivals = self._arrivals, read_tcp_state(channel).arrivals
+        if self._arrivals == before or self._silence.heard:
+            return False
+        self._report_transit()
+        return True
+
+    def _report_transit(self) -> None:
+        now = asyncio.get_running_loop().time()
+        if now < self._next_transit_at:
+            return
+        self._next_transit_at = now + TICK_MS / 1000
+        if not self._is_client:
+            self._ping(_RECEIPT)
+        for stream in self._streams.values():
+            if stream.on_transit is not None:
+                stream.on_transit()
 
     def _receive(self, view: memoryview) -> int:
         """Process complete frames and parts of DATA frames; return how many bytes they had."""
@@ -447,6 +482,8 @@ class Http2Connection(asyncio.BufferedProtocol):
                     self._fail(f"the peer closed the connection ({_name_of(code)})", level)
                 case h2.events.RemoteSettingsChanged():
                     self._settings_changed()
+                case h2.events.PingReceived(ping_data=payload) if payload == _RECEIPT:
+                    self._report_transit()
                 case h2.events.PingAckReceived() if self._on_pong is not None:
                     on_pong, self._on_pong = self._on_pong, None
                     on_pong()
@@ -491,6 +528,8 @@ class Http2Connection(asyncio.BufferedProtocol):
             message_bytes_max=self._message_bytes_max,
         )
         self._watch_idleness()
+        if self._transport is not None:
+            self._distance.start(self._transport)
         return stream
 
     def _watch_idleness(self) -> None:
@@ -529,6 +568,7 @@ class Http2Connection(asyncio.BufferedProtocol):
             self._data_stream = None  # drop the rest of its frame
         if not self._streams and self._transport is not None:
             self._watch_idleness()
+            self._distance.stop()
 
     def _fail(self, reason: str, level: int = logging.INFO) -> None:
         """Close the connection and end its calls with `reason`."""
@@ -540,10 +580,10 @@ class Http2Connection(asyncio.BufferedProtocol):
             logger.log(level, "closing the connection of %s: %s", self.peer, reason)
         self.close()
 
-    def _ping(self) -> None:
+    def _ping(self, payload: bytes = bytes(8)) -> None:
         """Send a ping, to which a live peer responds. h2 responds to the peer's own pings."""
         with contextlib.suppress(h2.exceptions.H2Error):
-            self._h2.ping(bytes(8))
+            self._h2.ping(payload)
         self._flush()
 
     def _give_up(self) -> None:

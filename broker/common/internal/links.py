@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import ssl
 from collections.abc import Callable
-from typing import Final, Protocol
+from typing import Final, Protocol, TypeAlias
 
 from google.protobuf.message import DecodeError as ProtobufDecodeError
 
@@ -25,16 +25,35 @@ SERVICE: Final = "ottla.links.v1.Links"
 CONNECT_SECONDS_MAX: Final = 3.0
 WINDOW_BYTES: Final = 1024 * 1024
 
+OnTransit: TypeAlias = Callable[[], None] | None
+"""See `Http2Stream.on_transit`."""
+
 
 class Transport(Protocol):
     """How a broker calls one service of other brokers."""
 
-    async def call(self, broker_id: int, request: bytes) -> bytes:
+    async def call(self, broker_id: int, request: bytes, on_transit: OnTransit = None) -> bytes:
         """Return the response, or raise the service's ProtocolError. The caller limits the wait.
 
         NETWORK_EXCEPTION: the broker cannot be reached, and the outcome is unknown.
         """
         ...
+
+
+async def call_with_records(
+    transport: Transport, broker_id: int, request: bytes, silent_seconds_max: float
+) -> bytes:
+    """Make a call whose request or response may need any time to cross a slow line.
+
+    Raises TimeoutError once no long message of the link has advanced for `silent_seconds_max`.
+    """
+    async with asyncio.timeout(silent_seconds_max) as limit:
+
+        def restart() -> None:
+            if not limit.expired():
+                limit.reschedule(asyncio.get_running_loop().time() + silent_seconds_max)
+
+        return await transport.call(broker_id, request, restart)
 
 
 class Metadata(Protocol):
@@ -65,7 +84,7 @@ class Links:
         self._links: dict[int, _Link] = {}
         metadata.subscribe(self._close_outdated)
 
-    async def call(self, broker_id: int, request: bytes) -> bytes:
+    async def call(self, broker_id: int, request: bytes, on_transit: OnTransit = None) -> bytes:
         """See `Transport`."""
         broker = self._metadata.state.brokers.get(broker_id)
         if broker is None or broker.fenced:
@@ -76,7 +95,7 @@ class Links:
                 cluster_id=self._cluster_id, sender_id=self._node_id, receiver_id=broker_id
             )
             link = self._links[broker_id] = _Link(broker, self._path, hello, self._tls())
-        return await link.call(request)
+        return await link.call(request, on_transit)
 
     def _close_outdated(self, _delta: object) -> None:
         """Fail the calls to a fenced broker at once, so that their retries reach its successor."""
@@ -102,19 +121,21 @@ class _Link:
         self._unsent: dict[int, bytes] = {}
         self._has_unsent = asyncio.Event()
         self._waiting: dict[int, asyncio.Future[Reply | None]] = {}
+        self._on_transit: dict[int, OnTransit] = {}
         self._end_reason = "this broker closed the connection"
         self.task = asyncio.create_task(self._run(path, hello, tls))
         self.task.add_done_callback(self._on_end)
 
-    async def call(self, request: bytes) -> bytes:
+    async def call(self, request: bytes, on_transit: OnTransit) -> bytes:
         number = self._last_number = self._last_number + 1
         future = self._waiting[number] = asyncio.get_running_loop().create_future()
         self._unsent[number] = request
+        self._on_transit[number] = on_transit
         self._has_unsent.set()
         try:
             reply: Reply | None = await future
         finally:
-            del self._waiting[number]
+            del self._waiting[number], self._on_transit[number]
             self._unsent.pop(number, None)
         if reply is None:
             raise _unreachable(self.broker.broker_id, self._end_reason)
@@ -138,6 +159,7 @@ class _Link:
             ):
                 await stream.write(Call(hello=hello).SerializeToString())
                 await stream.read()  # the receiver accepts, or ends the stream with its reason
+                stream.on_transit = self._report_transit
                 tasks.create_task(self._send(stream))
                 while True:
                     reply = Reply.FromString(bytes(await stream.read()))
@@ -155,6 +177,11 @@ class _Link:
                 call = Call(number=number, payload=self._unsent.pop(number))
                 await stream.write(call.SerializeToString())
             self._has_unsent.clear()
+
+    def _report_transit(self) -> None:
+        """Every call may be waiting behind the message."""
+        for on_transit in filter(None, self._on_transit.values()):
+            on_transit()
 
     def _on_end(self, _task: object) -> None:
         for future in self._waiting.values():

@@ -3,11 +3,15 @@
 Nothing reports this: the data that a node sends disappears, and TCP repeats it for a long time. A
 connection that received nothing for a while therefore sends a ping. If no response arrives, the
 connection is closed. The times are those of gRPC's own channels, unless the peer usually responds
-late.
+late or is far away.
 
 Only the calling end does this. The listening end relies on its kernel, which takes 20 s
 (`set_socket_options`). That is soon enough, because callers that return begin new calls, which
 replace the old ones.
+
+Slow is not silent. Bytes count as soon as the kernel has them, although a lost packet or an
+incomplete TLS record may keep them from this process. A ping can also wait behind a long message,
+so the listening end sends receipts while that arrives (connection.py).
 
 Silence is counted in ticks, not read from a clock. A process that was suspended counts one tick,
 and then reads what arrived in the meantime.
@@ -21,6 +25,7 @@ import socket
 from collections.abc import Callable
 from typing import Final
 
+from controller import distance
 from controller.channels import KEEPALIVE_MS, PING_MS_MAX
 from controller.timeouts import UsualDelay
 from ottla.core.system.operating_system import detect_dead_peer
@@ -34,12 +39,28 @@ _SLOW_PING_MS_MAX: Final = 4 * PING_MS_MAX
 class SilenceWatch:
     """Calls `ping` after KEEPALIVE_MS of silence, and `give_up` at least PING_MS_MAX later.
 
-    The connection sets `heard` whenever it receives data.
+    The connection sets `heard` whenever it receives data. At each tick,
+    `is_arriving` returns whether the kernel has received bytes since its last call.
     """
 
-    __slots__ = ("_delay", "_give_up", "_now_ms", "_ping", "_silent_ms", "_timer", "heard")
+    __slots__ = (
+        "_delay",
+        "_give_up",
+        "_is_arriving",
+        "_now_ms",
+        "_ping",
+        "_silent_ms",
+        "_timer",
+        "heard",
+    )
 
-    def __init__(self, ping: Callable[[], None], give_up: Callable[[], None]) -> None:
+    def __init__(
+        self,
+        ping: Callable[[], None],
+        give_up: Callable[[], None],
+        is_arriving: Callable[[], bool] = lambda: False,
+    ) -> None:
+        self._is_arriving = is_arriving
         self.heard = False
         self._ping = ping
         self._give_up = give_up
@@ -57,6 +78,7 @@ class SilenceWatch:
 
     def _tick(self) -> None:
         self._now_ms += TICK_MS
+        self.heard |= self._is_arriving()
         if self.heard:
             self._delay.note(self._silent_ms - KEEPALIVE_MS, self._now_ms)
         self._silent_ms = 0 if self.heard else self._silent_ms + TICK_MS
@@ -70,7 +92,36 @@ class SilenceWatch:
 
     def _is_ping_overdue(self) -> bool:
         ping_ms = self._delay.timeout_ms(self._now_ms, PING_MS_MAX, _SLOW_PING_MS_MAX)
-        return self._silent_ms >= KEEPALIVE_MS + ping_ms
+        return self._silent_ms >= KEEPALIVE_MS + max(ping_ms, distance.silence_ms_min())
+
+
+class DistanceWatch:
+    """Measures the round trip of a connection for controller/distance.py, while it has calls."""
+
+    def __init__(self) -> None:
+        self._timer: asyncio.TimerHandle | None = None
+
+    def start(self, transport: asyncio.Transport) -> None:
+        if self._timer is None:
+            self._plan(transport)
+
+    def stop(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+        distance.forget(self)
+
+    def _plan(self, transport: asyncio.Transport) -> None:
+        """All connections share one wake-up of the event loop."""
+        loop, period = asyncio.get_running_loop(), TICK_MS / 1000
+        self._timer = loop.call_at(
+            (round(loop.time() / period) + 1) * period, self._tick, transport
+        )
+
+    def _tick(self, transport: asyncio.Transport) -> None:
+        if not transport.is_closing() and (channel := transport.get_extra_info("socket")):
+            distance.measure(self, channel)
+            self._plan(transport)
 
 
 def set_socket_options(channel: socket.socket | None) -> None:

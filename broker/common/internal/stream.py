@@ -60,6 +60,7 @@ class Http2Stream:
         "_window_bytes",
         "is_between_messages",
         "on_end",
+        "on_transit",
         "send_window",
         "stream_id",
     )
@@ -78,6 +79,9 @@ class Http2Stream:
         """Bytes that this stream may send. Below zero if the peer has reduced its window."""
         self.on_end: Callable[[], object] | None = None
         """Called once when the call is over, but not when only the peer stops sending."""
+        self.on_transit: Callable[[], object] | None = None
+        """Called a few times a second while an incomplete message advances on the connection. A
+        user that limits its wait for messages must count this as a sign of life."""
         self.is_between_messages = True
         self._carrier = carrier
         self._window_bytes = window_bytes

@@ -185,6 +185,11 @@ class FollowerSession:
             # work.
             self._tell(frames.frame(frames.HEARTBEAT, 0))
 
+    def on_transit(self) -> None:
+        """A part of a message has arrived. Respond, so that the leader does not find this follower
+        silent while the rest crosses a slow line."""
+        self.receive(b"")
+
     def _receive_control(self, kind: int, number: int, body: memoryview) -> None:
         followed = self._streaming.get(number)
         if kind == frames.SUBSCRIBED:

@@ -29,6 +29,7 @@ from broker.replication.settings import ReplicationSettings
 from broker.replication.stream.sender import Sender, run_ticks
 from broker.replication.stream.transport import PROTOCOL_VERSION, Dial, ReplicaStream
 from broker.replication.throttle import Throttle
+from controller import distance
 from ottla.core.backoff import Backoff
 from ottla.core.clock import Clock
 from ottla.core.errors import DecodeError
@@ -36,7 +37,7 @@ from ottla.core.errors import DecodeError
 logger = logging.getLogger(__name__)
 
 SILENT_KEEPALIVES_MAX = 10
-"""The follower reconnects after this many keep-alive intervals without a message."""
+"""The follower reconnects after this many keep-alive intervals without a byte."""
 
 
 class FollowerStream:
@@ -178,6 +179,7 @@ class FollowerStream:
                 catch_up=self._catch_up,
             )
             self._session = session
+            stream.on_transit = session.on_transit
             what = "catching up with" if self._catch_up else "following"
             logger.info("%s broker %d at %s:%d", what, self.leader_id, *address)
             try:
@@ -234,7 +236,9 @@ class FollowerStream:
     def _tick(self, session: FollowerSession) -> int:
         now_ms = self._clock.now_ms()
         session.on_tick(now_ms)
-        if now_ms - session.heard_ms > SILENT_KEEPALIVES_MAX * self._settings.keepalive_ms:
+        silent_ms = now_ms - session.heard_ms
+        is_overdue = silent_ms > SILENT_KEEPALIVES_MAX * self._settings.keepalive_ms
+        if is_overdue and silent_ms > distance.silence_ms_min():
             raise StreamClosed("the leader is silent")
         if self._partitions:
             self._used_ms = now_ms

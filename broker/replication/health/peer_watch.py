@@ -2,7 +2,9 @@
 
 Leaders send keep-alive messages and followers respond. A follower is *silent* once it has sent
 nothing for `ReplicationSettings.silence_ms_max`. A leader is silent after half that time, so that
-its followers notice a broken connection before the leader reacts to it.
+its followers notice a broken connection before the leader reacts to it. A part of a message counts
+like a whole one, so a slow line is not silent. A long line extends the time
+(controller/distance.py).
 
 This broker reacts to silence as follows:
 
@@ -36,6 +38,7 @@ from broker.replication.leader.service import ReplicationService
 from broker.replication.logs.replica_logs import PartitionKey
 from broker.replication.replica import Replica
 from broker.replication.settings import ReplicationSettings
+from controller import distance
 from controller.metadata.rules import rules_of
 from ottla.core.addresses import Address
 from ottla.core.health.problems import Problem, ProblemKind
@@ -68,6 +71,7 @@ class PeerWatch:
         self._service = service
         self._streams = streams
         self._node_id = settings.node_id
+        self._settings = settings
         self._silence_ms_max = settings.silence_ms_max
         self._is_opening = is_opening
         self._counted_ms = 0
@@ -116,6 +120,8 @@ class PeerWatch:
     async def tick(self) -> None:
         """Update which brokers are silent, and pass that to the partitions led here."""
         self._counted_ms += TICK_MS
+        distant_ms = min(distance.silence_ms_min(), self._settings.replica_lag_ms_max // 2)
+        self._silence_ms_max = max(self._settings.silence_ms_max, distant_ms)
         self._note_registrations()
         has_leader_news = self._watch_leaders()
         has_follower_news = self._watch_followers()

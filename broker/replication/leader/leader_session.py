@@ -137,6 +137,10 @@ class LeaderSession:
         if any(self._queue.waiting):  # acknowledgements may allow more data to be sent
             self._wake()
 
+    def on_transit(self) -> None:
+        """A part of a message has arrived."""
+        self.receive(b"")
+
     def _acknowledged(self, number: int, end_offset: int) -> None:
         if (subscription := self._subscriptions.get(number)) is None:
             return  # a late acknowledgement of an ended subscription

@@ -145,6 +145,7 @@ class ReplicationService:
             throttle=self.throttle,
         )
         self._take_place(hello, session)
+        stream.on_transit = session.on_transit
         logger.info(
             "broker %d %s from here on",
             hello.follower_id,

@@ -27,6 +27,9 @@ MESSAGE_MARGIN_BYTES = 4 * 1024 * 1024
 class ReplicaStream(Protocol):
     """Either end of a message stream between two brokers."""
 
+    on_transit: Callable[[], object] | None = None
+    """Called while the bytes of an incomplete message arrive. They are a sign of life."""
+
     async def read(self) -> Message:
         """Return the next message, or raise StreamClosed."""
         ...

@@ -40,7 +40,7 @@ class _Peers:
     def __init__(self, world: ArchiveWorld) -> None:
         self._world = world
 
-    async def call(self, broker_id: int, request: bytes) -> bytes:
+    async def call(self, broker_id: int, request: bytes, on_transit=None) -> bytes:
         return bytes(await call(self._world, broker_id, lambda node: node.archive.serve(request)))
 
     async def write_markers(self, broker_id: int, writes: Sequence[MarkerWrite]) -> Any:

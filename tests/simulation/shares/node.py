@@ -37,7 +37,7 @@ class Calls:
         self._world = world
         self._kind = kind
 
-    async def call(self, broker_id: int, request: bytes) -> bytes:
+    async def call(self, broker_id: int, request: bytes, on_transit=None) -> bytes:
         world = self._world
         if world.troubled and world.chance.random() < world.group.echo_share:
             world.admin.process.spawn(self._echo(broker_id, (world.barrier, request)))

@@ -50,7 +50,7 @@ class Network:
         self.responses_to_lose = 0
         self.is_down = False
 
-    async def call(self, broker_id: int, request: bytes) -> bytes:
+    async def call(self, broker_id: int, request: bytes, on_transit=None) -> bytes:
         self.calls += 1
         self.last_request = request
         if not self.is_down:

@@ -7,6 +7,7 @@ import logging
 from collections import deque
 from typing import TYPE_CHECKING, Final
 
+from broker.common.internal.links import Transport, call_with_records
 from broker.generated.shares_pb2 import DeadLetterBatch
 from broker.shares.delivery.dead_letters import destination
 from broker.shares.delivery.dead_letters.destination import (
@@ -21,7 +22,6 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from storage.runtime.lookups import when_cached
 
 if TYPE_CHECKING:
-    from broker.common.internal.links import Transport
     from broker.coordinators.runtime.internal_topic import TopicCreator
     from broker.coordinators.runtime.topic_settings import MetadataSource
     from broker.replication.manager import ReplicaManager
@@ -200,8 +200,9 @@ class DeadLetterWriter:
         if target.leader_id == self._node_id:
             await self.serve(request)
         else:
-            async with asyncio.timeout(COMMIT_SECONDS_MAX + 1):
-                await self._transport.call(target.leader_id, request)
+            await call_with_records(
+                self._transport, target.leader_id, request, COMMIT_SECONDS_MAX + 1
+            )
         self.written += count
         return count
 

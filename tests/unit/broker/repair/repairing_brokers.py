@@ -27,7 +27,7 @@ class Brokers:
             for node_id, node in cluster.nodes.items()
         }
 
-    async def call(self, broker_id, request):
+    async def call(self, broker_id, request, on_transit=None):
         if broker_id in self.absent:
             raise ProtocolError(ErrorCode.NETWORK_EXCEPTION)
         if broker_id in self.hanging:
