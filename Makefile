@@ -281,6 +281,10 @@ faults: $(GROUP)test #c# The tests that break real disks and networks; as root
 	$(PYTEST) $(IN_GROUPS) tests/faults --ignore=tests/faults/under_load
 	$(PYTEST) -o faulthandler_timeout=900 tests/faults/under_load
 
+distance: $(GROUP)test #c# Clusters and standbys with 100 ms of round trip, also at 1 Mbit/s; as root
+	@test "$$(id -u)" = 0 || { echo "make distance makes network namespaces: run it as root"; exit 1; }
+	$(PYTEST) -o faulthandler_timeout=900 --capture=tee-sys tests/distance
+
 object-stores: $(GROUP)test $(S3_SERVER) $(AZURE_SERVER) #c# Test the archive on SeaweedFS (S3) and Azurite (Azure); needs micromamba and npm
 	$(PYTEST) -o faulthandler_timeout=900 tests/object_stores
 

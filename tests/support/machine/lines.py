@@ -1,4 +1,4 @@
-"""Real networks between nodes on loopback: lines that are long, and lines that fall silent.
+"""Real networks between nodes on loopback: lines that are long or slow, and lines that fall silent.
 
 A line listens on a port and leads to another one. All of them run on a thread of their own, so that
 tests may block. What is on its way has no bound: tests send little.
@@ -20,7 +20,9 @@ from ottla.tools.local.ports import claim_ports
 class Lines:
     """A context manager; lines end with it."""
 
-    def __init__(self, *, round_trip_ms: int = 0) -> None:
+    def __init__(self, *, round_trip_ms: int = 0, bytes_per_second: int | None = None) -> None:
+        self.bytes_per_second = bytes_per_second
+        """Of each connection in each direction."""
         self.one_way_seconds = round_trip_ms / 2_000
         self.connections: set[_Connection] = set()
         self._loop = asyncio.new_event_loop()
@@ -131,17 +133,25 @@ class _End(asyncio.Protocol):
     def __init__(self, connection: _Connection) -> None:
         self.connection = connection
         self._under_way: deque[bytes | None] = deque()
+        self._free_at = 0.0
 
     def data_received(self, data: bytes) -> None:
-        self._send(data)
+        if (rate := self.connection.lines.bytes_per_second) is None:
+            self._send(data)
+            return
+        size = rate // 50
+        for start in range(0, len(data), size):
+            piece = data[start : start + size]
+            self._send(piece, len(piece) / rate)
 
     def connection_lost(self, error: Exception | None) -> None:
         self._send(None)
 
-    def _send(self, data: bytes | None) -> None:
+    def _send(self, data: bytes | None, seconds: float = 0) -> None:
         self._under_way.append(data)
-        delay = self.connection.lines.one_way_seconds
-        asyncio.get_running_loop().call_later(delay, self._arrive)
+        loop = asyncio.get_running_loop()
+        self._free_at = max(self._free_at, loop.time()) + seconds
+        loop.call_at(self._free_at + self.connection.lines.one_way_seconds, self._arrive)
 
     def _arrive(self) -> None:
         self.pass_on(self._under_way.popleft())
