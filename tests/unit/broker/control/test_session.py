@@ -253,7 +253,7 @@ def test_a_long_change_may_outlast_the_silence_of_its_controller() -> None:
     image = MetadataImage()
     finish(image.apply(Applied(4, tuple(cluster.state.to_records()))))
     messages = [*BrokerSession(5, 6, 0).next_messages(image, 1)]
-    bytes_per_second = 3_000
+    bytes_per_second = 2_000
     assert max(one.ByteSize() for one in messages) > 3 * bytes_per_second
 
     async def test() -> None:

@@ -24,7 +24,9 @@ from tests.unit.controller.quorum.handshakes import (
 def test_a_known_voter_is_welcome() -> None:
     events, context = Recorder(), Context(hello_message())
     assert list(raft_listener(events).Exchange(iter([batch_message()]), context)) == []
-    assert context.welcome == raft_pb2.Welcome(node_id=1, directory_id=b"a" * 16)
+    assert context.welcome == raft_pb2.Welcome(
+        node_id=1, directory_id=b"a" * 16, accepts_fragments=True
+    )
     assert events.messages == [(2, VOTE)]
 
 

@@ -221,6 +221,7 @@ async def test_a_message_that_is_too_long_ends_its_call_alone(
 async def test_a_large_message_is_read_to_where_it_stays() -> None:
     ends = Ends(window_bytes=1 << 24)
     caller, called = await ends.call()
+    ends.far.held = True  # a response to a receipt would land inside the handmade frame
     ends.near.write(FRAME.pack(300_005 >> 8, 300_005 & 255, DATA, 0, caller.stream_id))
     ends.near.write(PREFIX.pack(0, 300_000) + bytes(100_000))
     await turns()
@@ -236,6 +237,7 @@ async def test_a_large_message_is_read_to_where_it_stays() -> None:
 async def test_the_rest_of_a_frame_whose_call_is_over_is_dropped() -> None:
     ends = Ends(window_bytes=1 << 24)
     caller, called = await ends.call()
+    ends.far.held = True  # a response to a receipt would land inside the handmade frame
     ends.near.write(FRAME.pack(300_005 >> 8, 300_005 & 255, DATA, 0, caller.stream_id))
     ends.near.write(PREFIX.pack(0, 300_000) + bytes(100_000))
     await turns()
