@@ -99,8 +99,7 @@ def describe_configs(
                 resource.kind, resource.name, None if names is None else [*names]
             )
         ],
-        True,
-        True,
+        include_synonyms=True,
     )
 
     def attempt() -> list[ConfigEntry] | ProtocolError:
@@ -113,6 +112,7 @@ def describe_configs(
             connection = cluster.connection(broker_id)
         else:
             connection = cluster.control()
+        request.include_documentation = connection.version_of(ApiKey.DESCRIBE_CONFIGS) >= 3
         response = connection.request(ApiKey.DESCRIBE_CONFIGS, request, DescribeConfigsResponse)
         entries: list[ConfigEntry] = []
         for result in response.results:

@@ -325,7 +325,8 @@ class Fetcher:
         for partition in partitions:
             key = partition.key
             if partition.position is not None and (known := self._cluster.leader(*key)):
-                offsets[key], leader_epochs[key] = partition.position, known.leader_epoch
+                offsets[key] = partition.position
+                leader_epochs[key] = self._cluster.fencing_epoch(known.leader_epoch)
         request = fetch_request(
             offsets,
             partition_bytes=self._partition_bytes,
