@@ -24,7 +24,7 @@ _RAISED_IN = {
     ApiKey.DESCRIBE_CLUSTER: {"2.8": 0, "3.7": 1, "4.0": 2},
     ApiKey.DESCRIBE_PRODUCERS: {"2.8": 0},
     ApiKey.LIST_TRANSACTIONS: {"3.1": 0, "4.0": 1, "4.4": 2},
-    ApiKey.LIST_CONFIG_RESOURCES: {"3.7": 0, "4.4": 1},
+    ApiKey.LIST_CONFIG_RESOURCES: {"4.0": 0, "4.4": 1},
     ApiKey.CONSUMER_GROUP_DESCRIBE: {"4.0": 1},
     ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS: {"4.4": 1},
 }

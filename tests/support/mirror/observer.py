@@ -46,7 +46,7 @@ class Observer:
                 "enable.partition.eof": True,
                 "check.crcs": True,
                 "isolation.level": "read_committed" if committed else "read_uncommitted",
-                "fetch.wait.max.ms": 20,
+                "fetch.wait.max.ms": self.config.get("fetch.wait.max.ms", 20),
                 "fetch.error.backoff.ms": 50,
             }
         )
