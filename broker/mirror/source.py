@@ -81,10 +81,6 @@ class Source:
         self._cluster: Cluster | None = None
 
     @property
-    def received_bytes(self) -> int:
-        return self._sockets.received_bytes
-
-    @property
     def response_bytes(self) -> int:
         """How much a fetch may request without delaying the link's other calls."""
         return self._sockets.response_bytes

@@ -87,7 +87,6 @@ class Sockets:
     def __init__(self, link_name: str) -> None:
         self.is_closed = False
         self.line = _lines.setdefault(link_name, _Line())
-        self.received_bytes = 0
         self.response_bytes = FIRST_RESPONSE_BYTES
         """The largest response that is not expected to be slow."""
         self._lock = threading.Lock()
@@ -176,7 +175,6 @@ class _ReadingTransport(SocketTransport):
                 raise ConnectionResetError(CLOSED)
             view, now_seconds = view[count:], monotonic()
             first_seconds = min(first_seconds, now_seconds)
-            sockets.received_bytes += count
             if (seconds := now_seconds - first_seconds) > SLOW_SECONDS:
                 line.slow_bytes += count
                 line.arrived_seconds = now_seconds
