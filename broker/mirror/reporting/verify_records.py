@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from broker.mirror.copying.batches import fill_gap
 from broker.mirror.copying.comparison import compare
+from broker.mirror.copying.fetcher import TIERED_WAIT_MS
 from broker.mirror.copying.partition_copy import read_local
 from ottla.client.connections.leaders import ByTopic, TopicPartition, ask_leaders, partition_subject
 from ottla.client.consuming.fetcher import fetch_request, fetched_partitions
@@ -151,7 +152,7 @@ def _fetch(
             {key: offsets[key] for key in keys},
             partition_bytes=bytes_max,
             max_bytes=bytes_max,
-            max_wait_ms=1_000,
+            max_wait_ms=TIERED_WAIT_MS,
         )
         response = cluster.connection(leader_id).request(ApiKey.FETCH, request, FetchResponse)
         if not response.responses:

@@ -143,7 +143,7 @@ class LinkRunner:
         link, general = self._context.link(self._name), Differences(LINK)
         if link.is_promoted:
             return []
-        if self.is_syncing and not is_final:
+        if self.is_syncing and not (is_final or self._found.faults):
             general.add("The link is still copying topics, rights or group offsets.")
         if link.is_paused:
             remedy = f"'ottla mirror resume {link.name}' continues it."

@@ -61,6 +61,7 @@ DELETING_MS_MIN: Final = 9_000
 and the leaders need this time to stop its topics."""
 _TOPICS_PER_CALL: Final = 2_000
 """Limits the memory for their settings."""
+_RECREATED: Final = "the topic was deleted and recreated at the source"
 _OWN_SETTING: Final = 1
 _METADATA_WITH_RIGHTS: Final = 8
 _RETENTION: Final = ("retention.ms", "retention.bytes")
@@ -278,7 +279,7 @@ class TopicSync:
         delayed, self._delayed = self._delayed, {}
         admin, copies = self._context.admin, mirroring(self._context, link.name)
         listed = await self.list_topics(link, source)
-        if stopped := self._to_stop(copies, listed):
+        if stopped := [*self._to_stop(copies, listed), *self._returned(link, listed)]:
             await admin.change_topics(stopped)
         plan = await self.plan(link, source, listed)
         if before_creation is not None:
@@ -420,6 +421,15 @@ class TopicSync:
         owner = "this cluster has" if copy is None else f"the mirror '{copy.link}' has"
         return f"{owner} a topic of that name; delete it here"
 
+    def _returned(self, link: MirrorLink, listed: SourceTopics) -> list[MirroredTopic]:
+        """A deleted topic that the source has recreated since can be copied anew."""
+        state, returned = self._context.state, []
+        for copy in state.topics_of_link(link.name):
+            topic = listed.found.get(state.topics[copy.topic_id].name)
+            if copy.reason == DELETED and topic is not None and is_recreated(copy, topic):
+                returned.append(replace(copy, reason=_RECREATED))
+        return returned
+
     def _to_stop(
         self, copies: Mapping[str, MirroredTopic], listed: SourceTopics
     ) -> list[MirroredTopic]:
@@ -431,7 +441,7 @@ class TopicSync:
         }
         for name, copy in copies.items():
             if name in listed.found and is_recreated(copy, listed.found[name]):
-                reason = "the topic was deleted and recreated at the source"
+                reason = _RECREATED
             elif now_ms - self._missing_since_ms.get(name, now_ms) >= MISSING_MS_MIN:
                 reason = DELETED
             else:

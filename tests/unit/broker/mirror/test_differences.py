@@ -67,8 +67,11 @@ def test_setting_a_copy_aside_keeps_wildcards_and_denials(east, west):
     grant(east, *rights)
     west.follow(east)
     east.admin.delete_topic("orders")
+    sleep(17)
+    assert "was deleted at" in str(west.differences()[0])
     east.admin.create_topic("orders", 1)
     sleep(4)
+    assert "--topic orders --copy-anew" in str(west.differences()[0])
     west.admin.resume_mirror("main", ["orders"], copy_anew=True)
     west.admin.promote_mirror("main")
     [aside] = [name for name in west.state.topic_ids if "stopped" in name]
