@@ -53,7 +53,7 @@ def with_option(link: MirrorLink, *words: str) -> str:
     """How to set an option of a link, which may not be created yet."""
     return (
         sentence_command("mirror", "update", link.name, *words)
-        if link.revision
+        if link.revision or link.generation
         else shlex.join(words)
     )
 

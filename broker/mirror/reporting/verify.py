@@ -19,7 +19,7 @@ from broker.mirror.reporting.verify_records import Range, compare_records
 from broker.mirror.source import Source, SourceError
 from broker.mirror.syncing import topics
 from broker.mirror.syncing.preview import compare_clients
-from broker.mirror.syncing.source_groups import note_hidden_groups, read_groups
+from broker.mirror.syncing.source_groups import note_hidden_groups, read_groups, why_forbidden
 from controller.metadata.mirror_state import MirroredTopic, MirrorLink, MirrorState, is_followed
 from controller.metadata.state import TOPIC
 from ottla.client.connections.leaders import TopicPartition
@@ -189,12 +189,12 @@ class Verifier:
         """An offset that differs gets a second look, which shows whether it still moves."""
         names = {name for name, _ in keys}
         promoted = {one for one in names if self._copy(link, one).state is MirrorState.PROMOTED}
-        first, ours = await self._both_sides(link, source, keys)
+        first, ours, forbidden = await self._both_sides(link, source, keys)
         unequal = [key for key in first if ours.get(key) != first[key]]
         equal, theirs = len(first) - len(unequal), first
         if unequal:
             await asyncio.sleep(GROUP_ROUND_SECONDS)
-            theirs, ours = await self._both_sides(link, source, keys)
+            theirs, ours, forbidden = await self._both_sides(link, source, keys)
         moving, differences = set(), {}
         for key in paced(filter(theirs.__contains__, unequal)):
             (group_id, topic, index), here, there = key, ours.get(key), theirs[key]
@@ -210,31 +210,34 @@ class Verifier:
                     f"and {'missing' if here is None else here} here"
                 )
         notes = await source.call(note_hidden_groups)
+        may_hide = bool(notes)
         if moving:
             notes.append(
                 "These groups are consuming at the source, or have read further here: "
                 f"{listed(sorted(moving))}."
             )
         copies = names - promoted
-        if extra := {group_id for group_id, name, _ in ours.keys() - theirs if name in copies}:
+        unpaired = {group_id for group_id, name, _ in ours.keys() - theirs if name in copies}
+        hidden = {one for one in unpaired if may_hide and link.selects_group(one)}
+        if extra := unpaired - hidden - forbidden:
             notes.append(
                 "These groups have offsets here that the link excludes, or that the source lacks: "
                 f"{listed(sorted(extra))}. Delete a group here if it must not continue from them."
             )
         return Comparison(
             equal_group_offsets=equal,
-            differences=tuple(differences.values()),
+            differences=(*differences.values(), *map(why_forbidden, sorted(forbidden))),
             notes=tuple(notes),
         )
 
     async def _both_sides(
         self, link: MirrorLink, source: Source, keys: list[TopicPartition]
-    ) -> tuple[Offsets, Offsets]:
-        """The source's offsets, capped at its ends as the link caps them, and this cluster's."""
+    ) -> tuple[Offsets, Offsets, set[str]]:
+        """The source's offsets, capped at its ends; this cluster's; and the forbidden groups."""
         context, names = self._context, {name for name, _ in keys}
         found = await source.call(read_groups, link.selects_group, names.__contains__)
-        if found.faults:
-            raise SourceError(ErrorCode.COORDINATOR_NOT_AVAILABLE, found.faults[0])
+        if failures := {*found.faults}.difference(map(why_forbidden, found.forbidden)):
+            raise SourceError(ErrorCode.COORDINATOR_NOT_AVAILABLE, min(failures))
         ends = await source.offsets(keys)
         theirs: Offsets = {}
         ours: Offsets = {}
@@ -257,7 +260,7 @@ class Verifier:
         group_ids = [*are_shares]
         for at in range(0, len(group_ids), GROUPS_AT_ONCE):
             await asyncio.gather(*map(read, group_ids[at : at + GROUPS_AT_ONCE]))
-        return theirs, ours
+        return theirs, ours, found.forbidden
 
     async def _groups(self, _: Any) -> dict[str, bool]:
         """Whether each group of this coordinator is a share group."""

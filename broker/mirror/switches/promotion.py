@@ -45,7 +45,7 @@ from controller.metadata.mirror_state import MirroredTopic, MirrorState
 from ottla.client.errors import sentence
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.problems import named
-from ottla.core.mirror import SourceClient
+from ottla.core.mirror import PROBLEM, TOPICS, SourceClient
 from ottla.core.mirror_switch import PromotedTopic, SwitchReport, SwitchRequest
 
 if TYPE_CHECKING:
@@ -96,6 +96,8 @@ class Promotion:
         # Also in a dry run, since the link's next rounds would copy the same.
         kept = await self._sync({*self._copies}, first.groups.offsets)
         differences = tuple(self._runner.differences(is_final=True))
+        if not self._request.topics:
+            refuse(str(one) for one in differences if (one.kind, one.severity) == (TOPICS, PROBLEM))
         notes += [*self._check_kept(sorted(kept)), *self._omissions(first)]
         if not is_trial:
             await self._open(first, topics)

@@ -16,6 +16,7 @@ import itertools
 import json
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
+from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING, Final
 
 from broker.archive.notes import listed
@@ -23,6 +24,7 @@ from broker.mirror.definition import changed_link, new_link
 from broker.mirror.source import Source, SourceError, lacks_right
 from broker.mirror.switches.failover import LEADERS_MS_MAX, unaborted
 from broker.mirror.switches.late_writes import read_promotion
+from broker.mirror.switches.reversal_preview import opened_aside, preview_changes
 from broker.mirror.switches.switch_state import Refused, cause_of, chosen, in_state, refuse, store
 from broker.mirror.switches.tails import Tail, Tails, sentences, uncommitted
 from broker.mirror.syncing.rights import protect_aside
@@ -39,7 +41,7 @@ from ottla.client.model import IsolationLevel, OffsetSpec, TopicDescription
 from ottla.core.backup import as_json, from_json
 from ottla.core.errors import ErrorCode
 from ottla.core.health.problems import named
-from ottla.core.mirror import LinkRequest
+from ottla.core.mirror import Difference, LinkRequest
 from ottla.core.mirror_switch import (
     DivergedTopic,
     LinkPromotion,
@@ -118,12 +120,19 @@ class Reversal:
     """One attempt, which continues an interrupted one. Raises Refused or ProtocolError."""
 
     def __init__(
-        self, context: MirrorContext, tails: Tails, source: Source, link: MirrorLink
+        self,
+        context: MirrorContext,
+        tails: Tails,
+        source: Source,
+        link: MirrorLink,
+        excluded: Sequence[str],
     ) -> None:
         self._context = context
         self._tails = tails
         self._source = source
         self._link = link
+        self._excluded = excluded
+        self._changes: list[Difference] = []
         self._copies: dict[str, PromotedTopic] = {}
         self._originals: dict[str, TopicDescription] = {}
         """The topics to follow, as the other cluster has them."""
@@ -134,6 +143,9 @@ class Reversal:
 
     async def run(self, *, sets_aside: bool, is_trial: bool) -> ReverseReport:
         await self._read_other()
+        self._changes = await preview_changes(
+            self._context, self._link, self._source, self._originals
+        )
         adopted = self._adopted()
         waiting = adopted | self._topics(MirrorState.STOPPED)
         diverged = await self._diverged(waiting, is_final=False)
@@ -175,10 +187,19 @@ class Reversal:
             if link.revision and not link.generation:
                 raise _wrong_side(link) from error
             raise Refused(f"the other cluster has no mirror '{link.name}' to reverse") from error
-        self._link = link = reversed_link(link, other, context.cluster_id)
+        link = reversed_link(link, other, context.cluster_id)
+        excluded = tuple(dict.fromkeys((*link.excluded_topics, *self._excluded)))
+        self._link = link = changed_link(link, LinkRequest(excluded_topics=excluded))
         if not link.revision:
             check_link(context.state, link)
-        self._copies = {one.name: one for one in other.topics}
+        # The other link may have copied a topic before it excluded it. Such a topic is followed.
+        added = {*excluded}.difference(other.link.excluded_topics).union(self._excluded)
+        self._copies = {
+            one.name: one
+            for one in other.topics
+            if context.state.is_mirrored(context.state.topic_ids.get(one.name, b""))
+            or not any(fnmatchcase(one.name, pattern) for pattern in added)
+        }
         self._originals = {
             name: topic
             for name, topic in found.found.items()
@@ -327,18 +348,21 @@ class Reversal:
             for name in sorted(others - {context.audit_topic})
             if self._link.selects_topic(name) and not name.startswith(ASIDE_PREFIX)
         ]
-        note = f"The other cluster lacks {named('topic', own)}. Clients can still write them here."
+        note = f"The other cluster lacks {named('topic', own)}. They do not become read-only."
         notes, names = [note] if own else [], sorted(continued - diverged.keys())
         if trimmed := {name: count for name in names if (count := self._trimmed.get(name))}:
             notes.append(
                 f"The other cluster has deleted the oldest records of {named('topic', [*trimmed])}"
                 f". The reversal deletes them here too: up to {sum(trimmed.values()):,}."
             )
+        aside = (*(from_json(DivergedTopic, one) for one in earlier), *diverged.values())
+        changes = (*self._changes, *opened_aside(context, aside))
         return ReverseReport(
             continued=tuple(names),
-            diverged=(*(from_json(DivergedTopic, one) for one in earlier), *diverged.values()),
+            diverged=aside,
             obstacles=tuple(obstacles),
-            notes=tuple(notes),
+            notes=(*notes, *map(str, changes)),
+            differences=changes,
         )
 
 

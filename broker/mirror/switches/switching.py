@@ -32,13 +32,23 @@ from broker.mirror.switches.switch_state import (
     refuse,
 )
 from broker.mirror.switches.tails import Tails, sentences, unwritable
+from broker.mirror.syncing.findings import HAVE_READ, STILL_COPYING, UNKNOWN
 from broker.mirror.syncing.local_groups import read_local_groups
 from broker.mirror.syncing.rights_plan import denied_to_all
 from controller.metadata.mirror_state import MirrorState
 from ottla.core.backup import from_json
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.problems import named
-from ottla.core.mirror import NOTE, OFFSETS, RECORDS, WARNING, Action, Difference, Selection
+from ottla.core.mirror import (
+    NOTE,
+    OFFSETS,
+    RECORDS,
+    SCHEMAS,
+    WARNING,
+    Action,
+    Difference,
+    Selection,
+)
 from ottla.core.mirror_switch import (
     LinkPromotion,
     ReverseReport,
@@ -86,6 +96,7 @@ class Switching:
         context.actions[Action.PROMOTE] = partial(self._forward, Action.PROMOTE)
         context.actions[Action.FAILOVER] = partial(self._forward, Action.FAILOVER)
         context.actions[Action.REVERSE] = long_action(self._reverse, ReverseRequest)
+        context.actions[Action.REVERSE_EXCLUDING] = context.actions[Action.REVERSE]
         context.actions[Action.PROMOTION] = self._describe
         context.serve(_SWITCH, self._serve)
 
@@ -210,20 +221,21 @@ class Switching:
             found = await self._differences(request.name, request.topics)
         except ProtocolError:  # a broken runner must not prevent a failover
             found = []
-            more.add("It is unknown whether offsets, rights and settings are up to date.")
+            more.add(UNKNOWN)
         local = await read_local_groups(
             context, chosen(context.state, request.name, request.topics)
         )
-        warned = (one for one in found if (one.kind, one.severity) == (OFFSETS, WARNING))
+        warned = (one for one in found if one.text.startswith(HAVE_READ))
         more.add(
-            "These groups have read here, and may skip or repeat records: {}.",
+            f"{HAVE_READ}, and may skip or repeat records: {{}}.",
             *local.moved.difference(*(one.names for one in warned)),
             severity=WARNING,
         )
         if not local.is_complete:
             more.add("Not every broker reports which groups have read here.")
         # The report has the exact ends of the topics that lag.
-        return (*more, *(one for one in found if (one.kind, one.severity) != (RECORDS, NOTE)))
+        found = [one for one in found if (one.kind, one.severity) != (RECORDS, NOTE)]
+        return (*more, *map(_after_failover, found))
 
     def _denials(self, names: Collection[str]) -> Iterator[str]:
         """The entry that stopped the producers of a former source outlives the reversal."""
@@ -231,7 +243,8 @@ class Switching:
         if context.has_authorizer and (denied := denied_to_all(context.state.acls, sorted(names))):
             yield (
                 f"this cluster denies Write on {named('topic', denied)} to all users; remove that "
-                "entry, which 'ottla acl list' shows"
+                "entry, which 'ottla acl list' shows. If it is permanent, add it again after the "
+                "switch"
             )
 
     async def _reverse(self, call: AdminCall) -> ReverseReport:
@@ -239,7 +252,7 @@ class Switching:
         try:
             link = requested_link(context.state, request)
             with contextlib.closing(Source(link)) as source:
-                reversal = Reversal(context, self._tails, source, link)
+                reversal = Reversal(context, self._tails, source, link, request.excluded_topics)
                 report = await run_coroutine(
                     reversal.run(sets_aside=request.sets_aside, is_trial=call.is_trial)
                 )
@@ -265,6 +278,13 @@ class Switching:
             topics=await Work(partial(promoted, visible)),
             has_hidden_topics=len(visible) < len(topics),
         )
+
+
+def _after_failover(difference: Difference) -> Difference:
+    """Without the words that fit only a link that still copies."""
+    if difference.kind in (RECORDS, SCHEMAS):  # as in `cause_of`
+        return replace(difference, text=difference.text.partition(". ")[0])
+    return replace(difference, text=UNKNOWN) if difference.text == STILL_COPYING else difference
 
 
 def _bounded(obstacles: Sequence[str]) -> tuple[str, ...]:

@@ -45,7 +45,7 @@ TIMEOUT_MS: Final = 15_000
 _OWN_SETTING: Final = 8
 _DESCRIBE_GROUPS_OF_KAFKA_4: Final = 6
 """Earlier releases have no settings of groups."""
-_PENDING: Final = "The link has yet to copy these: {}."
+_PENDING: Final = "The link has yet to change these here: {}."
 _KEPT: Final = "These differ from the source's, and stay for this cluster's own clients: {}."
 
 
@@ -106,15 +106,24 @@ class ClientSettings:
             await self._sync_quotas(source)
         return [*self._found]
 
-    def _is_due(self, subject: str, *, is_present: bool, may_be_local: bool) -> bool:
+    def _is_due(
+        self,
+        subject: str,
+        present: Mapping[str, object],
+        wanted: Mapping[str, object],
+        *,
+        may_be_local: bool,
+    ) -> bool:
         """Whether to store values that differ. Otherwise the difference is reported."""
         scope, source_id = self._scope, self._link.source_cluster_id
         has_rival = any(one.source_cluster_id != source_id for one in scope.other_links)
-        if scope.has_promoted or (has_rival and is_present) or (scope.is_shared and may_be_local):
+        if scope.has_promoted or (has_rival and present) or (scope.is_shared and may_be_local):
             self._found.add(_KEPT, subject)
             return False
-        if self._is_trial and (self._link.revision or is_present):
-            self._found.add(_PENDING, subject, severity=WARNING)
+        if self._is_trial and (self._link.revision or self._link.generation or present):
+            change = f"{subject} (from {_values(present)} to {_values(wanted)})"
+            remedy = "To keep a value, set it at the source."
+            self._found.add(_PENDING, change, severity=WARNING, remedy=remedy)
         return not self._is_trial
 
     async def _sync_groups(self, source: Source) -> None:
@@ -133,7 +142,7 @@ class ClientSettings:
             may_be_local = name in ours and not wanted and name not in scope.groups
             subject = f"the settings of group '{name}'"
             if wanted != ours.get(name, {}) and self._is_due(
-                subject, is_present=name in ours, may_be_local=may_be_local
+                subject, ours.get(name, {}), wanted, may_be_local=may_be_local
             ):
                 await self._store_group(name, wanted)
 
@@ -199,9 +208,7 @@ class ClientSettings:
             subject, is_default = _subject(entity), all(name is None for _, name in entity)
             if (USER, self._link.security.user) in entity:
                 self._found.add("The link's user keeps its own limits: {}.", subject)
-            elif self._is_due(
-                subject, is_present=bool(present), may_be_local=is_default or not wanted
-            ):
+            elif self._is_due(subject, present, wanted, may_be_local=is_default or not wanted):
                 changes.append((entity, {key: wanted.get(key) for key in {*present, *wanted}}))
         for part in in_parts(changes) if changes else ():
             self._scope.check_current(self._context, self._link)
@@ -236,6 +243,10 @@ class ClientSettings:
 
 def _changes(values: Mapping[str, str]) -> list[ConfigChange]:
     return [ConfigChange(key, ConfigOperation.SET, value) for key, value in values.items()]
+
+
+def _values(values: Mapping[str, object]) -> str:
+    return " ".join(f"{key}={values[key]}".removesuffix(".0") for key in sorted(values)) or "none"
 
 
 def _subject(entity: QuotaEntity) -> str:

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+from typing import Final
 
 from broker.mirror.differences import (
     NAMES_MAX,
@@ -26,6 +27,10 @@ from controller.metadata.mirror_state import MirrorLink
 from ottla.core.health.problems import named
 from ottla.core.mirror import LINK, OFFSETS, PROBLEM, SCHEMAS, SETTINGS, TOPICS, WARNING, Difference
 
+STILL_COPYING: Final = "The link is still copying topics, rights or group offsets."
+UNKNOWN: Final = "It is unknown whether offsets, rights and settings are up to date."
+HAVE_READ: Final = "These groups have read here"
+
 
 @dataclass(slots=True)
 class Findings:
@@ -38,8 +43,17 @@ class Findings:
     forbidden_groups: set[str] = field(default_factory=set)
     extra_groups: set[str] = field(default_factory=set)
     """Those with offsets here that the link has not read at the source."""
+    may_hide_groups: bool = False
+    """Whether the source may have some of `extra_groups`, without showing them."""
+    compared: set[str] = field(default_factory=set)
+    """The kinds of which a round has ever succeeded."""
     faults: dict[str, str] = field(default_factory=dict)
     """Why the latest round of a kind has failed."""
+
+    def note_rights(self, found: list[Difference]) -> None:
+        """A round that may not read the source's rights withdraws no finding."""
+        is_refused = any(one.severity == PROBLEM for one in found)
+        self.rights = [*dict.fromkeys([*found, *self.rights])] if is_refused else found
 
     def note_groups(self, groups: CopiedGroups) -> None:
         """A round that has missed a coordinator withdraws no finding."""
@@ -51,6 +65,7 @@ class Findings:
     def note_local_groups(self, local: LocalGroups, groups: CopiedGroups) -> None:
         theirs = groups.found.offsets
         extra = {name for name, count in local.counts.items() if count > len(theirs.get(name, ()))}
+        extra.difference_update(groups.found.forbidden)
         self.extra_groups = extra if local.is_complete else extra | self.extra_groups
 
     def differences(self, link: MirrorLink, schemas_topic: str) -> Iterator[Difference]:
@@ -80,15 +95,23 @@ class Findings:
             remedy=f"or use {excluding_groups(link, sorted(self.forbidden_groups))}",
         )
         found.add(
-            "These groups have read here, and keep offsets that differ from the source's: {}.",
+            f"{HAVE_READ}, and keep offsets that differ from the source's: {{}}.",
             *self.kept_groups,
             severity=WARNING,
             remedy="Unless their consumers have moved, run "
             f"{deleting_groups(sorted(self.kept_groups))} here.",
         )
+        extra = self.extra_groups - self.kept_groups
+        hidden = {name for name in extra if self.may_hide_groups and link.selects_group(name)}
+        found.add(
+            "The source may hide these groups, so their offsets here may be outdated: {}.",
+            *hidden,
+            severity=WARNING,
+            remedy="At the source, grant the link's user Describe on them and on the cluster.",
+        )
         found.add(
             "These groups have offsets here that the link excludes, or that the source lacks: {}.",
-            *(self.extra_groups - self.kept_groups),
+            *(extra - hidden),
             remedy="Delete a group here if it must not continue from them.",
         )
         found.add(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from broker.mirror.differences import Differences, as_notes
+from broker.mirror.differences import Differences, as_notes, excluding_topics
 from broker.mirror.source import lacks_right
 from broker.mirror.syncing.source_groups import note_hidden_groups
 from controller.metadata.mirror_state import MirrorLink
@@ -31,8 +31,8 @@ def find_hidden(cluster: Cluster, link: MirrorLink, topics: Sequence[str]) -> li
         if link.excluded_topics or {*link.topics} - {"*"}:
             found.add(f"Topics that match the patterns may be hidden: {reason}.")
         else:
-            text = f"topics may be missing: {reason}, or select topics with --topic"
-            found.add(text, severity=PROBLEM)
+            remedy = f"or leave them out with {excluding_topics(link, ['PATTERN'])}"
+            found.add(f"topics may be missing: {reason}", severity=PROBLEM, remedy=remedy)
     return [*found, *as_notes(OFFSETS, note_hidden_groups(cluster) if link.syncs_groups else ())]
 
 

@@ -1,4 +1,4 @@
-"""Compares both clusters without changing anything: for `create`, `update` and `verify`."""
+"""Compares both clusters without changing anything: for `create`, `update`, `verify`, `reverse`."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from broker.archive.notes import listed
+from broker.mirror.differences import Differences
 from broker.mirror.source import Source, lacks_right
 from broker.mirror.syncing.client_settings import ClientSettings
 from broker.mirror.syncing.findings import of_plan
@@ -20,7 +21,7 @@ from controller.metadata.mirror_state import MirrorLink
 from ottla.client.connections.cluster import Cluster
 from ottla.client.errors import ConnectionLostError, sentence
 from ottla.core.errors import ProtocolError
-from ottla.core.mirror import OFFSETS, PROBLEM, RIGHTS, SETTINGS, Difference
+from ottla.core.mirror import OFFSETS, PROBLEM, RIGHTS, SETTINGS, WARNING, Difference
 from ottla.core.slicing import run_coroutine
 
 if TYPE_CHECKING:
@@ -44,7 +45,12 @@ async def check_source(context: MirrorContext, link: MirrorLink) -> Preview:
 
 
 async def compare_clients(
-    context: MirrorContext, link: MirrorLink, source: Source, topics: Collection[str]
+    context: MirrorContext,
+    link: MirrorLink,
+    source: Source,
+    topics: Collection[str],
+    *,
+    is_reversal: bool = False,
 ) -> list[Difference]:
     """Rights, quotas and the settings of groups, as if `topics` had copies. Raises SourceError."""
     found = await source.call(find_hidden, link, [*topics])
@@ -53,7 +59,12 @@ async def compare_clients(
         groups = await source.call(read_groups, link.selects_group, {*topics}.__contains__)
         found += [_fault(OFFSETS, one) for one in groups.faults[:1]]
         group_ids = groups.offsets
-    scope = Scope.of(context, link, new_topics=topics, groups=group_ids)
+    scope = Scope.of(context, link, new_topics=topics, groups=group_ids, is_reversal=is_reversal)
+    if is_reversal:
+        moved = Differences(OFFSETS)
+        text = "These groups take the other cluster's offsets, even if that rewinds them: {}."
+        moved.add(text, *group_ids, severity=WARNING)
+        found += moved
     try:
         found += await sync_rights(context, link, source, scope, is_trial=True)
     except ProtocolError as error:

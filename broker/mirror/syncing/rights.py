@@ -80,10 +80,12 @@ async def protect_aside(context: MirrorContext, name: str, aside_name: str) -> N
 
 def _report(link: MirrorLink, plan: RightsPlan, found: Differences) -> None:
     removal = "The source lacks these rights, so the link removes them here: {}."
-    found.add(removal, *map(str, paced(plan.removed)), severity=WARNING)
-    if link.revision:
+    remedy = "To keep one, add it at the source."
+    found.add(removal, *map(str, paced(plan.removed)), severity=WARNING, remedy=remedy)
+    if link.revision or link.generation:
         addition = "The link has yet to add these rights here: {}."
-        found.add(addition, *map(str, paced(plan.added)), severity=WARNING)
+        remedy = "If one must not apply, remove it at the source."
+        found.add(addition, *map(str, paced(plan.added)), severity=WARNING, remedy=remedy)
 
 
 def _report_users(

@@ -27,6 +27,7 @@ from broker.mirror.differences import Differences, with_option
 from broker.mirror.syncing.scope import Scope, is_aside
 from controller.metadata.mirror_state import MirrorLink
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.mirror import WARNING
 from ottla.core.security.acls import (
     GROUP_PREFIX,
     WILDCARD,
@@ -99,6 +100,7 @@ class _Planner:
         )
         added |= self._first_rights_of_user()
         self._report_local(added)
+        self._report_lost_denials(wanted)
         return RightsPlan(added - self._ours, removed, {one.principal for one in wanted})
 
     def _is_local(self, acl: Acl) -> bool:
@@ -154,7 +156,10 @@ class _Planner:
         ):
             is_needed = self._is_of_other_link(acl)
         else:
-            is_used = acl.resource is not ResourceType.TOPIC and acl.principal in self._applications
+            may_be_local = (
+                bool(scope.served) if _denies(acl) else acl.principal in self._applications
+            )
+            is_used = acl.resource is not ResourceType.TOPIC and may_be_local
             is_needed = is_used or self._is_of_other_link(acl)
         if is_needed:
             self._found.add(
@@ -212,6 +217,18 @@ class _Planner:
             else:
                 found.add("Only this cluster denies Write to all users: {}.", acl.name)
 
+    def _report_lost_denials(self, wanted: set[Acl]) -> None:
+        rights = [one for one in wanted if not _denies(one)]
+        for denial in filter(_denies, self._theirs - self._ours):
+            if denial.principal in self._local and any(_limits(denial, one) for one in rights):
+                self._found.add(
+                    "These denials limit copied rights, but are not copied, since they name an "
+                    "administrator or the link's user: {}.",
+                    str(denial),
+                    severity=WARNING,
+                    remedy="Add them here.",
+                )
+
     def _check_count(self, entries: Collection[Acl]) -> None:
         if len(entries) > ENTRIES_MAX:
             raise ProtocolError(
@@ -232,6 +249,12 @@ def denials_for_aside(acls: Iterable[Acl], name: str, aside_name: str) -> list[A
     denials = (one for one in acls if _denies(one) and not stops_all_writes(one))
     lost = (one for one in denials if covered(one, [name]) and not covered(one, [aside_name]))
     return [*{literal(one, aside_name) for one in lost}]
+
+
+def rights_gained_aside(acls: Iterable[Acl], name: str, aside_name: str) -> list[Acl]:
+    """The rights that happen to cover only the new name."""
+    rights = (one for one in acls if not _denies(one) and covered(one, [aside_name]))
+    return [one for one in rights if not covered(one, [name]) and not is_aside(one.name)]
 
 
 def stops_all_writes(acl: Acl) -> bool:

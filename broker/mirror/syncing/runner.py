@@ -17,13 +17,13 @@ from broker.mirror.differences import Differences
 from broker.mirror.source import Source, read_topics
 from broker.mirror.syncing.client_settings import ClientSettings
 from broker.mirror.syncing.clients import Movements, find_clients
-from broker.mirror.syncing.findings import Findings
+from broker.mirror.syncing.findings import STILL_COPYING, UNKNOWN, Findings
 from broker.mirror.syncing.groups import CopiedGroups, GroupCopier
 from broker.mirror.syncing.hidden import find_hidden
 from broker.mirror.syncing.local_groups import read_local_groups, serve_local_groups
 from broker.mirror.syncing.rights import sync_rights
 from broker.mirror.syncing.scope import Scope
-from broker.mirror.syncing.source_groups import read_groups
+from broker.mirror.syncing.source_groups import note_hidden_groups, read_groups
 from broker.mirror.syncing.topics import TopicSync, mirroring
 from controller.metadata.mirror_state import MirrorLink
 from ottla.client.connections.cluster import Cluster
@@ -109,6 +109,7 @@ class LinkRunner:
         self._counted_ms = -LOCAL_GROUPS_INTERVAL_MS
         self._settings_rest_ms = SETTINGS_INTERVAL_MS
         self._ends: Movements[TopicPartition] = Movements()
+        self._ends_generation = 0
         self._commits: Movements[tuple[str, str]] = Movements()
         self._late_commits: Movements[tuple[str, str]] = Movements()
         self._clients: tuple[SourceClient, ...] | None = None
@@ -144,7 +145,9 @@ class LinkRunner:
         if link.is_promoted:
             return []
         if self.is_syncing and not (is_final or self._found.faults):
-            general.add("The link is still copying topics, rights or group offsets.")
+            general.add(STILL_COPYING)
+        if (self.error or link.is_paused) and not self._found.compared >= {RIGHTS, SETTINGS}:
+            general.add(UNKNOWN)
         if link.is_paused:
             remedy = f"'ottla mirror resume {link.name}' continues it."
             general.add("The link is paused.", remedy=remedy)
@@ -264,7 +267,7 @@ class LinkRunner:
         )
         scope = Scope.of(context, link, new_topics=new_topics, groups=self.groups.found.offsets)
         with contextlib.suppress(ProtocolError), self._reported(RIGHTS):
-            self._found.rights = await sync_rights(context, link, source, scope, is_trial=False)
+            self._found.note_rights(await sync_rights(context, link, source, scope, is_trial=False))
 
     async def _sync_settings(self, group_ids: Collection[str] = ()) -> None:
         async with self._settings_lock:
@@ -298,10 +301,16 @@ class LinkRunner:
         if counts and not groups.failures:
             local = await read_local_groups(self._context, groups.names)
             self._found.note_local_groups(local, groups)
+            if self._found.extra_groups:
+                notes = await self._source("groups").call(note_hidden_groups)
+                self._found.may_hide_groups = bool(notes)
             self._counted_ms = self._context.clock.now_ms() if groups.names else self._counted_ms
 
     async def _watch_ends(self) -> None:
         names = self._topic_names()
+        generation = self._context.link(self._name).generation
+        if generation != self._ends_generation:  # the source's logs have grown as copies
+            self._ends, self._ends_generation = Movements(), generation
 
         def read(cluster: Cluster) -> None:
             topics = read_topics(cluster, names).found.values()
@@ -352,6 +361,7 @@ class LinkRunner:
                 logger.warning("mirror %s cannot copy %s: %s", self._name, part, sentence(error))
             self._found.faults[part] = sentence(error)
             raise
+        self._found.compared.add(part)
         self._synced_ms[part] = self._context.clock.now_ms()
         if self._found.faults.pop(part, None) is not None:
             logger.info("mirror %s copies %s again", self._name, part)

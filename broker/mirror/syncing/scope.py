@@ -51,11 +51,13 @@ class Scope:
         *,
         new_topics: Collection[str] = (),
         groups: Collection[str] = (),
+        is_reversal: bool = False,
     ) -> Scope:
+        """With `is_reversal`, the scope after a reversal that follows `new_topics`."""
         state = context.state
         states = {state.topics[t.topic_id].name: t.state for t in state.topics_of_link(link.name)}
         mirrored = {name for name, one in states.items() if one is not MirrorState.PROMOTED}
-        mirrored.update(name for name in new_topics if name not in state.topic_ids)
+        mirrored.update(name for name in new_topics if is_reversal or name not in state.topic_ids)
         names = state.topic_ids.keys() - mirrored - {*INTERNAL_TOPICS}
         others = sorted(name for name in names if not is_aside(name))
         own = context.audit_topic, context.schemas_topic
@@ -66,7 +68,8 @@ class Scope:
             served=[name for name in others if name not in own],
             groups=groups,
             other_links=[one for one in links if one.name != link.name and not one.is_promoted],
-            has_promoted=any(
+            has_promoted=not is_reversal
+            and any(
                 one.state is MirrorState.PROMOTED and LEFT_BEHIND not in one.notes
                 for one in state.topics_of_link(link.name)
             ),

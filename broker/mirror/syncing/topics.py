@@ -18,7 +18,7 @@ from broker.mirror.admin import Followed, NewMirror
 from broker.mirror.differences import Differences
 from broker.mirror.source import Source, SourceError, SourceTopics, lacks_right
 from broker.mirror.status import DELETED
-from broker.mirror.syncing.scope import Scope
+from broker.mirror.syncing.scope import Scope, is_aside
 from broker.mirror.syncing.source_groups import in_requests
 from controller.metadata.mirror_state import MirroredTopic, MirrorLink, MirrorState, is_followed
 from controller.metadata.state import INTERNAL_TOPICS, MIN_INSYNC_REPLICAS, TOPIC
@@ -129,7 +129,7 @@ def is_selected(context: MirrorContext, link: MirrorLink, topic: TopicDescriptio
 
 def _is_sources_own(link: MirrorLink, name: str) -> bool:
     """A link copies such a topic only if it names the topic exactly."""
-    return name not in link.topics and _OWN_TOPIC.match(name) is not None
+    return name not in link.topics and (is_aside(name) or _OWN_TOPIC.match(name) is not None)
 
 
 def mirroring(context: MirrorContext, link_name: str) -> dict[str, MirroredTopic]:
@@ -289,9 +289,10 @@ class TopicSync:
         for some in (schemas, [one for one in plan.new if one not in schemas]):
             for name, error in (await admin.create_topics(link.name, some)).items():
                 plan.skipped[name] = sentence(error)
-        now_ms = self._context.clock.now_ms()
+        now_ms, defaults = self._context.clock.now_ms(), local_defaults(self._context)
         for name in plan.followed.keys() - drained:
-            one, present = plan.followed[name], self._context.state.configs.get((TOPIC, name), {})
+            one = plan.followed[name]
+            present = {**defaults, **self._context.state.configs.get((TOPIC, name), {})}
             since_ms, rounds = delayed.get(name, (now_ms, 1))
             is_early = rounds < DELETING_ROUNDS_MIN or now_ms - since_ms < DELETING_MS_MIN
             if is_early and one.configs is not None and _deletes_more(one.configs, present):

@@ -67,6 +67,8 @@ class Action(StrEnum):
     """Both: SwitchRequest of mirror_switch.py. Result: SwitchReport."""
     REVERSE = "reverse"
     """ReverseRequest, to the former source. Result: ReverseReport."""
+    REVERSE_EXCLUDING = "reverse-excluding"
+    """REVERSE with `excluded_topics`, which a broker of 0.4 would ignore."""
     PROMOTION = "promotion"
     """Selection, from the other cluster's brokers. Result: LinkPromotion."""
 

@@ -94,6 +94,8 @@ class ReverseRequest:
     security: SourceSecurity | None = None
     sets_aside: bool = False
     """The consent to rename diverged topics, and to copy them anew."""
+    excluded_topics: tuple[str, ...] = ()
+    """Patterns, in addition to the link's. Later reversals keep them."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -110,6 +112,8 @@ class ReverseReport:
     diverged: tuple[DivergedTopic, ...] = ()
     obstacles: tuple[str, ...] = ()
     notes: tuple[str, ...] = ()
+    differences: tuple[Difference, ...] = ()
+    """What the link changes here beside records. `notes` has their texts too."""
 
 
 class SwitchError(OttlaError):

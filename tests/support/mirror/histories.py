@@ -5,6 +5,7 @@ Once the link has caught up, its list names whatever differs, and no revoked rig
 
 import contextlib
 import random
+import re
 from dataclasses import astuple
 from itertools import product
 
@@ -132,7 +133,8 @@ class History:
 
     def check(self, differences):
         def is_named(name, *kinds):
-            return any(name in one.text for one in differences if one.kind in kinds)
+            whole = re.compile(rf"(?<!\.){re.escape(name)}(?!\.stopped)")  # not if set aside
+            return any(whole.search(one.text) for one in differences if one.kind in kinds)
 
         serving, standby = sides = self.serving, self.standby
         theirs, ours = map(facts, sides)

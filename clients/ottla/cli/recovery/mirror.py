@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable, Sequence
 from dataclasses import asdict, replace
 from functools import partial
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
@@ -15,6 +15,14 @@ from ottla.cli.options import common, units
 from ottla.cli.options.common import BootstrapOption, JsonOption
 from ottla.cli.options.safeguards import DryRunOption, ExecuteOption, is_executed
 from ottla.cli.recovery import mirror_source, mirror_switch, mirror_view
+from ottla.cli.recovery.mirror_patterns import (
+    ExcludedGroups,
+    ExcludedTopics,
+    Groups,
+    Topics,
+    listed,
+    topic_patterns,
+)
 from ottla.cli.recovery.mirror_switch import Name, OnlyTopics
 from ottla.cli.terminal.backup_view import counted
 from ottla.cli.terminal.output import fail, note, print_json, say, suggest, visible
@@ -47,14 +55,6 @@ app = typer.Typer(
 )
 
 
-def _patterns(name: str, meaning: str) -> Any:
-    return typer.Option(name, metavar="PATTERN", help=f"{meaning} Repeatable.")
-
-
-Topics = Annotated[list[str] | None, _patterns("--topic", "Topics to copy, such as 'shop.*'.")]
-ExcludedTopics = Annotated[list[str] | None, _patterns("--exclude-topic", "Topics to leave out.")]
-Groups = Annotated[list[str] | None, _patterns("--group", "Groups whose offsets are copied.")]
-ExcludedGroups = Annotated[list[str] | None, _patterns("--exclude-group", "Groups to leave out.")]
 Throttle = Annotated[
     str | None,
     typer.Option("--throttle", metavar="RATE", help="Limit the link, as in 50MB/s. 0: no limit."),
@@ -106,7 +106,7 @@ def create(
       ottla mirror create old --from kafka-1:9093 --from-config client.properties --topic 'shop.*'
     """
     executed = is_executed(dry_run, execute, by_default=True)
-    if _topic_patterns(topics) == () or _listed(groups) == ():
+    if topic_patterns(topics) == () or listed(groups) == ():
         raise typer.BadParameter("a pattern is empty; leave its option out to copy everything")
     target = find_target(bootstrap)
     options = mirror_source.given(
@@ -125,10 +125,10 @@ def create(
         name=name,
         bootstrap=address,
         security=security,
-        topics=_topic_patterns(topics),
-        excluded_topics=_topic_patterns(excluded_topics),
-        groups=_listed(groups),
-        excluded_groups=_listed(excluded_groups),
+        topics=topic_patterns(topics),
+        excluded_topics=topic_patterns(excluded_topics),
+        groups=listed(groups),
+        excluded_groups=listed(excluded_groups),
         bytes_per_second=_rate(throttle),
         syncs_groups=syncs_groups,
         syncs_rights=syncs_rights,
@@ -187,10 +187,10 @@ def update(
     request = LinkRequest(
         name=name,
         bootstrap=mirror_source.plain_address(address) if address else None,
-        topics=_topic_patterns(topics),
-        excluded_topics=_topic_patterns(excluded_topics),
-        groups=_listed(groups),
-        excluded_groups=_listed(excluded_groups),
+        topics=topic_patterns(topics),
+        excluded_topics=topic_patterns(excluded_topics),
+        groups=listed(groups),
+        excluded_groups=listed(excluded_groups),
         bytes_per_second=_rate(throttle),
         syncs_groups=syncs_groups,
         syncs_rights=syncs_rights,
@@ -398,22 +398,6 @@ def delete(
     _report(link, "delete", executed, json_output)
     for sentence in problems:
         note(visible(f"warning: {sentence}"))
-
-
-def _listed(patterns: Sequence[str] | None) -> tuple[str, ...] | None:
-    return tuple(filter(None, patterns)) if patterns else None
-
-
-def _topic_patterns(given: Sequence[str] | None) -> tuple[str, ...] | None:
-    """No topic has a comma in its name, so it separates patterns."""
-    patterns = [part.strip() for one in given or () for part in one.split(",")]
-    for one in patterns:
-        if one.startswith(".*") or not set(one).isdisjoint("\\^$|()+"):
-            raise typer.BadParameter(
-                f"'{visible(one)}' looks like a regular expression; a pattern has * for any text "
-                "and ? for one character, as in 'shop-*'"
-            )
-    return _listed(patterns)
 
 
 def _rate(text: str | None) -> int | None:

@@ -20,11 +20,13 @@ from ottla.cli.options.safeguards import (
     must_ask,
 )
 from ottla.cli.recovery import mirror_source
+from ottla.cli.recovery.mirror_patterns import ExcludedTopics, topic_patterns
 from ottla.cli.terminal.backup_view import counted, moment
+from ottla.cli.terminal.next_steps import with_cluster
 from ottla.cli.terminal.output import fail, note, print_json, suggest, visible
 from ottla.client.settings.target import find_target
 from ottla.core.health.problems import NAMES_MAX, named
-from ottla.core.mirror import NOTE, WARNING, SourceSecurity
+from ottla.core.mirror import NOTE, WARNING, SourceSecurity, sentence_command
 from ottla.core.mirror_switch import (
     PromotedTopic,
     ReverseReport,
@@ -113,7 +115,8 @@ def failover(
         call = partial(admin.fail_over_mirror, name, topics or ())
         if executed and must_ask(yes):
             plan = _result(partial(call, validate_only=True))
-            confirm([*_switch_lines(plan, False), *plan.notes, *plan.obstacles], "Fail over")
+            lines = [*_switch_lines(plan, False), *plan.notes, *plan.obstacles]
+            confirm(map(with_cluster, lines), "Fail over")
         report = _result(partial(call, validate_only=not executed))
     _end(report, _switch_lines(report, executed), executed, json_output)
 
@@ -128,6 +131,7 @@ def reverse(
     from_mechanism: mirror_source.Mechanism = None,
     from_tls: mirror_source.Tls = False,
     from_tls_ca: mirror_source.TlsCa = None,
+    excluded_topics: ExcludedTopics = None,
     set_aside: Annotated[
         bool,
         typer.Option(
@@ -143,7 +147,8 @@ def reverse(
     """Let the former source follow the promoted cluster. Send this to the former source.
 
     Its topics become read-only, and lose only the records that the promoted cluster has copied and
-    deleted since. A cluster that has had the link before needs no --from.
+    deleted since. Its rights, quotas and groups follow too: --dry-run lists the changes. A cluster
+    that has had the link before needs no --from.
 
     Examples:
 
@@ -163,13 +168,18 @@ def reverse(
         tls_ca=from_tls_ca,
     )
     address, security = mirror_source.source_of(options, config, target.bootstrap)
-    request = ReverseRequest(name=name, bootstrap=address or None, sets_aside=set_aside)
+    request = ReverseRequest(
+        name=name,
+        bootstrap=address or None,
+        sets_aside=set_aside,
+        excluded_topics=topic_patterns(excluded_topics) or (),
+    )
     if config or from_cluster or security != SourceSecurity():
         request = replace(request, security=security)
     with common.admin(target) as admin:
         if executed and must_ask(yes):
             plan = admin.reverse_mirror(request, validate_only=True)
-            confirm([*_reverse_lines(plan, False), *plan.notes], "Reverse")
+            confirm(map(with_cluster, [*_reverse_lines(plan, False), *plan.notes]), "Reverse")
         report = _result(partial(admin.reverse_mirror, request, validate_only=not executed))
     _end(report, _reverse_lines(report, executed), executed, json_output)
 
@@ -187,8 +197,7 @@ def _end(
     if json_output:
         print_json({**asdict(report), "executed": executed and not report.obstacles})
     else:
-        differences = report.differences if isinstance(report, SwitchReport) else ()
-        labels = {one.text: WARNING for one in differences if one.severity != NOTE}
+        labels = {str(one): WARNING for one in report.differences if one.severity != NOTE}
         for line in (*lines, *(f"{labels.get(one, NOTE)}: {one}" for one in report.notes)):
             suggest(visible(line))
     for obstacle in report.obstacles:
@@ -254,7 +263,8 @@ def _retention_lines(topics: Sequence[PromotedTopic], executed: bool) -> Iterato
             "retention.ms=-1. They grow until you let their old records expire:"
         )
     for one in retained:
-        yield f"  ottla config set retention.ms={one.former_retention_ms} --topic {one.name}"
+        setting = f"retention.ms={one.former_retention_ms}"
+        yield f"  {sentence_command('config', 'set', setting, '--topic', one.name)}"
 
 
 def _reverse_lines(report: ReverseReport, executed: bool) -> Iterator[str]:

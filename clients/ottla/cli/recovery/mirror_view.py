@@ -151,9 +151,9 @@ def watch(read: Callable[[], list[LinkStatus]], json_output: bool) -> NoReturn:
 
 def print_verification(found: Verification) -> None:
     for sentence in found.differences:
-        say(visible(f"differs: {sentence}"))
+        suggest(visible(f"differs: {sentence}"))
     for sentence in found.notes:
-        say(visible(f"note: {sentence}"))
+        suggest(visible(f"note: {sentence}"))
     if found.compacted_records:
         removed = counted(found.compacted_records, "record")
         say(f"note: only one side still has {removed} of compacted topics")

@@ -152,7 +152,8 @@ def switch(
 
 def reverse(cluster: Cluster, request: ReverseRequest, validate_only: bool) -> ReverseReport:
     links(cluster)  # as in `define`
-    report = ask(cluster, Action.REVERSE, request, ReverseReport, validate_only=validate_only)
+    action = Action.REVERSE_EXCLUDING if request.excluded_topics else Action.REVERSE
+    report = ask(cluster, action, request, ReverseReport, validate_only=validate_only)
     if report.obstacles:
         raise SwitchError(report)
     return report

@@ -140,6 +140,7 @@ async def running(settings=None):
         tasks = [group.create_task(served.run("link")), group.create_task(target.wait(3_600))]
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(switching, "Source", lambda link: source)
+            patch.setattr(reversal, "preview_changes", lambda *_: asyncio.sleep(0, []))
             patch.setattr(reversal, "new_mirrors", new_mirrors)
             await asyncio.sleep(1)
             yield broker, target

@@ -1,0 +1,47 @@
+"""What a reversal changes in this cluster beside records. Read before it stores anything."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+from typing import TYPE_CHECKING
+
+from broker.mirror.differences import Differences
+from broker.mirror.source import Source
+from broker.mirror.syncing.preview import compare_clients
+from broker.mirror.syncing.rights_plan import rights_gained_aside
+from controller.metadata.mirror_state import MirrorLink
+from ottla.core.mirror import NOTE, RIGHTS, TOPICS, WARNING, Difference
+from ottla.core.mirror_switch import DivergedTopic
+from ottla.core.slicing import paced
+
+if TYPE_CHECKING:
+    from broker.mirror.context import MirrorContext
+
+
+async def preview_changes(
+    context: MirrorContext, link: MirrorLink, source: Source, topics: Collection[str]
+) -> list[Difference]:
+    """`topics` are all that the link will follow. Raises SourceError."""
+    state, found = context.state, Differences(TOPICS)
+    remedy = "A reversal with --exclude-topic leaves a topic out."
+    for name in topics:
+        if name not in state.topic_ids:
+            text = "These topics are copied too, and a switch back moves their writes here: {}."
+            found.add(text, name, severity=WARNING, remedy=remedy)
+        elif link.revision and state.topic_ids[name] not in state.mirrored_topics:
+            text = "These topics were created in this cluster, and become read-only too: {}."
+            found.add(text, name, severity=WARNING, remedy=remedy)
+    of_clients = await compare_clients(context, link, source, topics, is_reversal=True)
+    return [*found, *(one for one in of_clients if one.severity != NOTE)]
+
+
+def opened_aside(context: MirrorContext, topics: Iterable[DivergedTopic]) -> Differences:
+    found, acls = Differences(RIGHTS), [*context.state.acls]
+    for one in paced(topics):
+        found.add(
+            "These rights cover the new name of a diverged topic, but not its former name: {}.",
+            *map(str, rights_gained_aside(acls, one.name, one.aside_name)),
+            severity=WARNING,
+            remedy="Deny those users the prefix 'diverged-' here.",
+        )
+    return found

@@ -1,0 +1,36 @@
+"""The options that select a link's topics and groups."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Annotated, Any
+
+import typer
+
+from ottla.cli.terminal.output import visible
+
+
+def _patterns(name: str, meaning: str) -> Any:
+    return typer.Option(name, metavar="PATTERN", help=f"{meaning} Repeatable.")
+
+
+Topics = Annotated[list[str] | None, _patterns("--topic", "Topics to copy, such as 'shop.*'.")]
+ExcludedTopics = Annotated[list[str] | None, _patterns("--exclude-topic", "Topics to leave out.")]
+Groups = Annotated[list[str] | None, _patterns("--group", "Groups whose offsets are copied.")]
+ExcludedGroups = Annotated[list[str] | None, _patterns("--exclude-group", "Groups to leave out.")]
+
+
+def listed(patterns: Sequence[str] | None) -> tuple[str, ...] | None:
+    return tuple(filter(None, patterns)) if patterns else None
+
+
+def topic_patterns(given: Sequence[str] | None) -> tuple[str, ...] | None:
+    """No topic has a comma in its name, so it separates patterns."""
+    patterns = [part.strip() for one in given or () for part in one.split(",")]
+    for one in patterns:
+        if one.startswith(".*") or not set(one).isdisjoint("\\^$|()+"):
+            raise typer.BadParameter(
+                f"'{visible(one)}' looks like a regular expression; a pattern has * for any text "
+                "and ? for one character, as in 'shop-*'"
+            )
+    return listed(patterns)

@@ -1,0 +1,231 @@
+"""A switch changes no right, setting or topic without naming it. Both clusters are in process."""
+
+import pytest
+
+from ottla.cli.recovery import mirror_switch, mirror_view
+from ottla.client.administration.mirror import Verification
+from ottla.client.quotas import QuotaEntity
+from ottla.client.settings import target
+from ottla.core.mirror import WARNING, LinkRequest
+from ottla.core.mirror_switch import PromotedTopic, ReverseRequest, SwitchError, SwitchReport
+from tests.support.mirror.entries import entries
+from tests.support.mirror.virtual_clusters import sleep, with_two_sites
+from tests.unit.broker.mirror.test_differences import fill, grant, restrict_link, revoke
+
+
+def known_fault(reason, raises=AssertionError):
+    return pytest.mark.xfail(strict=True, reason=reason, raises=raises)
+
+
+def reverse(site, source, is_trial=False, **choices):
+    request = ReverseRequest(name="main", bootstrap=source.name, **choices)
+    report = site.admin.reverse_mirror(request, validate_only=is_trial)
+    sleep(4)
+    return report
+
+
+def warned(differences, words):
+    found = (one for one in differences if one.severity == WARNING and words in one.text)
+    return {name for one in found for name in one.names}
+
+
+def fail_over_to_shared(east, west):
+    fill(east)
+    west.admin.create_topic("own", 1)
+    grant(east, "allow bob read topic *")
+    east.admin.alter_quotas(QuotaEntity({"user": None}), {"consumer_byte_rate": 50})
+    west.follow(east)
+    west.admin.fail_over_mirror("main")
+
+
+def recreate(east):
+    east.admin.delete_topic("orders")
+    east.admin.create_topic("orders", 1)
+    sleep(4)
+
+
+@with_two_sites
+def test_a_reversal_names_exactly_the_rights_that_it_changes_in_both_directions(east, west):
+    fail_over_to_shared(east, west)
+    for old, new in ((east, west), (west, east)):
+        grant(old, "deny mallory read topic orders")
+        grant(new, f"allow {new.name} read group billing")
+        before = {*map(str, old.state.acls)}
+        plan = reverse(old, new, is_trial=True).differences
+        assert {*map(str, old.state.acls)} == before
+        assert reverse(old, new).differences == plan
+        after = {*map(str, old.state.acls)}
+        assert warned(plan, "removes") == before - after != set()
+        assert warned(plan, "to add") == after - before != set()
+        assert warned(plan, "rewinds") == {"billing"}
+        assert warned(plan, "These topics") == {"own"}
+        assert ("from consumer_byte_rate=50 to none" in str(plan)) == (old is east)
+        old.admin.promote_mirror("main")
+
+
+@known_fault("A reversal cannot tell what was never copied from what was revoked.")
+@with_two_sites
+def test_a_reversal_keeps_what_the_link_declined_to_copy(east, west):
+    fail_over_to_shared(east, west)
+    reverse(east, west)
+    assert entries("allow bob read topic *") <= {*east.state.acls}
+    assert (("user", None),) in east.state.quotas
+
+
+@pytest.mark.parametrize("patterns", [(("ow*",), ()), ((), ("ow*",))])
+@with_two_sites
+def test_a_round_trip_leaves_excluded_and_set_aside_topics_alone(east, west, patterns):
+    fail_over_to_shared(east, west)
+    east.write("orders")
+    reverse(east, west, sets_aside=True, excluded_topics=patterns[0])
+    east.admin.promote_mirror("main")
+    reverse(west, east, excluded_topics=patterns[1])
+    reverse(west, east)
+    west.write("own")
+    assert "diverged-1.orders" in east.state.topic_ids.keys() - west.state.topic_ids.keys()
+    assert not west.admin.mirror_status("main").problems
+
+
+@with_two_sites
+def test_a_round_trip_invents_no_setting_or_producer(east, west):
+    fail_over_to_shared(east, west)
+    west.differences()
+    west.write("orders")
+    reverse(east, west)
+    assert "delete more" not in str(east.differences())
+    east.admin.promote_mirror("main")
+    reverse(west, east)
+    assert west.admin.mirror_status("main").clients == ()
+
+
+@with_two_sites
+def test_a_denial_still_protects_the_standbys_own_group(east, west):
+    grant(west, "deny bob all group own")
+    grant(east, "allow bob read group *")
+    fail_over_to_shared(east, west)
+    assert entries("deny bob all group own") <= {*west.state.acls}
+
+
+@with_two_sites
+def test_a_missing_denial_of_an_administrator_is_a_warning_until_it_is_added(east, west):
+    fill(east)
+    grant(east, "allow * read topic orders", "deny ops read topic orders")
+    grant(west, "allow ops alter cluster kafka-cluster")
+    west.follow(east)
+    assert warned(west.differences(), "User:ops")
+    grant(west, "deny ops read topic orders")
+    sleep(4)
+    assert not warned(west.differences(), "User:ops")
+
+
+@with_two_sites
+def test_a_reversal_names_a_prefix_that_covers_only_the_new_name(east, west):
+    grant(east, "allow dave read topic d*")
+    fail_over_to_shared(east, west)
+    east.write("orders")
+    grant(east, "deny dave read topic diverged-*")
+    for is_trial in (True, False):
+        [right] = warned(reverse(east, west, is_trial, sets_aside=True).differences, "new name")
+        assert "User:dave" in right
+    assert entries("deny dave read topic diverged-*") <= {*east.state.acls}
+
+
+@known_fault("Only a reversal looks for such prefixes.")
+@with_two_sites
+def test_copying_anew_names_a_prefix_that_covers_only_the_new_name(east, west):
+    fill(east)
+    grant(east, "allow dave read topic orders.*")
+    west.follow(east)
+    recreate(east)
+    west.admin.resume_mirror("main", ["orders"], copy_anew=True)
+    sleep(4)
+    assert warned(west.differences(), "User:dave")
+
+
+@with_two_sites
+def test_a_link_that_loses_its_rights_keeps_its_findings_and_calls_no_group_absent(east, west):
+    fill(east)
+    restrict_link(east)
+    grant(east, "deny * write topic orders")
+    west.follow(east)
+    revoke(east, "allow link describe group *", "allow link describe cluster kafka-cluster")
+    sleep(15)
+    assert "Delete" not in str(west.differences())
+    assert "Delete" not in str(west.admin.verify_mirror("main", wait_seconds=0))
+    report = west.admin.fail_over_mirror("main")
+    assert warned(report.differences, "may hide") == {"billing"}
+    assert "That is not copied: orders" in str(report.notes)
+
+
+@with_two_sites
+def test_a_whole_link_is_not_promoted_while_topics_may_be_missing(east, west):
+    fill(east)
+    east.admin.create_topic("secret", 1)
+    restrict_link(east, "orders")
+    west.follow(east)
+    with pytest.raises(SwitchError, match=r"may be missing.*update main --exclude-topic"):
+        west.admin.promote_mirror("main")
+    west.admin.update_mirror(LinkRequest(name="main", excluded_topics=("secret",)))
+    west.admin.promote_mirror("main")
+
+
+@pytest.mark.parametrize(
+    ("seconds", "words"),
+    [
+        (0, "It is unknown whether"),
+        (15, "It is unknown whether"),
+        pytest.param(0, "denies Write", marks=known_fault("Findings are only in memory.")),
+    ],
+)
+@with_two_sites
+def test_a_failover_after_a_restart_without_the_source(east, west, seconds, words):
+    fill(east)
+    grant(east, "deny * write topic orders")
+    west.follow(east)
+    east.is_cut_off = True
+    west.restart_mirror()
+    sleep(seconds)
+    assert words in str(west.admin.fail_over_mirror("main").notes)
+
+
+@with_two_sites
+def test_a_failover_gives_no_advice_for_a_stopped_topic(east, west):
+    fill(east)
+    west.follow(east)
+    recreate(east)
+    notes = str(west.admin.fail_over_mirror("main").notes)
+    assert "recreated" in notes
+    assert "--copy-anew" not in notes
+
+
+@with_two_sites
+def test_verify_compares_the_rest_beside_a_forbidden_group(east, west):
+    fill(east)
+    restrict_link(east)
+    grant(east, "deny link describe group billing")
+    west.follow(east)
+    found = west.admin.verify_mirror("main", wait_seconds=0)
+    assert found.equal_records == 100
+    assert "billing" in str(found.differences)
+
+
+@known_fault("A promotion ends at the first kind of obstacle.")
+@with_two_sites
+def test_a_dry_run_names_all_obstacles(east, west):
+    fill(east)
+    restrict_link(east)
+    grant(east, "deny link describe group billing")
+    grant(west, "deny * write topic *")
+    west.follow(east)
+    with pytest.raises(SwitchError, match="billing"):
+        west.admin.promote_mirror("main", validate_only=True)
+
+
+def test_printed_remedies_name_the_cluster(monkeypatch, capsys):
+    monkeypatch.setattr(target, "typed", {"cluster": "west"})
+    hints = ["'ottla user add dave'"]
+    mirror_view.print_verification(Verification(differences=hints, notes=hints))
+    topic = PromotedTopic(name="orders", is_failover=True, former_retention_ms=1)
+    report = SwitchReport(topics=(topic,))
+    mirror_switch._end(report, mirror_switch._switch_lines(report, True), True, False)
+    assert capsys.readouterr().out.count("--cluster west") == 3
