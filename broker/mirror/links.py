@@ -13,8 +13,10 @@ from broker.mirror.definition import changed_link, described, new_link
 from broker.mirror.long_calls import long_action
 from broker.mirror.source import Source, SourceError
 from broker.mirror.switches.failover import LEADERS_MS_MAX, unaborted
+from broker.mirror.switches.late_writes import read_promotion
 from broker.mirror.switches.reversal import UNFINISHED
 from broker.mirror.switches.tails import Tails, sentences
+from broker.mirror.syncing.hidden import is_ottla
 from broker.mirror.syncing.preview import check_source
 from broker.mirror.syncing.rights import protect_aside
 from broker.mirror.syncing.topics import mirroring, new_mirrors
@@ -52,9 +54,19 @@ class Links:
         check_link(self._context.state, link)
         plan = await self._plan(link)
         if not call.is_trial:
-            source_id = plan.link.source_cluster_id
-            await self._context.admin.put_link(replace(link, source_cluster_id=source_id))
+            link = replace(link, source_cluster_id=plan.link.source_cluster_id)
+            generation = await self._first_generation(link, plan.topics)
+            await self._context.admin.put_link(replace(link, generation=generation))
         return plan
+
+    async def _first_generation(self, link: MirrorLink, topics: Sequence[str]) -> int:
+        """A rebuilt cluster that follows its former standby reverses that cluster's link."""
+        with contextlib.suppress(SourceError), contextlib.closing(Source(link)) as source:
+            if topics and await source.call(is_ottla, topics):
+                other = await source.call(read_promotion, link.name)
+                if other.is_complete and other.link.source_cluster_id == self._context.cluster_id:
+                    return other.generation + 1
+        return 0
 
     async def _list(self, call: AdminCall) -> list[Link]:
         return [described(link) for _, link in sorted(self._context.state.mirror_links.items())]

@@ -289,7 +289,7 @@ class _SourceCluster(Cluster):
         if "not trusted" in text:
             remedy = "name its authority with --from-tls-ca"
         elif CLOSED in text or "TLS" in text:
-            remedy = (
+            remedy += "; " + (
                 "check whether the port uses TLS, and whether it needs a client certificate"
                 if self._is_tls
                 else "if the port uses TLS, add --from-tls-ca"

@@ -48,6 +48,7 @@ from ottla.core.mirror import (
     Action,
     Difference,
     Selection,
+    sentence_command,
 )
 from ottla.core.mirror_switch import (
     LinkPromotion,
@@ -56,6 +57,7 @@ from ottla.core.mirror_switch import (
     SwitchReport,
     SwitchRequest,
 )
+from ottla.core.security.acls import PatternType
 from ottla.core.slicing import Work, run_coroutine
 
 if TYPE_CHECKING:
@@ -163,6 +165,8 @@ class Switching:
             names = [one.name for one in opened]
             _, faults = await self._tails.wait(name, names, unwritable, LEADERS_MS_MAX)
             obstacles = [*sentences(faults), *self._denials(names)]
+        elif is_trial and action == Action.FAILOVER:
+            obstacles += self._denials(chosen(context.state, name, request.topics))
         topics = sorted({*opened, *report.topics}, key=lambda one: one.name)
         return SwitchReport(
             topics=tuple(topics),
@@ -241,10 +245,13 @@ class Switching:
         """The entry that stopped the producers of a former source outlives the reversal."""
         context = self._context
         if context.has_authorizer and (denied := denied_to_all(context.state.acls, sorted(names))):
+            acl = next(one for one in context.state.acls if denied_to_all([one], denied))
+            prefix = ["--prefix"] if acl.pattern is PatternType.PREFIXED else []
+            words = acl.principal, "write", f"topic:{acl.name}", *prefix
             yield (
                 f"this cluster denies Write on {named('topic', denied)} to all users; remove that "
-                "entry, which 'ottla acl list' shows. If it is permanent, add it again after the "
-                "switch"
+                f"entry with {sentence_command('acl', 'remove', *words)}. If it is permanent, add "
+                "it again after the switch"
             )
 
     async def _reverse(self, call: AdminCall) -> ReverseReport:

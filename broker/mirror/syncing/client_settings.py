@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final
 from broker.control.commands import in_parts
 from broker.mirror.differences import Differences
 from broker.mirror.source import Source, SourceError, lacks_right
+from broker.mirror.syncing.lost import with_lost
 from broker.mirror.syncing.scope import Scope
 from broker.mirror.syncing.source_groups import in_requests
 from controller.decisions.quota_commands import QUOTAS, QUOTAS_OF_ADDRESSES
@@ -46,6 +47,7 @@ _OWN_SETTING: Final = 8
 _DESCRIBE_GROUPS_OF_KAFKA_4: Final = 6
 """Earlier releases have no settings of groups."""
 _PENDING: Final = "The link has yet to change these here: {}."
+_LOST: Final = "These stay, since the source may have lost them with its topics: {}."
 _KEPT: Final = "These differ from the source's, and stay for this cluster's own clients: {}."
 
 
@@ -95,6 +97,7 @@ class ClientSettings:
         self._scope = scope
         self._is_trial = is_trial
         self._found = Differences(SETTINGS)
+        self._may_be_rebuilt: bool | None = None
         self.group_count = 0
         """How many groups were read."""
 
@@ -106,8 +109,9 @@ class ClientSettings:
             await self._sync_quotas(source)
         return [*self._found]
 
-    def _is_due(
+    async def _is_due(
         self,
+        source: Source,
         subject: str,
         present: Mapping[str, object],
         wanted: Mapping[str, object],
@@ -120,6 +124,13 @@ class ClientSettings:
         if scope.has_promoted or (has_rival and present) or (scope.is_shared and may_be_local):
             self._found.add(_KEPT, subject)
             return False
+        if present.keys() - wanted.keys():
+            if self._may_be_rebuilt is None:
+                scope = await with_lost(self._context, self._link, source, scope)
+                self._may_be_rebuilt = scope.may_be_rebuilt
+            if self._may_be_rebuilt:
+                self._found.add(_LOST, subject, severity=WARNING)
+                return False
         if self._is_trial and (self._link.revision or self._link.generation or present):
             change = f"{subject} (from {_values(present)} to {_values(wanted)})"
             remedy = "To keep a value, set it at the source."
@@ -141,8 +152,8 @@ class ClientSettings:
             wanted = self._accepted(name, theirs.own.get(name, {}))
             may_be_local = name in ours and not wanted and name not in scope.groups
             subject = f"the settings of group '{name}'"
-            if wanted != ours.get(name, {}) and self._is_due(
-                subject, ours.get(name, {}), wanted, may_be_local=may_be_local
+            if wanted != ours.get(name, {}) and await self._is_due(
+                source, subject, ours.get(name, {}), wanted, may_be_local=may_be_local
             ):
                 await self._store_group(name, wanted)
 
@@ -208,7 +219,9 @@ class ClientSettings:
             subject, is_default = _subject(entity), all(name is None for _, name in entity)
             if (USER, self._link.security.user) in entity:
                 self._found.add("The link's user keeps its own limits: {}.", subject)
-            elif self._is_due(subject, present, wanted, may_be_local=is_default or not wanted):
+            elif await self._is_due(
+                source, subject, present, wanted, may_be_local=is_default or not wanted
+            ):
                 changes.append((entity, {key: wanted.get(key) for key in {*present, *wanted}}))
         for part in in_parts(changes) if changes else ():
             self._scope.check_current(self._context, self._link)

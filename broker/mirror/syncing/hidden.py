@@ -26,7 +26,7 @@ def find_hidden(cluster: Cluster, link: MirrorLink, topics: Sequence[str]) -> li
     """`topics` are some that the source has."""
     found = Differences(TOPICS)
     has_wildcard = any(not {*one}.isdisjoint("*?[") for one in link.topics or ["*"])
-    if has_wildcard and _is_ottla(cluster, topics) and hides(cluster.control(), Listing.TOPICS):
+    if has_wildcard and is_ottla(cluster, topics) and hides(cluster.control(), Listing.TOPICS):
         reason = lacks_right("Describe", "some topics")
         if link.excluded_topics or {*link.topics} - {"*"}:
             found.add(f"Topics that match the patterns may be hidden: {reason}.")
@@ -36,8 +36,8 @@ def find_hidden(cluster: Cluster, link: MirrorLink, topics: Sequence[str]) -> li
     return [*found, *as_notes(OFFSETS, note_hidden_groups(cluster) if link.syncs_groups else ())]
 
 
-def _is_ottla(cluster: Cluster, topics: Sequence[str]) -> bool:
-    """Kafka would log an error for each question about hidden topics."""
+def is_ottla(cluster: Cluster, topics: Sequence[str]) -> bool:
+    """Kafka would log an error for each call that only Ottla serves."""
     asked = [
         DescribeConfigsResource(ResourceKind.TOPIC, name, [DELETION_PROTECTION])
         for name in topics[:10]

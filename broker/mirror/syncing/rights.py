@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 from broker.mirror.differences import Differences, with_option
 from broker.mirror.source import Source, SourceError, lacks_right
+from broker.mirror.syncing.lost import with_lost
 from broker.mirror.syncing.rights_plan import RightsPlan, covered, denials_for_aside, plan_rights
 from broker.mirror.syncing.scope import Scope
 from controller.metadata.mirror_state import MirrorLink
@@ -57,6 +58,9 @@ async def sync_rights(
     elif theirs is not None and context.has_authorizer:
         ours = [*context.state.acls]
         plan = await asyncio.to_thread(plan_rights, link, theirs, ours, scope, found)
+        if plan.removed:
+            scope, found = await with_lost(context, link, source, scope), Differences(RIGHTS)
+            plan = await asyncio.to_thread(plan_rights, link, theirs, ours, scope, found)
         principals.update(plan.principals)
         if is_trial:
             _report(link, plan, found)

@@ -9,6 +9,7 @@ The plan compares the two clusters as they are. It does not matter who added an 
     on other topics, or on a copy set aside        local
     a pattern on mirrored and other topics         split into one entry for each topic
     on groups, transactional ids or subjects       equal, unless a local application may need it
+    only on stopped copies                         added, but not removed
     any other that the link selects                equal
 
 A denial is never split or removed if that would allow what the source does not allow. Whatever
@@ -91,8 +92,10 @@ class _Planner:
         added = {one for one in wanted - self._ours if self._may_change(one)}
         extra = filter(self._is_followed, self._ours - wanted - self._theirs)
         removed = {one for one in extra if self._may_change(one) and self._may_remove(one)}
+        removed -= self._of_lost_topics(removed)
         for acl in removed:
             added.update(literal(acl, name) for name in covered(acl, self._scope.others))
+            added.update(literal(acl, name) for name in covered(acl, self._scope.lost))
             self._check_count(added)
         after = (self._ours | added) - removed
         removed -= self._needed_denials(
@@ -169,6 +172,21 @@ class _Planner:
                 remedy="Remove those that are not needed.",
             )
         return not is_needed
+
+    def _of_lost_topics(self, removed: set[Acl]) -> set[Acl]:
+        """Those that stay. A topic that still follows the source keeps no revoked right."""
+        scope, kept = self._scope, set[Acl]()
+        for acl in removed:
+            lost = covered(acl, scope.lost)
+            if len(lost) == len(covered(acl, scope.mirrored)) and (lost or scope.may_be_rebuilt):
+                kept.add(acl)
+        self._found.add(
+            "These ACLs stay, since the source may have lost them with its topics: {}.",
+            *map(str, kept),
+            severity=WARNING,
+            remedy="Remove here those that were revoked.",
+        )
+        return kept
 
     def _is_of_other_link(self, acl: Acl) -> bool:
         """Two links would otherwise add and remove the entry in turn."""

@@ -37,6 +37,13 @@ class Scope:
     other_links: Sequence[MirrorLink] = ()
     """Those that still follow their sources."""
     has_promoted: bool = False
+    lost: Sequence[str] = ()
+    """Those of `mirrored` that have stopped, or are about to (lost.py)."""
+
+    @property
+    def may_be_rebuilt(self) -> bool:
+        """Whether the source has lost at least half of the mirrored topics."""
+        return bool(self.lost) and 2 * len(self.lost) >= len(self.mirrored)
 
     @property
     def is_shared(self) -> bool:

@@ -221,6 +221,68 @@ def test_a_dry_run_names_all_obstacles(east, west):
         west.admin.promote_mirror("main", validate_only=True)
 
 
+@with_two_sites
+def test_a_source_that_is_rebuilt_empty_erases_no_right_or_quota(east, west):
+    fill(east)
+    rights = "allow * read topic *", "deny bob read topic orders", "allow ann read group billing"
+    grant(east, *rights)
+    west.follow(east)
+    east.admin.delete_topic("orders")
+    revoke(east, *rights)
+    entity = QuotaEntity({"client-id": "c", "user": None})
+    east.admin.alter_quotas(entity, {"producer_byte_rate": None})
+    sleep(20)
+    assert {*west.state.acls} == entries(*rights)
+    assert len(warned(west.differences(), "may have lost")) == 4
+    east.admin.create_topic("new", 1)
+    sleep(7)
+    assert {*west.state.acls} == entries("allow * read topic orders", *rights[1:])
+    assert west.state.quotas
+    west.admin.delete_topic("orders")
+    sleep(7)
+    assert not west.state.acls
+    assert not west.state.quotas
+
+
+@with_two_sites
+def test_a_link_that_a_rebuilt_cluster_creates_can_be_reversed(east, west):
+    fail_over_to_shared(east, west)
+    east.admin.delete_topic("orders")
+    east.follow(west)
+    east.admin.promote_mirror("main")
+    assert reverse(west, east).continued == ("orders", "own")
+
+
+@known_fault("The old link takes the copies of this cluster's records for late writes.")
+@with_two_sites
+def test_a_rebuilt_and_promoted_cluster_has_no_late_writes(east, west):
+    fail_over_to_shared(east, west)
+    east.admin.delete_topic("orders")
+    east.follow(west)
+    east.admin.promote_mirror("main")
+    sleep(40)
+    assert "beyond the switch" not in str(west.differences())
+
+
+@with_two_sites
+def test_the_dry_run_of_a_failover_names_the_denial_of_an_earlier_switch(east, west):
+    fill(east)
+    grant(west, "deny * write topic *")
+    west.follow(east)
+    with pytest.raises(SwitchError, match=r'acl remove "User:\*" write "topic:\*"'):
+        west.admin.fail_over_mirror("main", validate_only=True)
+
+
+@known_fault("The doctor does not look for the denial.")
+@with_two_sites
+def test_the_doctor_names_the_denial_of_an_earlier_switch(east, west):
+    fill(east)
+    grant(west, "deny * write topic *")
+    west.follow(east)
+    sleep(20)
+    assert [*west.broker.mirror.problems()]
+
+
 def test_printed_remedies_name_the_cluster(monkeypatch, capsys):
     monkeypatch.setattr(target, "typed", {"cluster": "west"})
     hints = ["'ottla user add dave'"]

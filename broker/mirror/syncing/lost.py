@@ -1,0 +1,33 @@
+"""Finds the copies whose originals the source has lost.
+
+A source that was rebuilt empty lacks rights and settings that nobody has revoked. A round therefore
+asks this after it has read them, and before it removes any.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from broker.mirror.source import Source
+from broker.mirror.syncing.scope import Scope
+from broker.mirror.syncing.topics import is_recreated
+from controller.metadata.mirror_state import MirrorLink, MirrorState
+
+if TYPE_CHECKING:
+    from broker.mirror.context import MirrorContext
+
+
+async def with_lost(
+    context: MirrorContext, link: MirrorLink, source: Source, scope: Scope
+) -> Scope:
+    """Raises SourceError."""
+    originals, lost = (await source.topics()).found, []
+    for copy in context.state.topics_of_link(link.name):
+        name = context.state.topics[copy.topic_id].name
+        is_gone = name not in originals or is_recreated(copy, originals[name])
+        if copy.state is MirrorState.STOPPED or (
+            copy.state is not MirrorState.PROMOTED and is_gone
+        ):
+            lost.append(name)
+    return replace(scope, lost=sorted(lost))
