@@ -322,7 +322,7 @@ class BrokerNode:
         self.serving = False
         raise _Stopped
 
-    async def call_repair(self, broker_id: int, request: bytes) -> bytes:
+    async def call_repair(self, broker_id: int, request: bytes, on_transit=None) -> bytes:
         return await run_on(self._network, broker_id, lambda node: node.repair.serve(request), 2.0)
 
     def new_cache(self, logs: LogManager) -> MetadataCache:

@@ -50,7 +50,7 @@ class AgeingNode(ArchiveNode, ShareNode):
         self.markers = MarkerWriter(self.replicas, self.groups)
         tasks.create_task(self.groups.run())
 
-    async def call_repair(self, broker_id: int, request: bytes) -> bytes:
+    async def call_repair(self, broker_id: int, request: bytes, on_transit=None) -> bytes:
         """A source must never send damaged bytes."""
         world, asked = self.world, Request.FromString(request)
         response = await super().call_repair(broker_id, request)
