@@ -15,7 +15,7 @@ from tests.unit.broker.replication.compacting_replicas import EXPIRY_MS, Replica
 
 
 async def repair_from(source, replica):
-    async def call(_, request):
+    async def call(_, request, on_transit):
         return (await read_copy(source.log, Request.FromString(request).read)).SerializeToString()
 
     log = replica.log
