@@ -58,6 +58,8 @@ public final class Runner {
                 return;
             }
             JUNIT.execute(request(DiscoverySelectors.selectUniqueId(uniqueId.asText())), new Reporter());
+            // Otherwise JaasUsers would add this test's users to the clusters of later tests.
+            System.clearProperty("java.security.auth.login.config");
             Host.call("end_method");
         }
     }
