@@ -26,8 +26,6 @@ async def with_lost(
     for copy in context.state.topics_of_link(link.name):
         name = context.state.topics[copy.topic_id].name
         is_gone = name not in originals or is_recreated(copy, originals[name])
-        if copy.state is MirrorState.STOPPED or (
-            copy.state is not MirrorState.PROMOTED and is_gone
-        ):
+        if is_gone and copy.state is not MirrorState.PROMOTED:
             lost.append(name)
     return replace(scope, lost=sorted(lost))

@@ -9,7 +9,7 @@ The plan compares the two clusters as they are. It does not matter who added an 
     on other topics, or on a copy set aside        local
     a pattern on mirrored and other topics         split into one entry for each topic
     on groups, transactional ids or subjects       equal, unless a local application may need it
-    only on stopped copies                         added, but not removed
+    missing at a source that was rebuilt           stays, unless its topic follows that source
     any other that the link selects                equal
 
 A denial is never split or removed if that would allow what the source does not allow. Whatever
@@ -41,6 +41,8 @@ from ottla.core.security.acls import (
 from ottla.core.security.authorization import EVERYONE
 
 ENTRIES_MAX: Final = 25_000
+LOST_ENTRIES_MIN: Final = 3
+"""Fewer entries that a source lacks count as revoked, whatever has happened to its topics."""
 _READING: Final = (Operation.READ, Operation.DESCRIBE, Operation.DESCRIBE_CONFIGS)
 _LOCAL: Final = "Administrators and the link's user keep their own rights, which differ: {}."
 _FROZEN: Final = "These rights differ from the source's, and stay after a promotion: {}."
@@ -92,10 +94,12 @@ class _Planner:
         added = {one for one in wanted - self._ours if self._may_change(one)}
         extra = filter(self._is_followed, self._ours - wanted - self._theirs)
         removed = {one for one in extra if self._may_change(one) and self._may_remove(one)}
-        removed -= self._of_lost_topics(removed)
+        in_doubt = removed if self._is_source_rebuilt(removed) else {*filter(_denies, removed)}
+        removed = removed - self._of_lost_topics(in_doubt)
         for acl in removed:
             added.update(literal(acl, name) for name in covered(acl, self._scope.others))
-            added.update(literal(acl, name) for name in covered(acl, self._scope.lost))
+            if acl in in_doubt:
+                added.update(literal(acl, name) for name in covered(acl, self._scope.lost))
             self._check_count(added)
         after = (self._ours | added) - removed
         removed -= self._needed_denials(
@@ -172,6 +176,13 @@ class _Planner:
                 remedy="Remove those that are not needed.",
             )
         return not is_needed
+
+    def _is_source_rebuilt(self, missing: set[Acl]) -> bool:
+        """Whether most entries have vanished together with the topics."""
+        if not self._scope.may_be_rebuilt or len(missing) < LOST_ENTRIES_MIN:
+            return False
+        remaining = sum(map(self._is_followed, self._ours & self._theirs))
+        return len(missing) > remaining
 
     def _of_lost_topics(self, removed: set[Acl]) -> set[Acl]:
         """Those that stay. A topic that still follows the source keeps no revoked right."""

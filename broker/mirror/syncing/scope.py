@@ -38,7 +38,7 @@ class Scope:
     """Those that still follow their sources."""
     has_promoted: bool = False
     lost: Sequence[str] = ()
-    """Those of `mirrored` that have stopped, or are about to (lost.py)."""
+    """Those of `mirrored` whose originals are deleted or recreated (lost.py)."""
 
     @property
     def may_be_rebuilt(self) -> bool:

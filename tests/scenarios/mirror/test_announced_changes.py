@@ -245,6 +245,18 @@ def test_a_source_that_is_rebuilt_empty_erases_no_right_or_quota(east, west):
 
 
 @with_two_sites
+def test_a_stopped_copy_loses_a_revoked_right_and_keeps_its_denial(east, west):
+    fill(east)
+    rights = "allow ann read topic orders", "deny bob read topic orders"
+    grant(east, *rights)
+    west.follow(east)
+    recreate(east)
+    revoke(east, *rights)
+    sleep(7)
+    assert {*west.state.acls} == entries(rights[1])
+
+
+@with_two_sites
 def test_a_link_that_a_rebuilt_cluster_creates_can_be_reversed(east, west):
     fail_over_to_shared(east, west)
     east.admin.delete_topic("orders")

@@ -1,7 +1,6 @@
 """Random changes on both sides of a link, among switches and reversals.
 
 Once the link has caught up, its list names whatever differs, and no revoked right has returned.
-Only stopped copies keep such rights, with a warning.
 """
 
 import contextlib
@@ -157,8 +156,7 @@ class History:
         has_own_topics = any(not is_aside(name) for name in ours.keys() - copies)
         for user, kind, name in there ^ here:
             assert is_named(f"User:{user}", RIGHTS) or is_named("User:*", RIGHTS), (user, name)
-            is_frozen = is_named("may have lost them", RIGHTS) and name not in sound
-            if (user, kind, name) in here and not is_frozen:
+            if (user, kind, name) in here:
                 assert kind is ResourceType.GROUP, (user, name)
                 assert has_own_topics, (user, name)
 
