@@ -62,7 +62,7 @@ class Links:
     async def _first_generation(self, link: MirrorLink, topics: Sequence[str]) -> int:
         """A rebuilt cluster that follows its former standby reverses that cluster's link."""
         with contextlib.suppress(SourceError), contextlib.closing(Source(link)) as source:
-            if topics and await source.call(is_ottla, topics):
+            if len(topics) > 0 and await source.call(is_ottla, topics):
                 other = await source.call(read_promotion, link.name)
                 if other.is_complete and other.link.source_cluster_id == self._context.cluster_id:
                     return other.generation + 1
