@@ -9,8 +9,8 @@ from ottla.client.settings import target
 from ottla.core.mirror import WARNING, LinkRequest
 from ottla.core.mirror_switch import PromotedTopic, ReverseRequest, SwitchError, SwitchReport
 from tests.support.mirror.entries import entries
+from tests.support.mirror.site_steps import fill, grant, restrict_link, revoke
 from tests.support.mirror.virtual_clusters import sleep, with_two_sites
-from tests.unit.broker.mirror.test_differences import fill, grant, restrict_link, revoke
 
 
 def known_fault(reason, raises=AssertionError):

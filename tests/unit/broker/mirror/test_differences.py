@@ -1,50 +1,21 @@
 """What a standby copies beside records, and what it reports."""
 
 import shlex
-from dataclasses import astuple, replace
+from dataclasses import replace
 
 import pytest
 
 from broker.mirror.differences import excluding_groups
 from controller.metadata.state import GROUP
-from ottla.client.configs import ConfigChange, ConfigOperation, ConfigResource, ResourceKind
-from ottla.client.quotas import QuotaEntity
 from ottla.core.mirror_switch import ReverseRequest
-from ottla.core.security.acls import AclFilter
 from tests.support.mirror.entries import entries
+from tests.support.mirror.site_steps import LEVEL, fill, grant, restrict_link, revoke
 from tests.support.mirror.virtual_clusters import sleep, with_two_sites
 from tests.unit.controller.mirror_states import LINK
-
-LEVEL = {"share.isolation.level": "read_committed"}
-
-
-def grant(site, *texts):
-    site.admin.create_acls([*entries(*texts)])
-
-
-def revoke(site, *texts):
-    site.admin.delete_acls([AclFilter(*astuple(one)) for one in entries(*texts)])
 
 
 def reverse(site, source):
     site.admin.reverse_mirror(ReverseRequest(name="main", bootstrap=source.name))
-
-
-def fill(site):
-    site.admin.create_topic("orders", 1)
-    site.write("orders", 100)
-    site.admin.set_offsets("billing", {("orders", 0): 10})
-    changes = [ConfigChange(key, ConfigOperation.SET, value) for key, value in LEVEL.items()]
-    site.admin.alter_configs(ConfigResource(ResourceKind.GROUP, "billing"), changes)
-    site.admin.alter_quotas(
-        QuotaEntity({"client-id": "c", "user": None}), {"producer_byte_rate": 9}
-    )
-
-
-def restrict_link(site, topics="*"):
-    site.link_principal = "User:link"
-    grant(site, f"allow link read topic {topics}", f"allow link describe_configs topic {topics}")
-    grant(site, "allow link describe group *", "allow link describe cluster kafka-cluster")
 
 
 @with_two_sites
