@@ -220,6 +220,7 @@ NAMES: Final = {
     },
     "app.engine.outlet": {"Outlet": "BatchProducer"},
     "cli.cluster_places": {"Places": "ClusterLayout", "places_of": "layout_of"},
+    "client.mirror": {"TOPICS_PER_CALL": "ottla.moved:TOPICS_PER_CALL"},
     "local.tally": {"Tally": "HitCounter"},
     "core.settings": {
         "setting_of": "run_time_setting",
@@ -278,6 +279,7 @@ def _find_server(name: str) -> None:
 # Released names that have no successor.
 
 EXTRA_OBJECTS_MAX: Final = 0
+TOPICS_PER_CALL: Final = 100
 FindFault = Callable[[str], str | None]
 
 
