@@ -188,10 +188,14 @@ class BatchProducer:
             daemon=True,
         ).start()
         deadline = time.monotonic() + self._offsets_seconds + _STALL_SECONDS
+        has_stalled = False
         while not wait([result], _STALL_SECONDS).done:
+            has_stalled = True
             self._check()
             if time.monotonic() > deadline:
                 raise Stalled("the producer does not reach the coordinator of the group")
+        if has_stalled and _is_fenced(result.exception()):
+            raise Stalled("the transaction expired while the producer looked for its group")
         result.result()
 
     def _flush(self) -> None:
@@ -212,6 +216,10 @@ class BatchProducer:
     def _check(self) -> None:
         if self._abandoned.is_set():
             raise Abandoned("the listener stopped before the cluster responded")
+
+
+def _is_fenced(error: BaseException | None) -> bool:
+    return isinstance(error, KafkaException) and error.args[0].code() == KafkaError._FENCED
 
 
 def _send(result: Future[None], producer: Producer, *arguments: Any) -> None:

@@ -1,6 +1,7 @@
 import gc
 import threading
 import weakref
+from types import SimpleNamespace
 
 import pytest
 from confluent_kafka import KafkaError, KafkaException
@@ -60,3 +61,17 @@ def test_closing_after_a_refused_commit_frees_the_producer_without_the_collector
         assert freed.wait(SECONDS_MAX)
     finally:
         gc.enable()
+
+
+@pytest.mark.parametrize(("waits", "raised"), [(0, KafkaException), (1, batch_producer.Stalled)])
+def test_a_transaction_that_expires_in_a_stall_can_be_repeated(waits, raised, monkeypatch):
+    def send_offsets(*_):
+        raise KafkaException(KafkaError(KafkaError._FENCED))
+
+    fake = SimpleNamespace(send_offsets_to_transaction=send_offsets)
+    outcomes = iter([False] * waits + [True])
+    monkeypatch.setattr(batch_producer, "Producer", lambda _: fake)
+    monkeypatch.setattr(batch_producer, "wait", lambda *_: SimpleNamespace(done=next(outcomes)))
+    producer = batch_producer.BatchProducer({"socket.timeout.ms": 1}, threading.Event(), "id")
+    with pytest.raises(raised):
+        producer.commit([], None)
