@@ -9,7 +9,7 @@ import sys
 import pytest
 
 from tests.benchmark.lines.counts import counted_cluster
-from tests.benchmark.lines.sequence import CASES, SETTINGS, count_step
+from tests.benchmark.lines.sequence import CASES, SETTINGS, Case, count_step
 from tests.support.paths import ROOT
 
 pytestmark = pytest.mark.skipif(sys.version_info < (3, 12), reason="needs sys.monitoring")
@@ -33,6 +33,13 @@ def cluster():
         yield counted
 
 
+def test_a_record_passes_through_few_files_and_short_functions(cluster):
+    step = count_step(cluster, Case("files"), rank=1)
+    assert len(step.files) < 1.1 * FILES_MAX, sorted(step.files)
+    lengths = {function: length_of(*function) for function in step.functions}
+    assert 0 < max(lengths.values()) <= SCREEN_LINES, max(lengths, key=lengths.get)
+
+
 @pytest.mark.parametrize("case", CASES, ids=lambda case: case.name)
 def test_the_lines_of_a_record_do_not_rise_by_a_tenth(cluster, case):
     # On a busy machine, periodic work falls into most steps, but not into all.
@@ -40,13 +47,6 @@ def test_the_lines_of_a_record_do_not_rise_by_a_tenth(cluster, case):
     assert LINES[case.name] / 2 < step.lines.total() < 1.1 * LINES[case.name], step.details(5)
     assert "broker/api/handlers/fetch.py" not in step.files
     assert "broker/api/handlers/produce.py" not in step.files
-
-
-def test_a_record_passes_through_few_files_and_short_functions(cluster):
-    step = count_step(cluster, CASES[0], rank=1)
-    assert len(step.files) < 1.1 * FILES_MAX, sorted(step.files)
-    lengths = {function: length_of(*function) for function in step.functions}
-    assert 0 < max(lengths.values()) <= SCREEN_LINES, max(lengths, key=lengths.get)
 
 
 def length_of(file, qualified_name):
