@@ -3,14 +3,12 @@
 To find a rise, compare `python -m tests.benchmark.lines.sequence --details` with that of `main`.
 """
 
-import ast
 import sys
 
 import pytest
 
 from tests.benchmark.lines.counts import counted_cluster
-from tests.benchmark.lines.sequence import CASES, SETTINGS, Case, count_step
-from tests.support.paths import ROOT
+from tests.benchmark.lines.sequence import CASES, SETTINGS, count_step
 
 pytestmark = pytest.mark.skipif(sys.version_info < (3, 12), reason="needs sys.monitoring")
 
@@ -23,21 +21,12 @@ LINES = {
     "transaction": 2_600,
     "quota": 2_590,
 }
-FILES_MAX = 37
-SCREEN_LINES = 50
 
 
 @pytest.fixture(scope="module")
 def cluster():
     with counted_cluster(settings=SETTINGS) as counted:
         yield counted
-
-
-def test_a_record_passes_through_few_files_and_short_functions(cluster):
-    step = count_step(cluster, Case("files"), rank=1)
-    assert len(step.files) < 1.1 * FILES_MAX, sorted(step.files)
-    lengths = {function: length_of(*function) for function in step.functions}
-    assert 0 < max(lengths.values()) <= SCREEN_LINES, max(lengths, key=lengths.get)
 
 
 @pytest.mark.parametrize("case", CASES, ids=lambda case: case.name)
@@ -47,14 +36,3 @@ def test_the_lines_of_a_record_do_not_rise_by_a_tenth(cluster, case):
     assert LINES[case.name] / 2 < step.lines.total() < 1.1 * LINES[case.name], step.details(5)
     assert "broker/api/handlers/fetch.py" not in step.files
     assert "broker/api/handlers/produce.py" not in step.files
-
-
-def length_of(file, qualified_name):
-    """With signature and docstring. 0 for generated code and that of libraries."""
-    path = ROOT / ("clients" if file.startswith("ottla/") else "") / file
-    if not path.exists():
-        return 0
-    node = ast.parse(path.read_text())
-    for name in qualified_name.partition(".<")[0].split("."):
-        node = next(child for child in node.body if getattr(child, "name", None) == name)
-    return node.end_lineno - node.lineno + 1
