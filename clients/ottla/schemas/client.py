@@ -15,7 +15,8 @@ from typing import Any, Final
 from urllib.parse import quote, unquote, urlencode, urlsplit
 
 from ottla.core.errors import ConfigError, OttlaError
-from ottla.schemas.formats import REFERENCES_MAX
+from ottla.schemas.encoder import Encoder
+from ottla.schemas.formats import REFERENCES_MAX, InvalidSchema, parse
 from ottla.schemas.state import full_name
 
 RESPONSE_BYTES_MAX: Final = 256 * 1024 * 1024
@@ -88,6 +89,16 @@ class RegistryClient:
         return self._registered(
             self.call("GET", "subjects", subject, "versions", version or "latest")
         )
+
+    def encoder(self, subject: str, version: int | None = None) -> Encoder:
+        found = self.version(subject, version)
+        try:
+            schema = parse(found.kind, found.text, self.referenced(found))
+        except InvalidSchema as error:
+            raise ConfigError(
+                f"the schema of subject '{subject}' cannot be used: {error}"
+            ) from None
+        return Encoder(subject, found.version, found.id, schema)
 
     def alias_target(self, subject: str) -> str | None:
         """The subject that this one is an alias of."""

@@ -9,12 +9,13 @@
         ...
         cluster.kill(cluster.leader("orders", 0))
 
-There is also a pytest fixture, `ottla_cluster`. Both need the server:
-``pip install "ottla[server]"``.
+There is also a pytest fixture, `ottla_cluster`. Both need the package `ottla-server`.
 """
 
 from ottla.core.errors import ErrorCode
 from ottla.testing.cluster import Cluster
 from ottla.testing.faults import Fault, RequestFault
+from ottla.testing.records import Record
+from ottla.testing.waiting import WaitTimeoutError
 
-__all__ = ["Cluster", "ErrorCode", "Fault", "RequestFault"]
+__all__ = ["Cluster", "ErrorCode", "Fault", "Record", "RequestFault", "WaitTimeoutError"]

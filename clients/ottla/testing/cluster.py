@@ -13,16 +13,19 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 from pathlib import Path
 from types import TracebackType
-from typing import Self
+from typing import TYPE_CHECKING, Self
 
-from ottla.client.admin import Admin
 from ottla.client.model import OffsetSpec, PartitionDescription
 from ottla.client.options import ClientOptions
 from ottla.client.security import Security
 from ottla.core.errors import ConfigError, ErrorCode, OttlaError, ProtocolError
 from ottla.core.identifiers import random_uuid, uuid_text
+from ottla.testing.access import Access
+from ottla.testing.arguments import FixedPorts, check_listeners, parse_topics
 from ottla.testing.faults import Faults
+from ottla.testing.helpers import Helpers
 from ottla.testing.node_commands import ClusterTime, clear
+from ottla.testing.waiting import CLOCK
 from ottla.tools.local.archive import URL_SETTING, archive_url, create_archive
 from ottla.tools.local.cluster import LocalCluster
 from ottla.tools.local.control import EXEMPT_CLIENT_ID, Control
@@ -31,12 +34,15 @@ from ottla.tools.local.plan import PORTS_PER_NODE, ClusterPlan, SettingValue, pl
 from ottla.tools.local.ports import free_ports
 from ottla.tools.local.secure_files import CLIENTS
 
+if TYPE_CHECKING:
+    from ottla.schemas.client import RegistryClient
+
 _START_TRIES_MAX = 3
 _POLL_SECONDS = 0.05
 _NEW_TOPIC_SECONDS_MAX = 5.0
 
 
-class Cluster(Faults):
+class Cluster(Faults, Helpers):
     """A cluster of `brokers` nodes on free loopback ports, in `directory` or in a temporary folder.
 
     Use it in a ``with`` statement. The cluster is ready when the block begins. At the end of the
@@ -49,7 +55,11 @@ class Cluster(Faults):
     `archive` is a folder or a URL for backups and tiered storage. A missing folder is created, and
     it stays after the block.
 
-    `apply` is a file for `ottla apply`. It is applied at the start, and again by each `reset`.
+    `topics` has names, such as "orders", or "orders:3" for three partitions. `apply` is a file for
+    `ottla apply`. Both take effect at the start, and again with each `reset`.
+
+    `port` and `http_port` fix the ports of node 1 for clients and for HTTP, which includes the
+    schema registry. The other nodes use the next ports.
 
     Methods block, and raise OttlaError with a sentence. Node ids are 1 to `brokers`. In the text of
     a setting, `{node.id}` is replaced by the node's id.
@@ -65,7 +75,13 @@ class Cluster(Faults):
         secure: bool = False,
         archive: Path | str | None = None,
         apply: Path | str | None = None,
+        topics: Iterable[str] = (),
+        port: int | None = None,
+        http_port: int | None = None,
     ) -> None:
+        self._declared_topics = parse_topics(topics)
+        self._fixed_ports = FixedPorts(port, http_port)
+        self._first_settings: Mapping[str, SettingValue] | None = None
         self._file = None if apply is None else Path(apply).absolute()
         self._brokers = brokers
         self._directory = None if directory is None else Path(directory)
@@ -81,13 +97,13 @@ class Cluster(Faults):
         self._control = Control(lambda: self._cluster)
         self._time = ClusterTime(self._control)
         self._first_users: list[str] | None = None  # None: the cluster existed before
-        super().__init__(self._control, lambda: self._cluster.plan)
+        Faults.__init__(self, self._control, lambda: self._cluster.plan)
+        Helpers.__init__(self)
 
     def __enter__(self) -> Self:
         try:
             self._start()
-            if self._file is not None:
-                self.apply(self._file)
+            self._create_declared()
         except BaseException:
             self.close()
             raise
@@ -107,11 +123,26 @@ class Cluster(Faults):
             self._local.kill_all()
         self._local = None
         self._forget_faults()
+        self._forget_records()
         self._control.close()
         self._time, self._first_users = ClusterTime(self._control), None
         if self._temporary is not None:
             shutil.rmtree(self._temporary, ignore_errors=True)
             self._temporary = None
+
+    def detach(self) -> None:
+        """Like `close`, but restart the nodes so that they and their data outlive this process.
+
+        Faults and moved time end. `ottla down --delete --data DIRECTORY` removes the cluster.
+        """
+        local = self._cluster
+        self._temporary = None
+        local.stop_all()
+        self.close()
+        local.start_all()
+        local.wait_ready(
+            lambda: not any(map(local.reasons, local.running())), self._start_seconds_max
+        )
 
     @property
     def bootstrap(self) -> str:
@@ -239,6 +270,24 @@ class Cluster(Faults):
             self.stop(node_id)
         self.start(node_id, wait=wait)
 
+    def configure(self, settings: Mapping[str, SettingValue]) -> None:
+        """Restart all nodes with `settings` on top of those that the cluster began with.
+
+        Addresses and data stay. Nothing happens if the nodes already have these settings.
+        """
+        before = self._cluster.plan.settings
+        if self._first_settings is None:
+            self._first_settings = before
+        wanted = {**self._first_settings, **settings}
+        if wanted == before:
+            return
+        check_listeners(replace(self._cluster.plan, settings=wanted))
+        try:
+            self._restart_with(wanted)
+        except OttlaError:
+            self._restart_with(before)
+            raise
+
     def wait_serving(self, node_id: int) -> None:
         """Wait until the node responds to clients and is a registered, unfenced broker."""
         self._cluster.wait_ready(
@@ -303,19 +352,13 @@ class Cluster(Faults):
 
     def apply(self, file: Path | str) -> None:
         """Run `ottla apply FILE --development --execute`, and wait until its topics are served."""
-        from ottla.schemas.client import RegistryClient, basic
         from ottla.tools.apply.execution import Applier
         from ottla.tools.apply.planner import Options
         from ottla.tools.apply.reader import read_declaration
 
-        def registry() -> RegistryClient:
-            security = self.security or Security()
-            login = basic(security.user or "", security.password or "")
-            return RegistryClient(self.schema_registry_url, lambda: login, security.ssl_context())
-
         wanted = read_declaration(Path(file), needs_passwords=self.security is not None)
         with self._admin() as admin:
-            applier = Applier(admin, registry)
+            applier = Applier(admin, self._registry_client)
             applier.execute(applier.plan(wanted, Options(development=True)))
             topics = [one for one in admin.list_topics() if one.name in wanted.topics]
             partitions = [(topic.name, one.index) for topic in topics for one in topic.partitions]
@@ -369,8 +412,8 @@ class Cluster(Faults):
             self._control.resume(node_id)
         self._control.start_all()
         clear(self._control, node_ids, kept, self._first_users)
-        if self._file is not None:
-            self.apply(self._file)
+        self._forget_records()
+        self._create_declared()
 
     @property
     def _cluster(self) -> LocalCluster:
@@ -378,13 +421,40 @@ class Cluster(Faults):
             raise OttlaError("the cluster does not run; use it in a with statement")
         return self._local
 
-    def _admin(self) -> Admin:
+    @property
+    def _is_disposable(self) -> bool:
+        return self._first_users is not None
+
+    def _admin(self, timeout_seconds: float = 15.0) -> Access:
         """A client that faults do not hit. It prefers nodes whose metadata is current."""
         last = self._control.paused() | self._outdated
         nodes = sorted(self.node_ids, key=lambda node_id: node_id in last)
-        options = ClientOptions.make(15.0, security=self.security)
-        options = replace(options, client_id=EXEMPT_CLIENT_ID)
-        return Admin(",".join(map(self.address, nodes)), options=options)
+        options = ClientOptions.make(timeout_seconds, security=self.security)
+        options = replace(options, client_id=EXEMPT_CLIENT_ID, clock=CLOCK)
+        return Access(",".join(map(self.address, nodes)), options, self._control)
+
+    def _registry_client(self) -> RegistryClient:
+        from ottla.schemas.client import RegistryClient, basic
+
+        security = self.security or Security()
+        login = basic(security.user or "", security.password or "")
+        return RegistryClient(self.schema_registry_url, lambda: login, security.ssl_context())
+
+    def _create_declared(self) -> None:
+        """Create what `apply` and `topics` declare, unless it exists."""
+        if self._file is not None:
+            self.apply(self._file)
+        if self._declared_topics:
+            with self._admin() as admin:
+                existing = {topic.name for topic in admin.list_topics()}
+                if missing := [one for one in self._declared_topics if one.name not in existing]:
+                    admin.create_topics(missing)
+                admin.stable_ends(admin.partitions(topic.name for topic in missing))
+
+    def _restart_with(self, settings: Mapping[str, SettingValue]) -> None:
+        self.stop_all()
+        self._cluster.plan = replace(self._cluster.plan, settings=settings)
+        self.start_all()
 
     def _partitions(self, topic: str) -> tuple[PartitionDescription, ...]:
         """Wait for a new topic: the broker that responds may not be the one that created it."""
@@ -410,12 +480,15 @@ class Cluster(Faults):
                     f"the cluster in {self._directory} was not created with this archive; use a "
                     "new folder, or change it with 'ottla up --archive'"
                 )
+            self._fixed_ports.check_same(found)
             self._local = found
             self.start_all()
             return
         create_archive(self._archive or "")
         for attempt in range(1, _START_TRIES_MAX + 1):
-            self._local = LocalCluster.create(self._folder(), self._plan())
+            folder, plan = self._folder(), self._plan()
+            check_listeners(plan)
+            self._local = LocalCluster.create(folder, plan)
             try:
                 self.start_all()
                 self._first_users = self._control.call(1, "read_users") if self._secure else []
@@ -436,7 +509,9 @@ class Cluster(Faults):
 
     def _plan(self) -> ClusterPlan:
         cluster_id = uuid_text(random_uuid(random.Random()))
-        nodes = plan_on_ports(free_ports(PORTS_PER_NODE * self._brokers))
+        self._fixed_ports.claim(self._brokers)
+        free = plan_on_ports(free_ports(PORTS_PER_NODE * self._brokers))
+        nodes = tuple(map(self._fixed_ports.applied_to, free))
         return ClusterPlan(cluster_id, nodes, self._settings, self._secure)
 
     def _wait_ready(self) -> None:

@@ -4,14 +4,18 @@
     response   {"id": 1, "result": null}   or   {"id": 1, "error": "a sentence"}
 
 Arguments have their Python names. "id" is optional. A fault is returned as {"fault": number}, which
-the commands `undo`, `hits` and `wait` accept.
+the commands `undo`, `hits` and `wait` accept. Bytes are written as {"base64": text} in both
+directions.
 """
 
 from __future__ import annotations
 
+import base64
+import dataclasses
 import inspect
 import itertools
 import json
+import math
 from collections.abc import Callable, Iterator
 from datetime import datetime
 from functools import partial
@@ -21,6 +25,7 @@ from typing import Any, BinaryIO, Final, NoReturn
 from ottla.core.errors import OttlaError
 from ottla.testing.cluster import Cluster
 from ottla.testing.faults import Fault, RequestFault
+from ottla.testing.records import Record
 
 LINE_BYTES_MAX: Final = 1 << 20
 HANDLES_MAX: Final = 10_000
@@ -38,7 +43,7 @@ class JsonCommands:
         self._commands: dict[str, Callable[..., object]] = {
             name: partial(getattr(member, "fget", member), cluster)
             for name, member in inspect.getmembers(Cluster)
-            if not name.startswith("_") and name != "security"
+            if not name.startswith("_") and name not in ("aio", "security")
         }
         self._commands |= {
             "undo": self._undo,
@@ -79,7 +84,7 @@ class JsonCommands:
 
     def _respond(self, line: bytes) -> dict[str, Any]:
         try:
-            request = json.loads(line, parse_constant=_refuse_constant)
+            request = json.loads(line, parse_constant=_refuse_constant, object_hook=_maybe_bytes)
         except (ValueError, RecursionError) as error:
             return {"error": f"the line is not JSON: {error}"}
         if not isinstance(request, dict):
@@ -92,7 +97,7 @@ class JsonCommands:
         command = self._commands[name]
         try:
             return response | {"result": self._plain(command(**request))}
-        except (OttlaError, OSError) as error:
+        except (OttlaError, OSError, AssertionError) as error:
             return response | {"error": str(error)}
         except Exception as error:  # a value of the wrong type must not end the cluster
             usage = f"{name}({', '.join(inspect.signature(command).parameters)})"
@@ -104,6 +109,16 @@ class JsonCommands:
             self._faults[number] = result
             self._faults.pop(number - HANDLES_MAX, None)
             return {"fault": number}
+        if isinstance(result, Record):
+            return self._plain(dataclasses.asdict(result))
+        if isinstance(result, dict):
+            return {name: self._plain(part) for name, part in result.items()}
+        if isinstance(result, list):
+            return [self._plain(part) for part in result]
+        if isinstance(result, bytes):
+            return {"base64": base64.b64encode(result).decode()}
+        if isinstance(result, float) and not math.isfinite(result):
+            return json.dumps(result)  # as text: JSON has no such number
         if isinstance(result, datetime):
             return result.isoformat(timespec="milliseconds")
         return str(result) if isinstance(result, Path) else result
@@ -131,6 +146,12 @@ class JsonCommands:
         if not isinstance(fault, RequestFault):
             raise OttlaError("only the faults of 'fail' and 'delay' count their hits")
         return fault
+
+
+def _maybe_bytes(fields: dict[str, Any]) -> object:
+    if list(fields) == ["base64"] and isinstance(fields["base64"], str):
+        return base64.b64decode(fields["base64"], validate=True)
+    return fields
 
 
 def _refuse_constant(name: str) -> NoReturn:

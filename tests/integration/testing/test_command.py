@@ -22,7 +22,7 @@ def is_gone(ready: dict[str, Any]) -> bool:
 
 
 def test_it_serves_commands_survives_wrong_ones_and_ends_with_its_input() -> None:
-    arguments = [*COMMAND, "--secure", "--set", "num.partitions=2"]
+    arguments = [*COMMAND, "--secure", "--set", "num.partitions=2", "--topic", "orders:3"]
     with subprocess.Popen(arguments, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
 
         def exchange(line: bytes) -> Any:
@@ -54,6 +54,13 @@ def test_it_serves_commands_survives_wrong_ones_and_ends_with_its_input() -> Non
         fault = call("fail", api="Produce", error="NOT_LEADER_OR_FOLLOWER", times=2)
         assert call("hits", **fault) == 0
         call("undo", **fault)
+        call("begin_test")
+        call("send", topic="orders", value={"id": 1, "a": 2}, key={"base64": "/w=="}, partition=2)
+        assert "but found" in exchange(b'{"command":"assert_no_record","topic":"orders"}')["error"]
+        record = call("wait_for_record", topic="orders", value={"id": 1})
+        assert (record["key"], record["value"]) == ({"base64": "/w=="}, {"id": 1, "a": 2})
+        call("begin_test")
+        assert call("records", topic="orders") == []
         call("advance", days=8, hours=1)
         assert (datetime.fromisoformat(call("now")) - datetime.now(UTC)).days == 8
         call("reset")

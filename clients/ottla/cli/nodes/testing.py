@@ -31,6 +31,17 @@ def run_test_cluster(
     ] = False,
     json_output: JsonOption = False,
     apply: ApplyOption = None,
+    topics: Annotated[
+        list[str] | None,
+        typer.Option("--topic", metavar="NAME[:PARTITIONS]", help="Create this topic; repeatable."),
+    ] = None,
+    port: Annotated[
+        int | None, typer.Option("--port", help="Port of the first broker; a free one by default.")
+    ] = None,
+    http_port: Annotated[
+        int | None,
+        typer.Option("--http-port", help="Port of its console and schema registry."),
+    ] = None,
 ) -> None:
     """Run a temporary cluster for tests, with faults and time on command.
 
@@ -55,7 +66,15 @@ def run_test_cluster(
     from ottla.testing import Cluster
     from ottla.testing.json_commands import JsonCommands
 
-    cluster = Cluster(brokers, settings=chosen, secure=secure, apply=apply)
+    cluster = Cluster(
+        brokers,
+        settings=chosen,
+        secure=secure,
+        apply=apply,
+        topics=topics or (),
+        port=port,
+        http_port=http_port,
+    )
     try:
         with contextlib.suppress(KeyboardInterrupt, BrokenPipeError):
             _interrupt_at_end(parent_pid)

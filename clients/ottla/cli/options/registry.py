@@ -69,12 +69,4 @@ def registry_of(target: Target, given: str | None = None) -> RegistryClient:
 
 
 def encoder_of(client: RegistryClient, subject: str, version: int | None) -> Encoder:
-    from ottla.schemas import formats
-    from ottla.schemas.encoder import Encoder
-
-    found = client.version(subject, version)
-    try:
-        schema = formats.parse(found.kind, found.text, client.referenced(found))
-    except formats.InvalidSchema as error:
-        raise ConfigError(f"the schema of subject '{subject}' cannot be used: {error}") from None
-    return Encoder(subject, found.version, found.id, schema)
+    return client.encoder(subject, version)

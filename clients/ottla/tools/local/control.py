@@ -52,10 +52,16 @@ def socket_path(folder: Path, node_id: int) -> str:
     return str(folder / f"{node_id}.sock")
 
 
+def folder_for_sockets() -> Path:
+    """Create a private temporary folder with a short path."""
+    is_short = len(os.fsencode(tempfile.gettempdir())) <= _PARENT_BYTES_MAX
+    return Path(tempfile.mkdtemp(prefix="ottla-control-", dir=None if is_short else "/tmp"))
+
+
 class Control:
     """Starts the nodes of `cluster()` with a channel, and sends commands to them.
 
-    Methods block. Only one thread may use them.
+    Methods block. Only `call` and `call_all` may run in several threads at once.
     """
 
     def __init__(self, cluster: Callable[[], LocalCluster]) -> None:
@@ -69,11 +75,14 @@ class Control:
     def folder(self) -> Path:
         """The folder that the test shares with all nodes. The first use creates it."""
         if self._folder is None:
-            is_short = len(os.fsencode(tempfile.gettempdir())) <= _PARENT_BYTES_MAX
-            parent = None if is_short else "/tmp"
-            self._folder = Path(tempfile.mkdtemp(prefix="ottla-control-", dir=parent))
+            self._folder = folder_for_sockets()
             self._write_kept({})
         return self._folder
+
+    def attach(self, folder: Path) -> None:
+        """Use the channel of the nodes that another process has started with `folder`."""
+        self._folder = folder
+        self._started = {node_id: self._identity(node_id) for node_id in self._cluster().running()}
 
     def close(self) -> None:
         """Remove the folder and forget the kept commands. The nodes must have ended."""

@@ -1,0 +1,153 @@
+"""A test's own access to the topics of its cluster, which injected faults spare."""
+
+from __future__ import annotations
+
+import heapq
+import json
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from operator import attrgetter
+from typing import TYPE_CHECKING, Any
+
+from ottla.client.admin import Admin
+from ottla.client.consuming.offsets import TopicPartition, list_offsets
+from ottla.client.errors import DeadlineError
+from ottla.client.model import IsolationLevel, OffsetSpec
+from ottla.client.options import ClientOptions
+from ottla.schemas.wire import unframe
+from ottla.testing.records import Record, decode_json, decode_text
+from ottla.testing.waiting import CLOCK, POLL_SECONDS
+from ottla.tools.local.control import Control
+
+if TYPE_CHECKING:
+    from ottla.client.consuming.fetcher import ConsumerRecord
+    from ottla.client.producing.accumulator import Delivery
+    from ottla.tools.search import Decoder, Shown
+
+
+class Access(Admin):
+    """An admin client that also reads and writes records, and can send commands to the nodes.
+
+    It imports the consumer and the producer at their first use: a cluster starts without them.
+    """
+
+    def __init__(self, bootstrap: str, options: ClientOptions, control: Control) -> None:
+        super().__init__(bootstrap, options=options)
+        self.control = control
+        self._bootstrap = bootstrap
+        self._decoders: dict[str, Decoder] = {}
+
+    def partitions(self, topics: Iterable[str]) -> list[TopicPartition]:
+        """A topic that does not exist has none."""
+        names = list(topics)
+        for failure in self.cluster.refresh(names).values():
+            if not failure.retriable:
+                raise failure
+        known = [self.cluster.topics[name] for name in names if name in self.cluster.topics]
+        return [(topic.name, one.index) for topic in known for one in topic.partitions]
+
+    def stable_ends(self, partitions: Collection[TopicPartition]) -> dict[TopicPartition, int]:
+        """The last stable offsets. They include each transaction whose commit has returned."""
+        wanted = dict.fromkeys(partitions, OffsetSpec.LATEST)
+        stable = list_offsets(self.cluster, wanted, IsolationLevel.READ_COMMITTED)
+        if stable != self.list_offsets(wanted):
+            self.control.call_all("complete_transactions")
+            stable = list_offsets(self.cluster, wanted, IsolationLevel.READ_COMMITTED)
+        return {partition: end.offset or 0 for partition, end in stable.items()}
+
+    def read(self, ranges: Mapping[TopicPartition, range]) -> Iterator[ConsumerRecord]:
+        """The committed records at these offsets, which must be below the last stable offsets."""
+        from ottla.client.consumer import Consumer
+
+        ranges = {partition: offsets for partition, offsets in ranges.items() if offsets}
+        consumer = Consumer(
+            self._bootstrap,
+            offset_reset="earliest",
+            isolation="read_committed",
+            options=self._options,
+        )
+        with consumer:
+            consumer.assign({partition: offsets.start for partition, offsets in ranges.items()})
+            heard_ms = CLOCK.now_ms()
+            while not _has_read(ranges, consumer.positions()):
+                for record in consumer.poll(POLL_SECONDS):
+                    if record.offset in ranges[record.topic, record.partition]:
+                        yield record
+                        heard_ms = CLOCK.now_ms()
+                if CLOCK.now_ms() - heard_ms > self._options.timeout_ms:
+                    raise DeadlineError("the brokers do not return the records")
+
+    def write(
+        self,
+        topic: str,
+        partition: int | None,
+        key: bytes | None,
+        value: bytes | None,
+        headers: tuple[tuple[str, bytes | None], ...],
+    ) -> ConsumerRecord:
+        """Return the record when all in-sync replicas have it."""
+        from ottla.client.consuming.fetcher import ConsumerRecord
+        from ottla.client.producer import Producer
+
+        deliveries: list[Delivery] = []
+        timestamp_ms = CLOCK.timestamp_ms()
+        seconds = self._options.timeout_ms / 1000
+        with Producer(self._bootstrap, delivery_seconds=seconds, options=self._options) as producer:
+            producer.send(
+                topic,
+                value,
+                key,
+                partition=partition,
+                headers=headers,
+                timestamp_ms=timestamp_ms,
+                on_delivery=deliveries.append,
+            )
+        (delivery,) = deliveries
+        if delivery.error is not None:
+            raise delivery.error
+        offset = delivery.offset or 0
+        return ConsumerRecord(topic, delivery.partition, offset, timestamp_ms, key, value, headers)
+
+    def decode(self, records: Iterable[ConsumerRecord]) -> list[Record]:
+        """Each partition keeps its order. Between partitions, the timestamps decide."""
+        by_partition = defaultdict(list)
+        for record in records:
+            by_partition[record.topic, record.partition].append(self._decode(record))
+        return list(heapq.merge(*by_partition.values(), key=attrgetter("timestamp_ms")))
+
+    def _decode(self, record: ConsumerRecord) -> Record:
+        key, value = decode_text(record.key), decode_json(record.value)
+        if record.key is not None and unframe(record.key, record.headers, is_key=True):
+            key = _content(self._decoder(record.topic).key(record))
+        if record.value is not None and unframe(record.value, record.headers):
+            value = _content(self._decoder(record.topic).value(record))
+        return Record(
+            topic=record.topic,
+            partition=record.partition,
+            offset=record.offset,
+            timestamp_ms=record.timestamp,
+            key=key,
+            value=value,
+            headers={name: decode_text(data) for name, data in record.headers},
+            raw_key=record.key,
+            raw_value=record.value,
+        )
+
+    def _decoder(self, topic: str) -> Decoder:
+        from ottla.tools.search import Decoder
+
+        if topic not in self._decoders:
+            self._decoders[topic] = Decoder(topic, self.cluster)
+        return self._decoders[topic]
+
+
+def _has_read(
+    ranges: Mapping[TopicPartition, range], positions: Mapping[TopicPartition, int]
+) -> bool:
+    return all(positions.get(key, 0) >= offsets.stop for key, offsets in ranges.items())
+
+
+def _content(shown: Shown) -> Any:
+    if shown.version is None and shown.kind != "JSON":
+        return shown.data
+    return json.loads(getattr(shown.source, "plain", shown.source))  # see formats.WithBranches

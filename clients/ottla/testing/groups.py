@@ -1,0 +1,153 @@
+"""Whether a group is ready for a test's records, and whether it has handled them."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Mapping
+from typing import Final
+
+from ottla.client.consuming.offsets import TopicPartition
+from ottla.client.model import IDLE_GROUP_STATES, GroupDescription
+from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.testing.access import Access
+from ottla.testing.waiting import CLOCK, NotYet
+from ottla.tools.local.control import EXEMPT_CLIENT_ID
+
+FIRST_FETCH_MS_MAX: Final = 5_000
+"""A member that does not fetch for so long after its assignment has paused, or is busy."""
+_CREATE_TOPICS: Final = "create the topics before the consumer starts, as with ottla_topics"
+
+
+class Assignment:
+    """Watches one group until its members would receive a new record.
+
+    A stable group is not enough. A member with auto.offset.reset=latest looks up its position after
+    the rebalance, and misses a record that is sent in between. Its first fetch proves that it has a
+    position.
+    """
+
+    def __init__(self, group_id: str, members: int, topics: list[str]) -> None:
+        self._group_id = group_id
+        self._members = members
+        self._topics = topics
+        self._stable: GroupDescription | None = None
+        self._stable_since_ms = 0
+
+    def check(self, access: Access) -> None:
+        """NotYet."""
+        before, self._stable = self._stable, None
+        group = describe_group(access, self._group_id)
+        self._check_assigned(access, group)
+        self._stable = group
+        if group != before:
+            self._stable_since_ms = CLOCK.now_ms()
+        has_waited = CLOCK.now_ms() - self._stable_since_ms > FIRST_FETCH_MS_MAX
+        if not has_waited and not self._has_positions(access, group):
+            raise NotYet(f"the members of group {group.group_id!r} do not fetch their partitions")
+
+    def _check_assigned(self, access: Access, group: GroupDescription) -> None:
+        name = f"group {group.group_id!r}"
+        if len(group.members) < self._members:
+            raise NotYet(f"{name} has {len(group.members)} of {self._members} members")
+        if group.state != "Stable":
+            raise NotYet(f"{name} is in the state {group.state}")
+        partitions = assigned(group)
+        if not partitions:
+            raise NotYet(f"{name} has no partitions; {_CREATE_TOPICS}")
+        for topic in sorted({*self._topics, *(topic for topic, _ in partitions)}):
+            wanted = access.partitions([topic])
+            if not wanted or not partitions.issuperset(wanted):
+                raise NotYet(f"{name} lacks partitions of topic {topic!r}; {_CREATE_TOPICS}")
+
+    def _has_positions(self, access: Access, group: GroupDescription) -> bool:
+        if group.type == "share":
+            return assigned(group) <= finished_offsets(access, group).keys()
+        # A fetch does not name its group, and the members of several groups can have one client id.
+        # So each member with that id and partition must have a fetch.
+        fetches = fetches_since(access, self._stable_since_ms)
+        own = _expected_fetches([group])
+        if not own <= fetches:
+            return False
+        expected = _expected_fetches(active_groups(access))
+        return all(fetches[key] >= expected[key] for key in own)
+
+
+def check_fetched(access: Access, topic: str, consumers: int, since_ms: int) -> None:
+    """NotYet unless so many consumers have fetched each partition of the topic."""
+    partitions = access.partitions([topic])
+    if not partitions:
+        raise NotYet(f"topic {topic!r} does not exist; {_CREATE_TOPICS}")
+    counts = Counter(partition for _, partition in fetches_since(access, since_ms).elements())
+    fewest = min(counts[partition] for partition in partitions)
+    if fewest < consumers:
+        raise NotYet(f"{fewest} of {consumers} consumers fetch topic {topic!r}")
+
+
+def fetches_since(access: Access, since_ms: int) -> Counter[tuple[str, TopicPartition]]:
+    """How many consumers have fetched, by client id and partition."""
+    results = access.control.call_all("recent_fetches", age_ms_max=CLOCK.now_ms() - since_ms)
+    return Counter(
+        (client_id, (topic, index))
+        for fetches in results.values()
+        for client_id, topic, index in fetches
+        if client_id != EXEMPT_CLIENT_ID
+    )
+
+
+def check_caught_up(access: Access, group_id: str, starts: Mapping[TopicPartition, int]) -> None:
+    """NotYet while the group has a backlog."""
+    ranges = backlog(access, describe_group(access, group_id), starts)
+    if not ranges:
+        raise NotYet(f"group {group_id!r} has neither partitions nor committed offsets")
+    # A consumer does not commit past markers and aborted records, so offsets alone prove nothing.
+    for record in access.read(ranges):
+        place = f"offset {record.offset} of {record.topic}-{record.partition}"
+        raise NotYet(f"group {group_id!r} has not committed the record at {place}")
+
+
+def backlog(
+    access: Access, group: GroupDescription, starts: Mapping[TopicPartition, int]
+) -> dict[TopicPartition, range]:
+    """The unfinished offsets of each partition. `starts` applies where nothing is committed."""
+    finished = finished_offsets(access, group)
+    topics = {topic for topic, _ in assigned(group) or finished}
+    ends = access.stable_ends(access.partitions(topics))
+    return {key: range(finished.get(key, starts.get(key, 0)), end) for key, end in ends.items()}
+
+
+def finished_offsets(access: Access, group: GroupDescription) -> dict[TopicPartition, int]:
+    """The offsets below which the group has finished every record."""
+    if group.type != "share":
+        return access.committed_offsets(group.group_id)
+    found = access.share_offsets(group.group_id)
+    return {key: one.start_offset for key, one in found.items() if one.start_offset is not None}
+
+
+def assigned(group: GroupDescription) -> set[TopicPartition]:
+    return {partition for member in group.members for partition in member.partitions}
+
+
+def describe_group(access: Access, group_id: str) -> GroupDescription:
+    """NotYet: the group does not exist."""
+    try:
+        return access.describe_group(group_id)
+    except ProtocolError as error:
+        if error.code is not ErrorCode.GROUP_ID_NOT_FOUND:
+            raise
+        raise NotYet(f"group {group_id!r} does not exist") from None
+
+
+def active_groups(access: Access) -> list[GroupDescription]:
+    """The groups that have members."""
+    listed = [one for one in access.list_groups() if one.state not in IDLE_GROUP_STATES]
+    return [describe_group(access, one.group_id) for one in listed]
+
+
+def _expected_fetches(groups: Collection[GroupDescription]) -> Counter[tuple[str, TopicPartition]]:
+    return Counter(
+        (member.client_id, partition)
+        for group in groups
+        if group.type != "share"
+        for member in group.members
+        for partition in member.partitions
+    )

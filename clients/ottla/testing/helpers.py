@@ -1,0 +1,335 @@
+"""The methods of `Cluster` that send records, and wait for records and groups."""
+
+from __future__ import annotations
+
+import warnings
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterable, Mapping
+from functools import partial
+from operator import methodcaller
+from typing import TYPE_CHECKING, Any, Final, TypeVar
+
+from ottla.core.errors import ConfigError, OttlaError
+from ottla.testing.access import Access
+from ottla.testing.groups import Assignment, check_caught_up, check_fetched
+from ottla.testing.isolation import Boundary, Cleaner
+from ottla.testing.received import Received, Search
+from ottla.testing.records import (
+    ANY,
+    Expected,
+    Predicate,
+    Record,
+    encode,
+    encode_json,
+    list_records,
+)
+from ottla.testing.report import activity, log_size, logged_warnings
+from ottla.testing.waiting import (
+    CLOCK,
+    NotYet,
+    WaitTimeoutError,
+    blocks_event_loop,
+    deadline_after,
+    in_thread,
+    is_cancelled,
+    wait,
+)
+from ottla.tools.local.cluster import LocalCluster
+from ottla.tools.local.control import Control
+
+if TYPE_CHECKING:
+    from ottla.schemas.client import RegistryClient
+
+TIMEOUT_SECONDS: Final = 30.0
+_ATTEMPT_SECONDS: Final = 5.0
+_USE_AIO: Final = (
+    "This call has blocked the test's event loop, so no other task could run. "
+    "In an async test, await the same method of `cluster.aio`."
+)
+
+T = TypeVar("T")
+
+__tracebackhide__ = methodcaller("errisinstance", (OttlaError, AssertionError))
+"""pytest shows the line of the test, and not this module."""
+
+
+class Helpers(ABC):
+    """Helpers for tests of any client. They see only committed records of the present test.
+
+    Several threads may send and wait at once. `timeout` is in seconds, and ends a wait with a
+    WaitTimeoutError.
+    """
+
+    _control: Control
+
+    def __init__(self) -> None:
+        self.__ended = Boundary()
+        self.__began = Boundary()
+        """Later than `__ended` by the records of fixtures that several tests share."""
+        self.__received: dict[str, Received] = {}
+        self.__log_sizes: dict[int, int] = {}
+        self.__is_in_test = False
+        self.__has_ended = False
+        self.__is_used = False
+        self.__cleaner = Cleaner()
+
+    @property
+    def aio(self) -> AsyncHelpers:
+        """The same helpers for async tests."""
+        return AsyncHelpers(self)
+
+    def send(
+        self,
+        topic: str,
+        value: object,
+        *,
+        key: object = None,
+        headers: Mapping[str, object] | Iterable[tuple[str, object]] = (),
+        partition: int | None = None,
+        subject: str | None = None,
+        key_subject: str | None = None,
+    ) -> Record:
+        """Send one record, and return it when it is acknowledged.
+
+        Bytes stay unchanged, text becomes UTF-8, and anything else JSON. With `subject`, the value
+        is written in the latest schema of that subject of the registry.
+        """
+        self.__is_used = True
+        pairs = headers.items() if isinstance(headers, Mapping) else headers
+        with self._admin(TIMEOUT_SECONDS) as access:
+            written = access.write(
+                _name(topic),
+                partition,
+                self.__encode(key, key_subject),
+                self.__encode(value, subject),
+                tuple((name, encode(content)) for name, content in pairs),
+            )
+            return access.decode([written])[0]
+
+    def wait_for_record(
+        self,
+        topic: str,
+        where: Predicate | None = None,
+        *,
+        key: Any = ANY,
+        value: Any = ANY,
+        headers: Any = ANY,
+        timeout: float = TIMEOUT_SECONDS,
+    ) -> Record:
+        """Return the first matching record that no wait has returned yet.
+
+        A dict in `value` or `headers` matches if the record has at least its fields. `where`
+        receives the records that meet the other conditions.
+        """
+        return self.__take(topic, 1, Expected(where, key, value, headers), timeout)[0]
+
+    def wait_for_records(
+        self,
+        topic: str,
+        count: int,
+        where: Predicate | None = None,
+        *,
+        key: Any = ANY,
+        value: Any = ANY,
+        headers: Any = ANY,
+        timeout: float = TIMEOUT_SECONDS,
+    ) -> list[Record]:
+        """Like `wait_for_record`, for `count` records."""
+        return self.__take(topic, _count(count), Expected(where, key, value, headers), timeout)
+
+    def assert_no_record(
+        self,
+        topic: str,
+        where: Predicate | None = None,
+        *,
+        key: Any = ANY,
+        value: Any = ANY,
+        headers: Any = ANY,
+        seconds: float = 1.0,
+    ) -> None:
+        """AssertionError if a matching record has arrived, or arrives within `seconds`.
+
+        Records that a wait has returned do not count.
+        """
+        search = Search(self.__received_by(topic), Expected(where, key, value, headers))
+        deadline_ms = deadline_after(seconds)
+        if seconds and blocks_event_loop():
+            warnings.warn(_USE_AIO, stacklevel=2)
+
+        def attempt(access: Access) -> list[Record]:
+            is_last = CLOCK.now_ms() >= deadline_ms
+            found = search.find(access)
+            if not found and not is_last:
+                raise NotYet(f"topic {topic!r} is still watched")
+            return list(found.values())
+
+        if found := self.__wait(attempt, max(seconds, TIMEOUT_SECONDS), topic):
+            title = f"expected no record{search.expected} in topic {topic!r}, but found:"
+            raise AssertionError("\n".join([title, *list_records(found)]))
+
+    def records(self, topic: str) -> list[Record]:
+        """All records that the topic has received in this test so far."""
+        received = self.__received_by(topic)
+        self.__wait(received.update, TIMEOUT_SECONDS, topic)
+        return list(received.records)
+
+    def wait_for_assignment(
+        self,
+        group: str,
+        *,
+        members: int = 1,
+        topics: Iterable[str] = (),
+        timeout: float = TIMEOUT_SECONDS,
+    ) -> None:
+        """Wait until at least `members` consumers of the group fetch all of its partitions.
+
+        They then receive each new record, also with auto.offset.reset=latest. The partitions must
+        include those of `topics`.
+        """
+        names = [topics] if isinstance(topics, str) else list(topics)
+        self.__wait(Assignment(_name(group), _count(members), names).check, timeout)
+
+    def wait_for_consumer(
+        self, topic: str, *, count: int = 1, timeout: float = TIMEOUT_SECONDS
+    ) -> None:
+        """Wait until `count` consumers fetch each partition of the topic. They need no group."""
+        check = partial(
+            check_fetched, topic=_name(topic), consumers=_count(count), since_ms=CLOCK.now_ms()
+        )
+        self.__wait(check, timeout)
+
+    def wait_caught_up(self, group: str, *, timeout: float = TIMEOUT_SECONDS) -> None:
+        """Wait until the group has committed every record of its topics."""
+        starts = self.__ended.offsets(self._control)
+        self.__wait(partial(check_caught_up, group_id=_name(group), starts=starts), timeout)
+
+    def begin_test(self) -> None:
+        """End the previous test, and hide all earlier records from the helpers.
+
+        The pytest plugin calls this before each test.
+        """
+        self.end_test()
+        self.__began = self.__ended.moved_to_now(self._control)
+        self.__received = {}
+        self.__log_sizes = {
+            node.node_id: log_size(self._cluster.log_file(node.node_id))
+            for node in self._cluster.plan.nodes
+        }
+        self.__is_in_test, self.__has_ended, self.__is_used = True, False, False
+
+    def end_test(self, *, clean_up: bool | None = None) -> None:
+        """End the test of `begin_test`. Records that are sent before the next one are kept.
+
+        With `clean_up`, running groups finish the test's records, and the records are deleted. That
+        is the default if the test has used a helper.
+        """
+        if self.__has_ended:
+            return
+        self._control.call_all("wait_replicated")
+        if clean_up is None:
+            clean_up = self.__is_used
+        if clean_up and self.__is_in_test and self._is_disposable:
+            try:
+                with self._admin() as access:
+                    self.__cleaner.clean_up(access, self.__began)
+            except (OttlaError, NotYet) as error:
+                warnings.warn(f"the records of an earlier test remain: {error}", stacklevel=2)
+        self.__began = self.__ended = self.__began.moved_to_now(self._control)
+        self.__received = {}
+        self.__is_in_test, self.__has_ended = False, True
+
+    @property
+    def start_offsets(self) -> dict[str, list[int]]:
+        """For each topic with records of earlier tests, where they end in each partition."""
+        offsets: dict[str, list[int]] = {}
+        for (topic, index), offset in sorted(self.__ended.offsets(self._control).items()):
+            known = offsets.setdefault(topic, [])
+            unknown = [0] * (index - len(known))
+            known += [*unknown, offset]
+        return {topic: ends for topic, ends in offsets.items() if any(ends)}
+
+    def report(self) -> str:
+        """The nodes' warnings and the last records of this test, and each group's lag."""
+        lines = [self._cluster.why_ended(node_id) for node_id in self._cluster.ended()]
+        for node in self._cluster.plan.nodes:
+            file = self._cluster.log_file(node.node_id)
+            if logged := logged_warnings(file, self.__log_sizes.get(node.node_id, 0)):
+                lines.append(f"The last warnings of node {node.node_id}:")
+                lines += [f"  {line}" for line in logged]
+        with self._admin(_ATTEMPT_SECONDS) as access:
+            return "\n".join([*lines, *activity(access, self.__began)])
+
+    @property
+    @abstractmethod
+    def _cluster(self) -> LocalCluster: ...
+
+    @property
+    @abstractmethod
+    def _is_disposable(self) -> bool:
+        """Whether this object has created the cluster, and so may delete its data."""
+
+    @abstractmethod
+    def _admin(self, timeout_seconds: float = ...) -> Access: ...
+
+    @abstractmethod
+    def _registry_client(self) -> RegistryClient: ...
+
+    def _forget_records(self) -> None:
+        self.__received = {}
+
+    def __received_by(self, topic: str) -> Received:
+        return self.__received.setdefault(_name(topic), Received(topic, self.__began))
+
+    def __take(self, topic: str, count: int, expected: Expected, timeout: float) -> list[Record]:
+        search = Search(self.__received_by(topic), expected)
+        return self.__wait(partial(search.take, count=count), timeout, topic)
+
+    def __wait(self, attempt: Callable[[Access], T], timeout: float, topic: str | None = None) -> T:
+        self.__is_used = True
+        self._control.call_all("wait_replicated")
+        with self._admin(_ATTEMPT_SECONDS) as access:
+            try:
+                return wait(partial(attempt, access), timeout)
+            except NotYet as missing:
+                lines = [f"after {timeout:g} s, {missing}"]
+            if blocks_event_loop():
+                lines.append(_USE_AIO)
+            if not is_cancelled():
+                lines += activity(access, self.__began, topic)
+        raise WaitTimeoutError("\n".join(lines))
+
+    def __encode(self, content: object, subject: str | None) -> bytes | None:
+        if subject is None or content is None:
+            return encode(content)
+        from ottla.schemas.formats import InvalidValue
+
+        try:
+            return self._registry_client().encoder(subject).encode(encode_json(content))
+        except InvalidValue as error:
+            raise ConfigError(f"the value {error}") from None
+
+
+class AsyncHelpers:
+    """Each helper runs in a thread, so that the code under test keeps the event loop."""
+
+    def __init__(self, helpers: Helpers) -> None:
+        self.send = in_thread(helpers.send)
+        self.wait_for_record = in_thread(helpers.wait_for_record)
+        self.wait_for_records = in_thread(helpers.wait_for_records)
+        self.assert_no_record = in_thread(helpers.assert_no_record)
+        self.records = in_thread(helpers.records)
+        self.wait_for_assignment = in_thread(helpers.wait_for_assignment)
+        self.wait_for_consumer = in_thread(helpers.wait_for_consumer)
+        self.wait_caught_up = in_thread(helpers.wait_caught_up)
+
+
+def _name(name: object) -> str:
+    if not isinstance(name, str) or not name:
+        raise ConfigError(f"expected the name of one topic or group, not {name!r}")
+    return name
+
+
+def _count(count: object) -> int:
+    if not isinstance(count, int) or count < 1:
+        raise ConfigError(f"expected a whole number from 1, not {count!r}")
+    return count

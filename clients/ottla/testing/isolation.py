@@ -1,0 +1,138 @@
+"""Separates the records of one test from those of earlier tests."""
+
+from __future__ import annotations
+
+import warnings
+from collections.abc import Mapping
+from functools import partial
+from typing import Final
+
+from ottla.client.consuming.offsets import TopicPartition
+from ottla.client.model import IDLE_GROUP_STATES, GroupDescription, OffsetSpec
+from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.testing.access import Access
+from ottla.testing.groups import (
+    active_groups,
+    assigned,
+    check_caught_up,
+    describe_group,
+    finished_offsets,
+)
+from ottla.testing.node_commands import FIRST_JUMP_MS_MAX
+from ottla.testing.waiting import NotYet, wait
+from ottla.tools.local.control import Control
+
+COMMIT_SECONDS_MAX: Final = 10.0
+"""Twice the default of auto.commit.interval.ms."""
+_PASSES_MAX: Final = 5
+"""Of a record from one running service to the next."""
+
+
+class Boundary:
+    """Where each partition ended at one moment. A topic that is created again is another topic."""
+
+    def __init__(self, ends: Mapping[tuple[str, int], int] | None = None) -> None:
+        self._ends = ends or {}  # by topic id and index
+
+    def moved_to_now(self, control: Control) -> Boundary:
+        """Partitions without a running replica keep their end."""
+        return Boundary({**self._ends, **dict(_read_ends(control).values())})
+
+    def offset(self, topic_id: str, index: int) -> int:
+        return self._ends.get((topic_id, index), 0)
+
+    def offsets(self, control: Control) -> dict[TopicPartition, int]:
+        if not self._ends:
+            return {}
+        return {partition: offsets.start for partition, offsets in self.since(control).items()}
+
+    def since(self, control: Control) -> dict[TopicPartition, range]:
+        """The offsets that each partition has received since that moment."""
+        ends = _read_ends(control)
+        return {partition: range(self.offset(*key), end) for partition, (key, end) in ends.items()}
+
+    def written(self, control: Control) -> dict[TopicPartition, range]:
+        """Like `since`, without unchanged partitions and topics such as `_schemas`."""
+        return {
+            (topic, index): offsets
+            for (topic, index), offsets in self.since(control).items()
+            if offsets and not topic.startswith("_")
+        }
+
+
+class Cleaner:
+    """Prevents a service from handling one test's records during a later test."""
+
+    def __init__(self) -> None:
+        self._stuck: dict[str, dict[TopicPartition, int]] = {}
+        """The offsets of groups that have timed out. Each delays only one test until they move."""
+
+    def clean_up(self, access: Access, began: Boundary) -> None:
+        control = access.control
+        # A member that was killed would delay the next rebalance until its session expires.
+        control.call_all(
+            "expire", node_ids=control.awake(), skipped_ms=FIRST_JUMP_MS_MAX, heartbeats=True
+        )
+        written: dict[TopicPartition, range] = {}
+        unfinished: set[TopicPartition] = set()
+        for _ in range(_PASSES_MAX):
+            if (latest := began.written(control)) == written:
+                break
+            written = latest
+            for group in active_groups(access):
+                is_affected = not assigned(group).isdisjoint(written)
+                if is_affected and not self._wait_finished(access, group, began):
+                    unfinished |= assigned(group)
+        if written:
+            _skip_in_idle_groups(access, written)
+            _delete(access, {key: written[key] for key in written.keys() - unfinished})
+
+    def _wait_finished(self, access: Access, group: GroupDescription, began: Boundary) -> bool:
+        if self._stuck.get(group.group_id) == finished_offsets(access, group):
+            return False
+        check = partial(check_caught_up, access, group.group_id, began.offsets(access.control))
+        try:
+            wait(check, COMMIT_SECONDS_MAX)
+        except NotYet as missing:
+            self._stuck[group.group_id] = finished_offsets(access, group)
+            warnings.warn(
+                f"{missing}, which belongs to an earlier test, so a later test can see its "
+                "results; stop the consumer after each test, or let it commit",
+                stacklevel=1,
+            )
+            return False
+        return True
+
+
+def _skip_in_idle_groups(access: Access, written: Mapping[TopicPartition, range]) -> None:
+    for listed in access.list_groups():
+        if listed.state not in IDLE_GROUP_STATES:
+            continue
+        group = describe_group(access, listed.group_id)
+        finished = finished_offsets(access, group)
+        ends = {key: new.stop for key, new in written.items() if finished.get(key, -1) in new}
+        if ends and group.type == "share":
+            access.set_share_offsets(group.group_id, ends)
+        elif ends:
+            access.set_offsets(group.group_id, ends)
+
+
+def _delete(access: Access, written: Mapping[TopicPartition, range]) -> None:
+    """A log loses records only from its start, so one with records of a fixture keeps all."""
+    access.partitions({topic for topic, _ in written})
+    starts = access.list_offsets(dict.fromkeys(written, OffsetSpec.EARLIEST))
+    for partition, offsets in written.items():
+        if (starts[partition].offset or 0) >= offsets.start:
+            try:
+                access.delete_records({partition: offsets.stop})
+            except ProtocolError as error:
+                if error.code is not ErrorCode.POLICY_VIOLATION:  # compacted or protected
+                    raise
+
+
+def _read_ends(control: Control) -> dict[TopicPartition, tuple[tuple[str, int], int]]:
+    """The topic id and index of each partition, and the highest end among its replicas."""
+    replicas = [one for of_node in control.call_all("end_offsets").values() for one in of_node]
+    return {
+        (topic, index): ((topic_id, index), end) for topic, topic_id, index, end in sorted(replicas)
+    }

@@ -1,0 +1,98 @@
+"""The records that a topic has received during a test, and the search for the expected ones."""
+
+from __future__ import annotations
+
+import threading
+from itertools import islice
+from typing import Final
+
+from ottla.core.errors import OttlaError
+from ottla.core.identifiers import uuid_text
+from ottla.testing.access import Access
+from ottla.testing.isolation import Boundary
+from ottla.testing.records import Expected, Record
+from ottla.testing.waiting import NotYet, is_cancelled
+
+RECORDS_MAX: Final = 1_000_000
+BYTES_MAX: Final = 256 << 20
+"""Both limit what the helpers read of one topic in one test."""
+
+
+class Received:
+    """The records that one topic has received after a boundary."""
+
+    def __init__(self, topic: str, boundary: Boundary) -> None:
+        self.lock = threading.RLock()
+        self.records: list[Record] = []
+        self.returned: set[int] = set()
+        """Indexes into `records`."""
+        self.topic = topic
+        self._boundary = boundary
+        self._positions: dict[tuple[str, int], int] = {}
+        self._bytes = 0
+
+    def update(self, access: Access) -> None:
+        """Append the records that are new."""
+        with self.lock:
+            self._update(access)
+
+    def _update(self, access: Access) -> None:
+        ends = access.stable_ends(access.partitions([self.topic]))
+        if not ends:
+            return
+        topic_id = uuid_text(access.cluster.topics[self.topic].topic_id)
+        ranges = {}
+        for (topic, index), end in ends.items():
+            start = self._positions.get((topic_id, index), self._boundary.offset(topic_id, index))
+            ranges[topic, index] = range(start, max(start, end))
+        new, size = [], self._bytes
+        for record in access.read(ranges):
+            new.append(record)
+            size += len(record.key or b"") + len(record.value or b"")
+            if size > BYTES_MAX or len(self.records) + len(new) > RECORDS_MAX:
+                raise OttlaError(
+                    f"this test has written more than {RECORDS_MAX:,} records or {BYTES_MAX >> 20} "
+                    f"MiB to topic {self.topic!r}; read them with a consumer"
+                )
+        self.records += access.decode(new)
+        self._bytes = size
+        for (_, index), offsets in ranges.items():
+            self._positions[topic_id, index] = offsets.stop
+
+
+class Search:
+    """One call's search. It compares each record once."""
+
+    def __init__(self, received: Received, expected: Expected) -> None:
+        self.expected = expected
+        self._received = received
+        self._compared = 0
+        self._matching: list[int] = []
+
+    def find(self, access: Access) -> dict[int, Record]:
+        """The matching records that no wait has returned, by their index."""
+        self._received.update(access)
+        records, returned = self._received.records, self._received.returned
+        new = range(self._compared, len(records))
+        self._matching += [
+            at for at in new if at not in returned and self.expected.matches(records[at])
+        ]
+        self._compared = new.stop
+        return {at: records[at] for at in self._matching if at not in returned}
+
+    def take(self, access: Access, count: int) -> list[Record]:
+        """The first `count` of these records, which then count as returned. NotYet."""
+        with self._received.lock:
+            found = dict(islice(self.find(access).items(), count))
+            if len(found) < count or is_cancelled():
+                raise NotYet(self._shortfall(access, len(found), count))
+            self._received.returned.update(found)
+        return list(found.values())
+
+    def _shortfall(self, access: Access, found: int, count: int) -> str:
+        topic, returned = self._received.topic, len(self._received.returned)
+        if topic not in access.cluster.topics:
+            return f"topic {topic!r} does not exist"
+        records = "no record" if count == 1 else f"{found} of {count} records"
+        besides = f", besides {returned} that earlier waits have returned" if returned else ""
+        return f"topic {topic!r} has {records}{self.expected}{besides}"

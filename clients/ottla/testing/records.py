@@ -1,0 +1,162 @@
+"""The records that a test sends and receives, and how it describes those that it expects. Pure."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, Final
+
+from ottla.core.errors import ConfigError
+
+ANY: Final[Any] = ...
+"""Matches everything. None matches only a missing key, or a tombstone."""
+_SHOWN_RECORDS_MAX: Final = 10
+_SHOWN_CHARACTERS_MAX: Final = 200
+
+
+@dataclass(frozen=True, slots=True, repr=False)
+class Record:
+    """A record with its decoded content. Bytes that cannot be decoded stay bytes."""
+
+    topic: str
+    partition: int
+    offset: int
+    timestamp_ms: int
+    key: Any
+    """Text, unless it names a schema of the registry."""
+    value: Any
+    """JSON and the registry's formats as `json.loads` returns them. Anything else is text."""
+    headers: Mapping[str, str | bytes | None]
+    """Of several headers with one name, the last."""
+    raw_key: bytes | None
+    raw_value: bytes | None
+
+    def __repr__(self) -> str:
+        place = f"{self.topic}-{self.partition} offset {self.offset}"
+        headers = f" headers={_short(self.headers)}" if self.headers else ""
+        return f"<{place}: key={_short(self.key)} value={_short(self.value)}{headers}>"
+
+
+Predicate = Callable[[Record], object]
+
+
+class Expected:
+    """The conditions that a record must meet."""
+
+    def __init__(self, where: Predicate | None, key: Any, value: Any, headers: Any) -> None:
+        given: object = where
+        if given is not None and not callable(given):
+            raise ConfigError(
+                f"expected a function that receives a record, not {_short(given)}; "
+                "to compare a part of the record, pass key=, value= or headers="
+            )
+        self._where = where
+        self._key = key
+        self._value = value
+        self._headers = headers
+
+    def __str__(self) -> str:
+        """Words that can follow "a record"."""
+        parts = {"key": self._key, "value": self._value, "headers": self._headers}
+        named = [f"{name}={_short(part)}" for name, part in parts.items() if part is not ANY]
+        if self._where is not None:
+            named.append("your condition")
+        return f" with {' and '.join(named)}" if named else ""
+
+    def matches(self, record: Record) -> bool:
+        if not _fits(self._key, record.key, record.raw_key):
+            return False
+        if not _fits(self._value, record.value, record.raw_value):
+            return False
+        for name, wanted in {} if self._headers is ANY else dict(self._headers).items():
+            if name not in record.headers or encode(record.headers[name]) != encode(wanted):
+                return False
+        try:
+            return self._where is None or bool(self._where(record))
+        except Exception as error:
+            error.add_note(f"The record was {record!r}")
+            raise
+
+
+def encode(value: object) -> bytes | None:
+    """Bytes and None stay, text becomes UTF-8, and anything else becomes JSON."""
+    if value is None:
+        return None
+    if isinstance(value, bytes | bytearray | memoryview):
+        return bytes(value)
+    return value.encode() if isinstance(value, str) else encode_json(value)
+
+
+def encode_json(value: object) -> bytes:
+    import msgspec  # a dependency of the server
+
+    try:
+        return msgspec.json.encode(value, enc_hook=_fields_of_model)
+    except TypeError as error:
+        raise ConfigError(f"{error}; serialize the value yourself, and pass the bytes") from None
+
+
+def decode_text(data: bytes | None) -> str | bytes | None:
+    if data is None or b"\0" in data:
+        return data
+    try:
+        return data.decode()
+    except UnicodeDecodeError:
+        return data
+
+
+def decode_json(data: bytes | None) -> Any:
+    text = decode_text(data)
+    if not isinstance(text, str):
+        return text
+    try:
+        return json.loads(text.removeprefix("\ufeff"))
+    except (ValueError, RecursionError):
+        return text
+
+
+def list_records(records: Sequence[Record]) -> list[str]:
+    """An indented line for each of the last records."""
+    return [f"  {record!r}" for record in records[-_SHOWN_RECORDS_MAX:]]
+
+
+def _fields_of_model(value: Any) -> Any:
+    if not hasattr(value, "model_dump"):
+        raise TypeError(f"{type(value).__name__} cannot be written as JSON")
+    return value.model_dump(mode="json", by_alias=True)  # pydantic
+
+
+def _fits(wanted: Any, decoded: Any, raw: bytes | None) -> bool:
+    if wanted is ANY:
+        return True
+    if wanted is None or isinstance(wanted, bytes):
+        return wanted == raw
+    if isinstance(wanted, str):
+        return wanted in (decoded, decode_text(raw))
+    # A key is decoded as text, although it may be JSON.
+    return _contains(decode_json(raw) if isinstance(decoded, str) else decoded, wanted)
+
+
+def _contains(found: Any, wanted: Any) -> bool:
+    """Equality, except that a dict may have more fields than the wanted one."""
+    if isinstance(wanted, Mapping):
+        return isinstance(found, dict) and all(
+            name in found and _contains(found[name], part) for name, part in wanted.items()
+        )
+    if isinstance(wanted, list | tuple):
+        has_length = isinstance(found, list) and len(found) == len(wanted)
+        return has_length and all(map(_contains, found, wanted))
+    if wanted == found:
+        return True
+    try:
+        as_sent = json.loads(encode_json(wanted))  # of a dataclass or a date, for example
+    except ConfigError:  # an object that compares itself, such as pytest.approx
+        return False
+    return _contains(found, as_sent) if isinstance(as_sent, dict) else bool(found == as_sent)
+
+
+def _short(value: object) -> str:
+    """`repr` escapes control characters, so a record cannot change the terminal."""
+    text = repr(value)
+    return text if len(text) <= _SHOWN_CHARACTERS_MAX else f"{text[:_SHOWN_CHARACTERS_MAX]}…"

@@ -1,0 +1,89 @@
+"""What has happened in a cluster during a test, for time-outs and for pytest's report."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+from collections import Counter
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import Final
+
+from ottla.client.consuming.offsets import TopicPartition
+from ottla.client.model import IDLE_GROUP_STATES
+from ottla.core.errors import OttlaError
+from ottla.testing.access import Access
+from ottla.testing.groups import backlog, describe_group
+from ottla.testing.isolation import Boundary
+from ottla.testing.records import list_records
+from ottla.testing.waiting import NotYet
+
+TOPICS_MAX: Final = 10
+GROUPS_MAX: Final = 50
+WARNINGS_MAX: Final = 10
+"""For each node."""
+_LAST_OFFSETS: Final = 50
+"""So many are read from the end of each partition."""
+_LOG_BYTES_MAX: Final = 1 << 20
+_WARNING: Final = re.compile(r'\S+ (WARNING|ERROR|CRITICAL) |.*"level": ?"(WARN|ERROR|CRIT)', re.I)
+
+
+def activity(access: Access, began: Boundary, first_topic: str | None = None) -> Iterator[str]:
+    """Lines with the last records of each topic, and with the lag of each group."""
+    try:
+        yield from _records(access, began.written(access.control), first_topic)
+        yield from _groups(access, began.offsets(access.control))
+    except (OttlaError, NotYet) as error:
+        yield f"The cluster cannot report more: {error}"
+
+
+def log_size(file: Path) -> int:
+    return file.stat().st_size if file.exists() else 0
+
+
+def logged_warnings(file: Path, start: int) -> list[str]:
+    """The last warnings and errors behind byte `start` of a node's log."""
+    text = ""
+    with contextlib.suppress(OSError), file.open("rb") as log:
+        size = log_size(file)
+        is_rotated = size < start
+        log.seek(max(0 if is_rotated else start, size - _LOG_BYTES_MAX))
+        text = log.read(_LOG_BYTES_MAX).decode(errors="replace")
+    lines = [line for line in text.splitlines() if _WARNING.match(line)]
+    return [line if line.isprintable() else repr(line) for line in lines[-WARNINGS_MAX:]]
+
+
+def _records(
+    access: Access, written: Mapping[TopicPartition, range], first_topic: str | None
+) -> Iterator[str]:
+    topics = sorted({topic for topic, _ in written}, key=lambda name: (name != first_topic, name))
+    if not topics:
+        yield "No topic has received a record in this test."
+    for topic in topics[:TOPICS_MAX]:
+        partitions = [key for key in access.partitions([topic]) if key in written]
+        ends = access.stable_ends(partitions)
+        tails = {key: range(written[key].start, end)[-_LAST_OFFSETS:] for key, end in ends.items()}
+        yield f"The last records of topic {topic!r} in this test:"
+        yield from list_records(access.decode(access.read(tails)))
+        if any(end < written[key].stop for key, end in ends.items()):
+            yield "  (an open transaction hides further records)"
+    if len(topics) > TOPICS_MAX:
+        yield f"{len(topics) - TOPICS_MAX} more topics have received records."
+
+
+def _groups(access: Access, starts: Mapping[TopicPartition, int]) -> Iterator[str]:
+    listed = sorted(access.list_groups(), key=lambda one: one.state in IDLE_GROUP_STATES)
+    if not listed:
+        yield "The cluster has no consumer group."
+    for one in listed[:GROUPS_MAX]:
+        group = describe_group(access, one.group_id)
+        lags: Counter[str] = Counter()
+        for (topic, index), offsets in backlog(access, group, starts).items():
+            tail = offsets[-_LAST_OFFSETS:]
+            markers = len(tail) - len(list(access.read({(topic, index): tail})))
+            lags[topic] += len(offsets) - markers
+        lag = ", ".join(f"lag {count} on {topic!r}" for topic, count in sorted(lags.items()))
+        members = "1 member" if len(group.members) == 1 else f"{len(group.members)} members"
+        yield f"Group {group.group_id!r}: {group.state}, {members}, {lag or 'no partitions'}"
+    if len(listed) > GROUPS_MAX:
+        yield f"The cluster has {len(listed) - GROUPS_MAX} more groups."

@@ -1,0 +1,100 @@
+"""Waits for a condition, also while a test freezes the time or runs an event loop."""
+
+from __future__ import annotations
+
+import os
+import sys
+import threading
+from collections.abc import Callable, Coroutine
+from contextvars import ContextVar
+from typing import Any, Final, ParamSpec, TypeVar
+
+from ottla.client.errors import ConnectionLostError, DeadlineError, NoClusterError, sentence
+from ottla.core.clock import SystemClock
+from ottla.core.errors import ConfigError, OttlaError, ProtocolError
+
+POLL_SECONDS: Final = 0.02
+SECONDS_MAX: Final = 3_600
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+_cancelled: ContextVar[threading.Event] = ContextVar("cancelled")
+
+
+class WaitTimeoutError(OttlaError, TimeoutError):
+    """What a test has waited for did not happen. The message reports what did."""
+
+
+class NotYet(Exception):
+    """The text says what is still missing."""
+
+
+class RealClock(SystemClock):
+    """freezegun stops `time.monotonic`, so that no wait would end. It does not stop `os.times`."""
+
+    __slots__ = ()
+
+    def now_ms(self) -> int:
+        return round(os.times().elapsed * 1000)
+
+
+CLOCK: Final = RealClock()
+
+
+def deadline_after(seconds: object) -> int:
+    """In the milliseconds of `CLOCK`."""
+    if not isinstance(seconds, int | float) or not 0 <= seconds <= SECONDS_MAX:
+        raise ConfigError(f"a wait must take 0 to {SECONDS_MAX} seconds, not {seconds!r}")
+    return CLOCK.now_ms() + round(seconds * 1000)
+
+
+def wait(attempt: Callable[[], T], seconds: float) -> T:
+    """Repeat `attempt` while it raises NotYet, or a failover disturbs it. NotYet at the end."""
+    deadline_ms = deadline_after(seconds)
+    cancelled = _cancelled.get(threading.Event())
+    while True:
+        is_last = CLOCK.now_ms() >= deadline_ms
+        try:
+            return attempt()
+        except (NotYet, ConnectionLostError, DeadlineError, NoClusterError, ProtocolError) as error:
+            if isinstance(error, ProtocolError) and not error.retriable:
+                raise
+            if is_last or cancelled.wait(POLL_SECONDS):
+                raise NotYet(sentence(error)) from None
+
+
+def is_cancelled() -> bool:
+    """Whether the task for which this thread works has been cancelled."""
+    return _cancelled.get(threading.Event()).is_set()
+
+
+def in_thread(function: Callable[P, T]) -> Callable[P, Coroutine[Any, Any, T]]:
+    """An async form of `function`. Cancelling it ends the `wait` in its thread."""
+
+    async def call(*arguments: P.args, **options: P.kwargs) -> T:
+        import asyncio
+
+        cancelled = threading.Event()
+
+        def run() -> T:
+            _cancelled.set(cancelled)
+            return function(*arguments, **options)
+
+        __tracebackhide__ = True
+        try:
+            return await asyncio.to_thread(run)
+        except WaitTimeoutError as error:
+            raise error.with_traceback(None) from None  # without the frames of the thread pool
+        finally:
+            cancelled.set()
+
+    return call
+
+
+def blocks_event_loop() -> bool:
+    try:
+        sys.modules["asyncio"].get_running_loop()
+    except (KeyError, RuntimeError):
+        return False
+    return True

@@ -1,0 +1,265 @@
+"""The helpers that send records, and wait for records and groups."""
+
+import asyncio
+import contextlib
+import json
+import socket
+import threading
+from dataclasses import dataclass
+from datetime import date
+
+import confluent_kafka
+import freezegun
+import pytest
+from confluent_kafka.schema_registry import Schema, SchemaRegistryClient
+from confluent_kafka.schema_registry.avro import AvroSerializer
+from confluent_kafka.serialization import SerializationContext
+
+from ottla.client import Admin, Consumer
+from ottla.core.errors import ConfigError, OttlaError
+from ottla.testing import Cluster, isolation
+from ottla.tools.local.ports import free_ports
+
+AVRO_FIELDS = [{"name": "id", "type": "int"}, {"name": "note", "type": ["null", "string"]}]
+SCHEMAS = {
+    "AVRO": json.dumps({"type": "record", "name": "Order", "fields": AVRO_FIELDS}),
+    "JSON": '{"type": "object", "properties": {"id": {"type": "integer"}}}',
+    "PROTOBUF": 'syntax = "proto3"; message Order { int32 id = 1; string note = 2; }',
+}
+
+
+@dataclass
+class Order:
+    id: int
+    day: date
+
+
+@pytest.fixture(scope="module")
+def shared():
+    port, http_port = free_ports(2)
+    with Cluster(1, topics=["orders:2", "invoices"], port=port, http_port=http_port) as cluster:
+        assert cluster.bootstrap == f"127.0.0.1:{port}"
+        assert cluster.schema_registry_url == f"http://127.0.0.1:{http_port}"
+        yield cluster
+
+
+@pytest.fixture
+def cluster(shared):
+    shared.reset()
+    shared.begin_test()
+    return shared
+
+
+@contextlib.contextmanager
+def service(cluster, group="billing", settings=None, gate=None, commits=True):
+    """Copies orders to invoices. It yields the values that it has handled."""
+    own = {"group.id": group, "enable.auto.commit": False, "fetch.wait.max.ms": 50}
+    consumer = confluent_kafka.Consumer(cluster.client_config | own | (settings or {}))
+    producer = confluent_kafka.Producer(cluster.client_config)
+    stop, handled = threading.Event(), []
+
+    def run():
+        consumer.subscribe(["orders"])
+        while not stop.is_set():
+            if (message := consumer.poll(0.02)) is not None:
+                assert gate is None or gate.wait(60)
+                producer.produce("invoices", message.value())
+                producer.flush()
+                handled.append(message.value())
+                if commits:
+                    consumer.commit(message, asynchronous=False)
+        consumer.close()
+
+    thread = threading.Thread(target=run)
+    thread.start()
+    try:
+        yield handled
+    finally:
+        stop.set()
+        thread.join()
+
+
+def values(records):
+    return [record.value for record in records]
+
+
+def test_values_return_as_they_were_sent(cluster):
+    sent = [{"a": [1]}, "Müller", "", b"\xff\x00", b"\0\0\0\0\7unknown", None, 1.5]
+    for value in sent:
+        assert cluster.send("new", value, key=7, headers={"h": "x"}).value == value
+    assert values(cluster.wait_for_records("new", 7, key=7, headers={"h": b"x"})) == sent
+    assert {record.key for record in cluster.records("new")} == {"7"}
+
+
+def test_a_wait_returns_each_record_once_and_keeps_the_others(cluster):
+    """spring-kafka 1293: other records made getSingleRecord fail."""
+    for number in (1, 2, 3):
+        cluster.send("orders", Order(number, date(2030, 1, 2)), key="ann")
+    assert cluster.wait_for_record("orders", value=Order(3, date(2030, 1, 2))).offset == 2
+    assert cluster.wait_for_record("orders", value={"id": 2}).offset == 1
+    cluster.assert_no_record("orders", key=None, seconds=0)
+    with pytest.raises(AssertionError, match="'id': 1"):
+        cluster.assert_no_record("orders", key="ann")
+    assert cluster.wait_for_record("orders", lambda record: record.value["id"] < 3).offset == 0
+    cluster.assert_no_record("orders", seconds=0)
+    with pytest.raises(ConfigError, match="value="):
+        cluster.wait_for_record("orders", {"id": 1})
+
+
+def test_a_record_that_arrives_later_fails_the_assertion(cluster):
+    sender = threading.Timer(0.2, cluster.send, ["new", "late"])
+    sender.start()
+    with pytest.raises(AssertionError, match="late"):
+        cluster.assert_no_record("new", seconds=60)
+    sender.join()
+
+
+def test_the_formats_of_the_registry_are_written_and_decoded(cluster):
+    registry, order = SchemaRegistryClient(cluster.schema_registry_config), {"id": 1, "note": "ü"}
+    for kind, text in SCHEMAS.items():
+        registry.register_schema(kind, Schema(text, kind))
+        cluster.send("orders", order, key=order, subject=kind, key_subject=kind)
+        record = cluster.wait_for_record("orders", key={"id": 1})
+        assert (record.value, record.raw_value[0]) == (order, 0)
+        with pytest.raises(ConfigError, match="does not fit"):
+            cluster.send("orders", {"id": "one"}, subject=kind)
+    serialize = AvroSerializer(registry, SCHEMAS["AVRO"])
+    cluster.send("invoices", serialize(order, SerializationContext("invoices", "value")))
+    assert values(cluster.records("invoices")) == [order]
+
+
+@pytest.mark.parametrize("protocol", ["classic", "consumer"])
+def test_an_assigned_consumer_receives_the_next_record(cluster, protocol):
+    """hono 2743, decaton 81, spring-kafka 538: the position was looked up after the send."""
+    with service(cluster, "with-the-same-client-id"):
+        cluster.wait_for_assignment("with-the-same-client-id")
+        cluster.delay("OffsetFetch", 0.7)
+        with service(cluster, settings={"group.protocol": protocol}) as handled:
+            cluster.wait_for_assignment("billing")
+            cluster.send("orders", "first")
+            cluster.wait_caught_up("billing")
+            assert handled == [b"first"]
+
+
+def test_markers_and_aborted_records_are_no_lag(cluster):
+    """spring-kafka 1587: the lag behind a transaction never reaches zero."""
+    producer = confluent_kafka.Producer(cluster.client_config | {"transactional.id": "shop"})
+    producer.init_transactions()
+    with service(cluster, settings={"auto.offset.reset": "earliest"}) as handled:
+        for end in ("commit", "abort"):
+            producer.begin_transaction()
+            producer.produce("orders", end, partition=0)
+            producer.flush()
+            cluster.assert_no_record("orders", value=end, seconds=0)
+            getattr(producer, f"{end}_transaction")()
+            assert values(cluster.records("orders")) == ["commit"]
+        cluster.wait_caught_up("billing")
+        assert handled == [b"commit"]
+        assert "lag 0 on 'orders'" in cluster.report()
+
+
+def test_a_time_out_reports_the_records_and_the_lag_even_in_frozen_time(cluster):
+    cluster.send("orders", "\x1b[2Jbook", partition=0)
+    with Admin(cluster.bootstrap) as admin:
+        admin.set_offsets("billing", {("orders", 0): 0})
+    with freezegun.freeze_time(), pytest.raises(TimeoutError) as raised:
+        cluster.wait_for_record("invoices", key="ann", timeout=0.1)
+    assert str(raised.value).splitlines() == [
+        "after 0.1 s, topic 'invoices' has no record with key='ann'",
+        "The last records of topic 'orders' in this test:",
+        r"  <orders-0 offset 0: key=None value='\x1b[2Jbook'>",
+        "Group 'billing': Empty, 0 members, lag 1 on 'orders'",
+    ]
+    with pytest.raises(TimeoutError, match="not committed the record at offset 0"):
+        cluster.wait_caught_up("billing", timeout=0)
+    with pytest.raises(TimeoutError, match="'biling' does not exist"):
+        cluster.wait_caught_up("biling", timeout=0)
+    with pytest.raises(TimeoutError, match="0 of 1 consumers"):
+        cluster.wait_for_consumer("orders", timeout=0.1)
+
+
+def test_a_service_does_not_receive_what_an_earlier_test_left(cluster):
+    """lokahi 321, pytest-docker-tools 8: the second test got the records of both."""
+    cluster.send("orders", "earlier", partition=0)
+    with Admin(cluster.bootstrap) as admin:
+        admin.set_offsets("idle", {("orders", 0): 0})
+        cluster.begin_test()
+        assert admin.committed_offsets("idle") == {("orders", 0): 1}
+    assert cluster.start_offsets == {"orders": [1, 0]}
+    cluster.send("orders", "present", partition=0)
+    with service(cluster, settings={"auto.offset.reset": "earliest"}):
+        assert cluster.wait_for_record("invoices").value == "present"
+
+
+def test_a_running_service_finishes_one_test_before_the_next_begins(cluster):
+    gate = threading.Event()
+    with service(cluster, gate=gate):
+        cluster.wait_for_assignment("billing")
+        cluster.send("orders", "earlier")
+        threading.Timer(0.3, gate.set).start()
+        cluster.begin_test()
+        cluster.send("orders", "present")
+        cluster.wait_caught_up("billing")
+        assert values(cluster.records("invoices")) == ["present"]
+
+
+def test_a_group_that_never_commits_delays_only_one_test(cluster, monkeypatch, recwarn):
+    monkeypatch.setattr(isolation, "COMMIT_SECONDS_MAX", 0.1)
+    with service(cluster, "silent", commits=False):
+        cluster.wait_for_assignment("silent")
+        for _ in range(2):
+            cluster.send("orders", "book")
+            cluster.begin_test()
+    assert sum("'silent' has not committed" in str(one.message) for one in recwarn) == 1
+
+
+def test_the_records_of_a_shared_fixture_are_hidden_but_kept(cluster):
+    cluster.end_test()
+    cluster.send("prices", "of a fixture")
+    cluster.begin_test()
+    cluster.send("prices", "of a test")
+    assert values(cluster.records("prices")) == ["of a test"]
+    cluster.begin_test()
+    with Consumer(cluster.bootstrap) as consumer:
+        consumer.assign_topic("prices", "earliest")
+        assert consumer.poll(30)[0].value == b"of a fixture"
+
+
+def test_a_topic_that_is_created_again_is_read_from_its_start(cluster):
+    cluster.send("invoices", "earlier")
+    cluster.begin_test()
+    with Admin(cluster.bootstrap) as admin:
+        admin.delete_topic("invoices")
+    cluster.send("invoices", "present")
+    assert values(cluster.records("invoices")) == ["present"]
+
+
+def test_async_waits_leave_the_loop_free_and_can_be_cancelled(cluster):
+    async def test():
+        with pytest.raises(TimeoutError):
+            await asyncio.wait_for(cluster.aio.wait_for_record("orders"), 0.1)
+        waits = [cluster.aio.wait_for_record("orders") for _ in range(2)]
+        sends = [cluster.aio.send("orders", number) for number in (1, 2)]
+        assert sorted(values(await asyncio.gather(*waits, *sends))) == [1, 1, 2, 2]
+        with pytest.raises(TimeoutError, match="cluster.aio"):
+            cluster.wait_for_record("orders", timeout=0)
+
+    asyncio.run(test())
+
+
+def test_a_wrong_setting_leaves_the_cluster_running_with_its_data(cluster):
+    cluster.send("orders", "book")
+    with pytest.raises(OttlaError, match="num.partitons"):
+        cluster.configure({"num.partitons": 2})
+    assert values(cluster.records("orders")) == ["book"]
+
+
+def test_a_port_that_cannot_be_served_is_refused_with_advice():
+    """spring-kafka 2916, spring-boot 39055: the chosen port was ignored."""
+    with socket.create_server(("127.0.0.1", 0)) as other:
+        port = other.getsockname()[1]
+        with pytest.raises(ConfigError, match=f"port {port}, which is"), Cluster(1, port=port):
+            pass
+    settings = {"listeners": f"PLAINTEXT://127.0.0.1:{port}"}
+    with pytest.raises(ConfigError, match="ottla_port"), Cluster(1, settings=settings):
+        pass
