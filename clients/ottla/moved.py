@@ -270,8 +270,10 @@ def _find_server(name: str) -> None:
     try:
         server = import_module("ottla_server")
     except ModuleNotFoundError:
+        from ottla.core.system.installation import install_command
+
         raise ModuleNotFoundError(
-            f"{name} is part of the server; install it with: pip install 'ottla[server]'", name=name
+            f"{name} is part of the server; install it with: {install_command('server')}", name=name
         ) from None
     server.add_to_path()
 

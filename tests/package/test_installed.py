@@ -72,7 +72,7 @@ def project(request, tmp_path_factory):
 
 def test_the_application_of_the_readme_works_or_names_the_missing_extra(project, tmp_path):
     if project.source == "wheels":
-        assert "pip install 'ottla[app]'" in project("ottla", "run", "billing:app", code=1)
+        assert " install 'confluent-kafka" in project("ottla", "run", "billing:app", code=1)
         return
     began = time.monotonic()
     write_files(README, tmp_path)

@@ -8,7 +8,7 @@
 
     await app.send("orders", Order(id=1), key="alice")
 
-This package needs the extra ``ottla[app]``.
+This package needs the extra ``app``.
 """
 
 try:
@@ -16,8 +16,10 @@ try:
 except ModuleNotFoundError as error:
     if error.name not in ("confluent_kafka", "msgspec", "prometheus_client"):
         raise
+    from ottla.core.system.installation import install_command
+
     raise ModuleNotFoundError(
-        f"ottla.app needs {error.name}; install it with: pip install 'ottla[app]'", name=error.name
+        f"ottla.app needs {error.name}; install it with: {install_command('app')}", name=error.name
     ) from None
 
 from ottla.app.codecs import Avro, JsonSchema, Protobuf

@@ -20,15 +20,11 @@ from ottla.cli.options.units import seconds
 from ottla.cli.terminal.output import note
 from ottla.client.settings import target
 from ottla.core.errors import ConfigError, OttlaError
+from ottla.core.system.installation import install_command, install_elsewhere_command
 from ottla.core.system.operating_system import IS_POSIX
 
 if TYPE_CHECKING:
     from ottla.app import App
-
-_TOOL_ADVICE = (
-    "this ottla is installed as a tool, apart from your project's packages; install 'ottla[app]' "
-    "into the project's environment, and activate that or name it .venv"
-)
 
 
 class Level(StrEnum):
@@ -80,7 +76,7 @@ def run(
         from ottla.app.log import printable
         from ottla.app.serving import process, reloading
     except ModuleNotFoundError as error:
-        advice = _TOOL_ADVICE if _is_tool() else "pip install 'ottla[app]'"
+        advice = _tool_advice() if _is_tool() else install_command("app")
         raise OttlaError(f"'ottla run' needs {error.name}: {advice}") from None
 
     if bootstrap is not None:
@@ -119,6 +115,13 @@ def _is_tool() -> bool:
     """Whether uv or pipx has installed this command into an environment of its own."""
     return any(
         Path(sys.prefix, name).exists() for name in ("uv-receipt.toml", "pipx_metadata.json")
+    )
+
+
+def _tool_advice() -> str:
+    return (
+        "this ottla is installed as a tool, apart from your project's packages; activate the "
+        f"project's environment, and install Ottla there too: {install_elsewhere_command('app')}"
     )
 
 
@@ -179,7 +182,7 @@ def _import(place: str) -> ModuleType:
             ) from None
         _print_from_the_module_on(error)
         if isinstance(error, ModuleNotFoundError) and _is_tool():
-            raise OttlaError(f"{place} needs {error.name}: {_TOOL_ADVICE}") from None
+            raise OttlaError(f"{place} needs {error.name}: {_tool_advice()}") from None
         raise OttlaError(f"cannot import {place}; see the {type(error).__name__} above") from None
 
 

@@ -13,6 +13,8 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from typing import Any, ClassVar, Final
 
+from ottla.core.system.installation import install_command
+
 _MODULES: Final = {"AVRO": "avro", "JSON": "json_schema", "PROTOBUF": "protobuf"}
 KINDS: Final = tuple(_MODULES)
 """The values of `schemaType` in a registry's API."""
@@ -195,5 +197,5 @@ def needing_libraries(kind: str) -> Iterator[None]:
         yield
     except ImportError as error:
         raise MissingLibrary(
-            f"{kind} schemas need the library {error.name}: pip install 'ottla[schemas]'"
+            f"{kind} schemas need the library {error.name}: {install_command('schemas')}"
         ) from None

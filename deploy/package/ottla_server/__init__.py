@@ -9,19 +9,33 @@ from __future__ import annotations
 import gc
 import signal
 import sys
+from importlib.machinery import PathFinder
 from pathlib import Path
 
 from ottla.core.errors import OttlaError
 from ottla.core.system.operating_system import require_posix
 
 _PACKAGES = Path(__file__).parent / "packages"
+_CHECKOUT = Path(__file__).parent.parent.parent.parent
 
 
 def add_to_path() -> None:
     """Make the server's packages importable in this process, before all others of their names."""
     require_posix("the server")
-    if _PACKAGES.is_dir() and str(_PACKAGES) not in sys.path:
-        sys.path.insert(0, str(_PACKAGES))
+    if _PACKAGES.is_dir():
+        folder, place = _PACKAGES, 0
+    elif (_CHECKOUT / "broker" / "main.py").is_file():
+        # As late as possible: a user's file in the checkout may have the name of a library.
+        rivals = (place for place, entry in enumerate(sys.path) if _has_server_name(entry))
+        folder, place = _CHECKOUT, next(rivals, len(sys.path))
+    else:
+        return
+    if str(folder) not in sys.path[: place + 1]:
+        sys.path.insert(place, str(folder))
+
+
+def _has_server_name(folder: str) -> bool:
+    return any(PathFinder.find_spec(name, [folder]) for name in ("broker", "controller", "storage"))
 
 
 def main() -> None:

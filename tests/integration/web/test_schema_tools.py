@@ -12,6 +12,7 @@ from ottla import __version__
 from ottla.cli.main import run
 from ottla.client import Admin
 from ottla.core.security.acls import Acl, AclPermission, Operation, PatternType, ResourceType
+from ottla.core.system.installation import install_command
 from ottla.schemas import wire
 from ottla.testing import Cluster
 from tests.support.client.command_line import Outcome
@@ -209,7 +210,7 @@ def test_consume_names_the_extra_that_it_lacks(cluster, ottla, monkeypatch):
     assert ottla(f"consume {topic} -e").errors == ""
     for options in ("-e --decode", "-e --decode -n 1", "-e --where id=1"):
         errors = ottla(f"consume {topic} {options}").errors
-        assert errors.count("pip install 'ottla[schemas]'") == 1
+        assert errors.count(install_command("schemas")) == 1
 
 
 def test_a_cut_value_with_the_schema_of_its_topic_is_no_number(cluster, ottla, http):

@@ -74,5 +74,5 @@ def test_without_the_server_only_its_own_modules_are_missing(monkeypatch):
     assert of_server == {"core.settings", "core.tasks"}
     monkeypatch.setitem(sys.modules, "ottla_server", None)
     monkeypatch.delitem(sys.modules, "ottla.core.tasks", raising=False)
-    with pytest.raises(ModuleNotFoundError, match=r"pip install 'ottla\[server\]'"):
+    with pytest.raises(ModuleNotFoundError, match="part of the server; install it with: .*pip"):
         import_module("ottla.core.tasks")

@@ -17,6 +17,7 @@ from ottla.app.codecs.plain import unencodable, unexpected_tombstone
 from ottla.app.codecs.registry import Avro, Format, JsonSchema, SchemaPending, SchemaRegistry
 from ottla.app.errors import UndecodableError, reason, type_name
 from ottla.core.errors import ConfigError
+from ottla.core.system.installation import install_command
 
 _PREFIX_BYTES: Final = 5
 _TOPICS_MAX: Final = 10_000
@@ -113,7 +114,7 @@ def _serde(kind: Any, format: Format, registry: SchemaRegistry) -> Serde:
     except ImportError as error:
         raise ConfigError(
             f"{type(format).__name__} needs more packages ({error}); install them with: "
-            f"pip install 'ottla[{extra}]'"
+            + install_command(extra)
         ) from error
     except Exception as error:
         raise ConfigError(

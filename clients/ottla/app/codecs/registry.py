@@ -60,7 +60,7 @@ class Format:
 
 @dataclass(frozen=True, slots=True)
 class Avro(Format):
-    """Avro in Confluent's framing. It needs ``ottla[avro]``."""
+    """Avro in Confluent's framing. It needs the extra ``avro``."""
 
     schema: str | None = None
     """The schema as JSON text. None: the schema is derived from the type."""
@@ -68,7 +68,7 @@ class Avro(Format):
 
 @dataclass(frozen=True, slots=True)
 class JsonSchema(Format):
-    """JSON in Confluent's framing. It needs ``ottla[json-schema]``."""
+    """JSON in Confluent's framing. It needs the extra ``json-schema``."""
 
     schema: str | None = None
     """The schema as JSON text. None: the schema is derived from the type."""
@@ -76,7 +76,7 @@ class JsonSchema(Format):
 
 @dataclass(frozen=True, slots=True)
 class Protobuf(Format):
-    """A generated Protobuf message in Confluent's framing. It needs ``ottla[protobuf]``."""
+    """A generated Protobuf message in Confluent's framing. It needs the extra ``protobuf``."""
 
 
 class SchemaPending(OttlaError):

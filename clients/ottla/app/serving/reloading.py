@@ -18,6 +18,7 @@ from typing import Final
 
 from ottla.app.log import printable
 from ottla.core.errors import OttlaError
+from ottla.core.system.installation import install_command
 
 _PARENT: Final = "OTTLA_RELOADER_PID"
 _POLL_MS: Final = 200
@@ -72,7 +73,7 @@ def _changes(folder: Path, stop: threading.Event) -> Iterator[list[Path]]:
     try:
         import watchfiles
     except ModuleNotFoundError:
-        raise OttlaError("--reload needs watchfiles: pip install 'ottla[app]'") from None
+        raise OttlaError(f"--reload needs watchfiles: {install_command('app')}") from None
     try:
         # With a filter, watchfiles does not yield while only other files change, as in .ottla/.
         for changes in watchfiles.watch(

@@ -8,6 +8,7 @@ from typing import Any, Protocol, cast
 
 from ottla.core.backup import RestorePlan, RestorePoint, RestoreRequest
 from ottla.core.errors import ConfigError
+from ottla.core.system.installation import install_command
 
 OnProgress = Callable[[int, int], None]
 
@@ -32,6 +33,6 @@ def offline_archive() -> OfflineArchive:
     for entry in entry_points(group="ottla.server", name="archive"):
         return cast(OfflineArchive, entry.load())
     raise ConfigError(
-        "the installed server is older than this command line; upgrade it with "
-        'pip install --upgrade "ottla[server]"'
+        "the installed server is older than this command line; upgrade it with: "
+        + install_command("server")
     )

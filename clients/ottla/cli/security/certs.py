@@ -23,6 +23,7 @@ from ottla.core.certificates.names import (
     parse_node,
 )
 from ottla.core.errors import ConfigError
+from ottla.core.system.installation import install_command
 from ottla.core.system.operating_system import require_posix
 
 if TYPE_CHECKING:
@@ -303,7 +304,7 @@ def require_cryptography(command: str) -> None:
         import cryptography  # noqa: F401
     except ImportError:
         raise ConfigError(
-            f'{command} needs the library cryptography; install it with pip install "ottla[certs]"'
+            f"{command} needs the library cryptography; install it with: {install_command('certs')}"
         ) from None
 
 

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from ottla.client.settings.pem_files import PKCS12
 from ottla.core.errors import ConfigError
+from ottla.core.system.installation import install_command
 from ottla.core.system.operating_system import secret_file
 from ottla.core.text.text_files import decode_text
 
@@ -90,7 +91,7 @@ def parse_store(data: bytes, name: str, password: str, key_password: str | None)
         return _from_pem(decode_text(data, name), key_password)
     except ImportError:
         raise ConfigError(
-            f'{name} needs the library cryptography; install it with pip install "ottla[certs]"'
+            f"{name} needs the library cryptography; install it with: {install_command('certs')}"
         ) from None
     except (ValueError, TypeError, IndexError):
         raise ConfigError(f"cannot read {name} as PEM, PKCS #12 or JKS: {_UNREADABLE}") from None

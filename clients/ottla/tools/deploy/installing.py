@@ -46,7 +46,6 @@ from ottla.tools.deploy.plan import (
 )
 from ottla.tools.deploy.unit import UNIT, USER, drop_in_text, is_hidden
 from ottla.tools.local.plan import ADMINISTRATOR
-from ottla.tools.local.processes import server_command, server_is_installed
 
 if IS_POSIX:
     import grp
@@ -75,7 +74,7 @@ def install(
         brokers, cores = folder.manifest.brokers, os.cpu_count() or 1
         if brokers > cores:
             report(f"warning: {brokers} brokers need a core each, and this machine has {cores}.")
-        drop_in = drop_in_text(server_command(), preflight.program_folders(), brokers)
+        drop_in = drop_in_text(preflight.SERVER_COMMAND, preflight.program_folders(), brokers)
         wanted = _start_checksum(folder, drop_in)
         is_running = service.invocation() is not None
         keeps_running = is_running and _STARTED.exists() and _STARTED.read_bytes() == wanted
@@ -167,13 +166,9 @@ def _check(folder: MachineFolder, installed: Manifest | None, ignored: Collectio
     for check, find in faults.items():
         if check not in ignored and (fault := find()):
             raise ConfigError(check.refusal(fault))
-    if not server_is_installed():
-        raise ConfigError(
-            "the package ottla-server is missing; install it into the virtual environment of "
-            "'ottla', and not with pip's --user"
-        )
     if fault := (
-        preflight.certificate_fault(new, int(time.time() * 1000))
+        preflight.server_fault()
+        or preflight.certificate_fault(new, int(time.time() * 1000))
         or preflight.data_fault(data, new)
         or preflight.replicas_fault(log_folders(settings), new)
         or preflight.program_fault(preflight.program_folders())
@@ -278,7 +273,7 @@ def _prepare_data(folder: MachineFolder, user: pwd.struct_passwd) -> None:
     if PASSWORD in folder.files and not (metadata / "voter.mark").exists():
         os.chown(metadata, user.pw_uid, user.pw_gid)
         service.run(
-            *server_command(),
+            *preflight.SERVER_COMMAND,
             f"--config={CONFIG_FOLDER / NODE_SETTINGS}",
             "--format",
             f"--add-user={ADMINISTRATOR}",

@@ -8,6 +8,7 @@ import os
 import re
 import socket
 import stat
+import subprocess
 import sys
 from collections.abc import Iterable, Sequence
 from pathlib import Path
@@ -15,6 +16,7 @@ from typing import Final
 
 from ottla.core.addresses import Address
 from ottla.core.machines import broker_ids
+from ottla.core.system.installation import install_command, server_folder
 from ottla.core.text.units import parse_size
 from ottla.tools.deploy.machine_folder import Manifest
 from ottla.tools.deploy.plan import Settings, listener_addresses
@@ -22,6 +24,8 @@ from ottla.tools.deploy.unit import MEMORY_PERCENT, USER, is_hidden
 
 _MARKS: Final = ("meta.properties", "voter.mark")
 """The files in which a broker and a controller name the owner of a folder."""
+SERVER_COMMAND = (sys.executable, "-I", "-m", "ottla_server")
+"""The service runs as another user, so it does not depend on this user's packages or variables."""
 _LINKS_MAX: Final = 40
 _MIB: Final = 1 << 20
 _BROKER_BYTES_MIN: Final = 256 * _MIB
@@ -164,6 +168,18 @@ def archive_fault(archive: Path, data: Iterable[Path]) -> str | None:
     existing = (next(filter(Path.exists, (one, *one.parents))) for one in data)
     if archive.stat().st_dev in {one.stat().st_dev for one in (Path("/"), *existing)}:
         return f"the archive {archive} is on this machine's own disk; {remedy}"
+    return None
+
+
+def server_fault() -> str | None:
+    if server_folder() is None:
+        return f"the package ottla-server is missing; install it with: {install_command('server')}"
+    probe = [sys.executable, "-I", "-c", "import ottla_server"]
+    if subprocess.run(probe, capture_output=True, check=False).returncode:
+        return (
+            "a service cannot use packages from pip's --user or from PYTHONPATH; install Ottla "
+            "into a virtual environment, such as /opt/ottla"
+        )
     return None
 
 

@@ -34,6 +34,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from ottla.core.errors import ConfigError, OttlaError
+from ottla.core.system.installation import install_command
 from ottla.core.system.operating_system import require_posix
 from ottla.tools.local import parent_pipe
 from ottla.tools.local.folder_lock import LOCK_FILE, private
@@ -488,8 +489,8 @@ def require_server() -> None:
     require_posix()
     if not server_is_installed():
         raise ConfigError(
-            "the server is not installed in this environment; install it with "
-            'pip install "ottla[server]"'
+            "the server is not installed in this environment; install it with: "
+            + install_command("server")
         )
 
 

@@ -4,6 +4,7 @@ since."""
 
 from __future__ import annotations
 
+import json
 import os
 import signal
 import subprocess
@@ -15,11 +16,13 @@ from pathlib import Path
 
 from ottla.core.errors import OttlaError
 from ottla.core.system import operating_system
+from ottla.core.system.installation import library_folders, server_folder
 from ottla.core.system.operating_system import LOCKS_FILE as LOCKS_FILE
 from ottla.core.system.operating_system import is_locked as is_locked
 from ottla.core.system.operating_system import process_started as process_started
 
 _POLL_SECONDS = 0.02
+_SERVER_PROGRAM = os.path.abspath(Path(__file__).with_name("run_ottla_server.py"))
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,23 +104,14 @@ class NodeProcess:
 
 
 def server_command() -> list[str]:
-    """The command that starts a node. It is isolated, so that no code in the user's folder runs."""
-    return [sys.executable, "-I", "-m", "ottla_server"]
+    """The command that starts a node. It is isolated, so that no code of the user's project runs,
+    and it names the folders in which this process finds Ottla and its libraries."""
+    return [sys.executable, "-I", _SERVER_PROGRAM, json.dumps(library_folders())]
 
 
 def server_is_installed() -> bool:
-    """Whether the server distribution is importable in this environment."""
-    found = subprocess.run(
-        [
-            sys.executable,
-            "-I",
-            "-c",
-            "import importlib.util as u, sys; sys.exit(u.find_spec('ottla_server') is None)",
-        ],
-        capture_output=True,
-        check=False,
-    )
-    return found.returncode == 0
+    """Whether `server_command` finds the server."""
+    return server_folder() is not None
 
 
 def check_settings(settings_file: Path, *options: str) -> str | None:

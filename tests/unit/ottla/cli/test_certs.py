@@ -89,7 +89,7 @@ def test_without_the_library_the_command_says_what_to_install(
     for command in ("create", "renew", "list"):
         done = ottla("certs", command)
         assert done.code == 1
-        assert 'pip install "ottla[certs]"' in done.errors
+        assert "cryptography>=" in done.errors
 
 
 @pytest.mark.process

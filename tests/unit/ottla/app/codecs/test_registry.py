@@ -251,4 +251,4 @@ def test_a_wrong_declaration_says_what_to_do(server, monkeypatch):
     monkeypatch.delenv("OTTLA_SCHEMA_REGISTRY")
     assert "OTTLA_SCHEMA_REGISTRY" in refusal(Avro())
     monkeypatch.setitem(sys.modules, "ottla.app.codecs.avro", None)
-    assert "ottla[avro]" in refusal(Avro())
+    assert "confluent-kafka[avro]" in refusal(Avro())

@@ -1,0 +1,144 @@
+"""Where Ottla is installed, and how a user adds an extra to that installation.
+
+No package index has Ottla, so a stranger could publish a package of its name. Advice therefore
+names Ottla only together with its source, which installers record in direct_url.json (PEP 610).
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import shlex
+import site
+import sys
+from collections.abc import Iterator
+from importlib.util import find_spec
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+from urllib.parse import urlsplit
+
+from ottla.core.system.operating_system import IS_POSIX
+
+if TYPE_CHECKING:
+    from importlib.metadata import Distribution
+
+_CLIENT_FOLDER: Final = os.path.abspath(Path(__file__).parents[3])
+_UNKNOWN_REPOSITORY: Final = "git+URL_OF_OTTLAS_REPOSITORY"
+
+
+def server_folder() -> str | None:
+    """The folder that contains the package `ottla_server`. None: it is not installed."""
+    for folder in _module_path():
+        if os.path.isfile(os.path.join(folder, "ottla_server", "__main__.py")):
+            return folder
+    return None
+
+
+def library_folders() -> list[str]:
+    """The folders from which a node imports, in order.
+
+    Ottla's own folders come first, because its installer has put fitting libraries there. Other
+    folders count only if packages are installed in them. So a node sees no source of the user's
+    project, where a file may have the name of any library.
+    """
+    installed = {folder: _distributions_in(folder) for folder in _module_path()}
+    folders = [_CLIENT_FOLDER, server_folder() or _CLIENT_FOLDER]
+    # An editable installation has its libraries apart from its code.
+    folders += [folder for folder, names in installed.items() if "ottla_server" in names]
+    folders += [folder for folder, names in installed.items() if names]
+    return list(dict.fromkeys(folders))
+
+
+def install_command(extra: str) -> str:
+    """The shell command that adds an extra, such as "app" or "server", to this installation."""
+    client = _client()
+    libraries = [] if extra == "server" else list(_libraries(client, extra))
+    return _shell_line([*_installer(client), *(libraries or _from_source(client, extra))])
+
+
+def install_elsewhere_command(extra: str) -> str:
+    """The shell command that installs this Ottla with an extra into the active environment."""
+    return _shell_line(["pip", "install", *_from_source(_client(), extra)])
+
+
+def _module_path() -> list[str]:
+    return list(dict.fromkeys([_CLIENT_FOLDER, *map(os.path.abspath, sys.path)]))
+
+
+def _distributions_in(folder: str) -> set[str]:
+    try:
+        names = os.listdir(folder)
+    except OSError:
+        return set()
+    return {name.partition("-")[0] for name in names if name.endswith(".dist-info")}
+
+
+def _client() -> Distribution | None:
+    """None: the code is on the module path without an installation."""
+    from importlib.metadata import distributions
+
+    return next(iter(distributions(name="ottla", path=_module_path())), None)
+
+
+def _installer(client: Distribution | None) -> list[str]:
+    if find_spec("pip"):
+        words = [sys.executable, "-m", "pip", "install"]
+    elif client and (client.read_text("INSTALLER") or "").strip() == "uv":
+        words = ["uv", "pip", "install", "--python", sys.executable]
+    else:
+        words = ["pip", "--python", sys.executable, "install"]
+    if client is None:
+        return words
+    folder = os.path.realpath(str(client.locate_file("")))
+    if folder in map(os.path.realpath, site.getsitepackages()):
+        return words
+    if folder == os.path.realpath(site.getusersitepackages()):
+        return [*words, "--user"]
+    return [*words, "--target", folder]
+
+
+def _libraries(client: Distribution | None, extra: str) -> Iterator[str]:
+    for line in (client.requires if client else None) or ():
+        requirement, _, marker = line.partition(";")
+        if extra not in re.findall(r"extra == .([\w-]+)", marker):
+            continue
+        if included := re.match(r"ottla\[(.+)\]", requirement):
+            yield from _libraries(client, included[1])
+        else:
+            yield requirement.strip()
+
+
+def _from_source(client: Distribution | None, extra: str) -> list[str]:
+    """The server requires the client. Both are named, or an installer might search an index."""
+    from urllib.request import url2pathname
+
+    origin = json.loads((client.read_text("direct_url.json") if client else None) or "{}")
+    url = origin.get("url", "")
+    repository = _UNKNOWN_REPOSITORY
+    if "vcs_info" in origin:
+        repository = f"git+{url}@{origin['vcs_info']['commit_id']}"
+    elif url.startswith("file:") and (path := Path(url2pathname(urlsplit(url).path))).exists():
+        editable = ["-e"] if origin.get("dir_info", {}).get("editable") else []
+        if extra != "server":
+            return [*editable, f"{path}[{extra}]"]
+        if server := _server_beside(path):
+            return [*editable, str(path), *editable, str(server)]
+    clients = f"{repository}#subdirectory=clients"
+    if extra != "server":
+        return [f"ottla[{extra}] @ {clients}"]
+    return [f"ottla @ {clients}", f"ottla-server @ {repository}"]
+
+
+def _server_beside(client: Path) -> Path | None:
+    """The server's source, if `client` is a folder of a clone or one of two built packages."""
+    if client.is_dir():
+        return client.parent if (client.parent / "deploy/package/ottla_server").is_dir() else None
+    package = client.with_name("ottla_server" + client.name.removeprefix("ottla"))
+    return package if package.exists() else None
+
+
+def _shell_line(words: list[str]) -> str:
+    if IS_POSIX:
+        return shlex.join(words)
+    return " ".join(f'"{word}"' if re.search(r"[ <>,&#]", word) else word for word in words)

@@ -1,0 +1,17 @@
+"""The program of a local node: ``python -I run_ottla_server.py FOLDERS ARGUMENT…``.
+
+FOLDERS is a JSON list, from `installation.library_folders`. They follow the standard library on the
+module path, and precede the interpreter's own site-packages, which may have other versions.
+"""
+
+import json
+import site
+import sys
+from importlib import import_module
+from itertools import takewhile
+
+if __name__ == "__main__":
+    folders = json.loads(sys.argv.pop(1))
+    standard_library = takewhile(lambda one: one not in site.getsitepackages(), sys.path)
+    sys.path[:] = dict.fromkeys([*standard_library, *folders, *sys.path])
+    import_module("ottla_server").main()

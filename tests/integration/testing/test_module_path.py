@@ -1,0 +1,34 @@
+"""Nodes find Ottla where their parent found it. tests/package tries the real installers."""
+
+import subprocess
+import sys
+import sysconfig
+
+from tests.support.paths import ROOT
+
+PROGRAM = """
+import sys
+sys.path += sys.argv[1:]
+from ottla.testing import Cluster
+with Cluster(brokers=1) as cluster:
+    cluster.fresh_topic()
+"""
+
+
+def write_modules(folder, *names):
+    for name in names:
+        (folder / f"{name}.py").write_text("raise SystemExit(f'{__file__} was imported')\n")
+
+
+def test_a_cluster_starts_from_folders_that_were_added_at_run_time(tmp_path):
+    """Children lost such folders in Pylons/hupper#25 and NVIDIA/NVFlare#1695."""
+    write_modules(tmp_path, "broker", "controller", "storage", "grpc", "uvloop", "asyncio")
+    folders = [sysconfig.get_path("purelib"), ROOT / "clients", ROOT / "deploy/package"]
+    command = [sys._base_executable, "-c", PROGRAM, *folders]
+    subprocess.run(command, cwd=tmp_path, env={"PYTHONPATH": str(tmp_path)}, check=True, timeout=90)
+
+
+def test_the_servers_packages_precede_those_on_pythonpath(tmp_path):
+    write_modules(tmp_path, "broker", "controller", "storage")
+    program = "import ottla_server; ottla_server.add_to_path(); import broker, storage"
+    subprocess.run([sys.executable, "-c", program], env={"PYTHONPATH": str(tmp_path)}, check=True)

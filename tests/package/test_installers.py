@@ -1,0 +1,122 @@
+"""Nodes start however the wheels of `make package` are installed.
+
+Each test installs only the client, and then runs the command that the error advises for the server.
+"""
+
+import os
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from deploy.install import pip_settings, uv_environment
+from tests.support.cluster.shell import first_port
+from tests.support.paths import ROOT
+
+PYTHON = sys._base_executable
+PIP = (sys.executable, "-m", "pip", "--python")
+PROGRAM = """
+from http.client import HTTPConnection
+from ottla.testing import Cluster
+
+with Cluster(brokers=1) as cluster:
+    cluster.restart(1)  # without the launcher
+    http = HTTPConnection(cluster.http_address(1), timeout=90)  # a child of the node responds
+    http.request("GET", f"/v1/topics/{cluster.fresh_topic()}")
+    assert http.getresponse().status == 200
+"""
+
+
+class Project:
+    """The working folder, which is also first on PYTHONPATH. No node may import its modules."""
+
+    def __init__(self, folder):
+        self.folder = folder
+        folder.mkdir()
+        for name in ("broker", "controller", "storage", "grpc", "lmdb", "starlette"):
+            (folder / f"{name}.py").write_text("raise SystemExit(f'{__file__} was imported')\n")
+        self.variables = (uv_environment(pip_settings()) or os.environ) | {
+            "PATH": f"{os.environ['PATH']}:{Path(sys.executable).parent}",
+            "PYTHONPATH": str(folder),
+            "PIP_NO_COMPILE": "0",  # pip stores the value in its option `compile`
+        }
+
+    def run(self, *words, code=0):
+        done = subprocess.run(
+            words, cwd=self.folder, env=self.variables, capture_output=True, text=True, timeout=380
+        )
+        assert done.returncode == code, done.stdout + done.stderr
+        return done.stderr
+
+    def check(self, ottla, python):
+        up = (ottla, "up", "--brokers", "1", "--detach", "--port", first_port(1))
+        _, advice = self.run(*up, code=1).split("install it with: ")
+        self.run("sh", "-c", advice)
+        self.run(*up)
+        self.run(ottla, "down")
+        self.run(ottla, "log", "verify", ".ottla/node-1/log")
+        self.run(python, "-c", PROGRAM)
+
+
+@pytest.fixture
+def project(tmp_path):
+    yield Project(tmp_path / "project")
+    shutil.rmtree(tmp_path)
+
+
+@pytest.fixture
+def wheel():
+    (found,) = (ROOT / "dist").glob("ottla-*.whl")
+    return found
+
+
+def test_pip_install_user(project, wheel, tmp_path):
+    """tirth8205/code-review-graph#814: a child with -I did not see the user's packages."""
+    project.variables |= {"PYTHONUSERBASE": str(tmp_path), "PIP_BREAK_SYSTEM_PACKAGES": "1"}
+    project.run(*PIP, PYTHON, "install", "--user", wheel)
+    project.check(tmp_path / "bin/ottla", PYTHON)
+
+
+def test_pip_install_target_with_pythonpath_or_pytests_setting(project, wheel, tmp_path):
+    """morganstanley/testplan#199: workers did not get the module path of their parent."""
+    target, python = tmp_path / "my libraries", tmp_path / "venv/bin/python"
+    project.run(PYTHON, "-m", "venv", "--without-pip", tmp_path / "venv")
+    project.run(*PIP, python, "install", "--target", target, wheel)
+    project.variables["PYTHONPATH"] += ":../my libraries"
+    project.check(target / "bin/ottla", python)
+
+    del project.variables["PYTHONPATH"]
+    project.run(*PIP, python, "install", "pytest")
+    (project.folder / "test_it.py").write_text(f"def test_it(): exec({PROGRAM!r})")
+    project.run(python, "-m", "pytest", "-o", f"pythonpath='{target}'")
+
+
+def test_an_editable_installation_for_the_user(project, tmp_path):
+    project.variables |= {"PYTHONUSERBASE": str(tmp_path), "PIP_BREAK_SYSTEM_PACKAGES": "1"}
+    project.run(*PIP, PYTHON, "install", "--user", "-e", ROOT / "clients")
+    project.check(tmp_path / "bin/ottla", PYTHON)
+
+
+def test_uv_tool(project, wheel, tmp_path):
+    project.variables |= {"UV_TOOL_DIR": f"{tmp_path}/tools", "UV_TOOL_BIN_DIR": f"{tmp_path}/bin"}
+    project.run("uv", "tool", "install", "--python", PYTHON, wheel)
+    project.check(tmp_path / "bin/ottla", tmp_path / "tools/ottla/bin/python")
+
+
+def test_pipx(project, wheel, tmp_path):
+    for name in ("HOME", "BIN_DIR", "MAN_DIR"):
+        project.variables[f"PIPX_{name}"] = str(tmp_path / name.lower())
+    project.run("uv", "tool", "run", "--python", PYTHON, "pipx", "install", wheel)
+    project.check(tmp_path / "bin_dir/ottla", tmp_path / "home/venvs/ottla/bin/python")
+
+
+@pytest.mark.needs("micromamba")
+def test_conda(project, wheel, tmp_path):
+    prefix = tmp_path / "conda"
+    project.run(
+        "micromamba", "create", "-y", "-p", prefix, "-c", "conda-forge", "python=3.11", "pip"
+    )
+    project.run(prefix / "bin/pip", "install", wheel)
+    project.check(prefix / "bin/ottla", prefix / "bin/python")
