@@ -15,7 +15,7 @@ from ottla.app.admission import Admission
 from ottla.app.connection import Connection
 from ottla.app.database_connections import close_connections
 from ottla.app.engine.group_runner import GroupRunner
-from ottla.app.environment import check_can_listen
+from ottla.app.environment import check_can_listen, run_on
 from ottla.app.interfaces import Runner, Services
 from ottla.app.late_start import LateRunner, reach_cluster
 from ottla.app.listener import Listener
@@ -29,7 +29,9 @@ from ottla.app.serving.pauses import Pauses, listeners_of
 from ottla.app.serving.process import run_process
 from ottla.app.serving.runners import Runners
 from ottla.app.stalls import NeedsRestart
+from ottla.app.start_offsets import StartOffsets
 from ottla.app.telemetry import Metrics, configured_tracer
+from ottla.client.settings import redirects
 from ottla.core.addresses import Address
 from ottla.core.errors import ConfigError, OttlaError
 
@@ -43,6 +45,8 @@ _NOTICE_SECONDS: Final = 0.05
 """A handler that stops the app waits this long, so that its worker starts no further call."""
 _LOGIN_SECONDS: Final = 2.0
 """An app with only an outbox waits this long for the cluster, to report a wrong login at once."""
+_MOVE_SECONDS: Final = 5.0
+"""How long calls may last when a running app moves to a test's cluster."""
 
 
 class App(Router, Template):
@@ -51,6 +55,7 @@ class App(Router, Template):
     - `name`: the client id, and the group of the listeners.
     - `bootstrap`: ``host:port,…``. By default the app finds the cluster and the user as the command
       `ottla` does: `OTTLA_BOOTSTRAP` and its sibling variables, else the cluster of `ottla up`.
+      During a test, the default is the test's cluster.
     - `config`: settings of librdkafka for all clients of the app.
     - `schema_registry`: its URL, or the settings of confluent-kafka's `SchemaRegistryClient`.
       By default `OTTLA_SCHEMA_REGISTRY`, else the registry of the cluster.
@@ -77,6 +82,7 @@ class App(Router, Template):
         self._background: dict[str, Callable[[Services], Runner]] = {}
         self._pauses = Pauses()
         self._reset()
+        redirects.watch(self)
 
     def _reset(self) -> None:
         self._resources: AsyncExitStack | None = None
@@ -114,6 +120,9 @@ class App(Router, Template):
         services = Services(
             connection, sender, self._registry, self.observers, self.tracer, halt=halt
         )
+        if (redirect := self._destination.redirect) is not None:
+            offsets = await asyncio.to_thread(redirect.start_offsets)
+            services = replace(services, start_offsets=StartOffsets(offsets))
         self._admissions = self._pauses.admit(self.listeners, self.observers)
         makers = [
             (f"listener {one.name}", partial(_runner, one, replace(services, admission=admission)))
@@ -228,6 +237,38 @@ class App(Router, Template):
             self._hosts.remove(host)
         return await self.stop(host.stop_timeout)
 
+    def _follow_redirect(self) -> None:
+        runners, link, redirect = self._runners, self._link, redirects.current()
+        if self._destination.is_explicit:
+            self._destination.followed = redirect
+        elif runners is None or link is None or runners.stopped.done() or runners.loop.is_closed():
+            self._unlink()
+        elif redirect is None:
+            if self._destination.redirect is not None:
+                logger.warning("%s stays on the cluster of a test until it stops", self.name)
+        elif redirect.bootstrap != link[0].bootstrap:
+            has_moved = run_on(runners.loop, partial(self._move, runners))
+            if not has_moved:
+                raise OttlaError(
+                    f"the app {self.name!r} runs on {link[0].bootstrap}, and cannot move to the "
+                    "test's cluster while its loop is blocked; use 'async with app.on(cluster)', "
+                    "or start the app inside the block"
+                )
+
+    async def _move(self, runners: Runners) -> None:
+        """Start the listeners and relays again. The host and the lifespan continue."""
+        while not (runners.has_started or runners.is_stopping):  # noqa: ASYNC110
+            await asyncio.sleep(_NOTICE_SECONDS)
+        was_running = runners.begin_stop(_MOVE_SECONDS)
+        await runners.wait()
+        await asyncio.to_thread(self._unlink)
+        if was_running and self._runners is runners:
+            await self.start()
+
+    def _check_caller(self) -> None:
+        if self._runners is None:  # handlers may use the threads of a pool that a test has filled
+            super()._check_caller()
+
     def _is_tested(self) -> bool:
         return bool(self._hosts) and isinstance(self._hosts[-1], TestHost)
 
@@ -305,6 +346,7 @@ class App(Router, Template):
 
         ``async with`` uses the test's loop. ``with`` uses a thread, which a `TestClient` shares.
         Retries follow at once, and no failure counts as an outage, unless `real_delays` is set.
+        Other apps use the cluster too, unless their code names an address.
         """
         from ottla.app.testing.hosting import Hosting
 
@@ -358,8 +400,7 @@ class App(Router, Template):
         self.bootstrap = bootstrap
         self.config = self.config if config is None else dict(config)
         self._unlink()
-        if self._registry.is_of_cluster:  # another cluster, or a reset one, has other ids
-            self._registry = self._registry.renewed()
+        self._registry = self._destination.registry()  # another cluster has other ids
 
     def _add(self, listener: Listener) -> None:
         self._check_stopped("add a listener")

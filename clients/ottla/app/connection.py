@@ -6,14 +6,13 @@ Precedence: the settings on which the guarantees depend, the user's `config`, th
 from __future__ import annotations
 
 import logging
-import os
 import time
 from collections.abc import Mapping
 from typing import Any, Final
 
 from ottla.app.log import RepeatFilter
 from ottla.client.security import PASSWORD_MECHANISM, TOKEN_MECHANISM
-from ottla.client.settings import target
+from ottla.client.settings import redirects, target
 from ottla.client.settings.cluster_settings import ClusterSettings, from_variables, read_secret
 from ottla.core.errors import ConfigError
 
@@ -75,7 +74,7 @@ class Connection:
             options["bootstrap"] = chosen
         local = target.local_settings(target.data_folder())
         found, is_local = target.choose(
-            options, from_variables(os.environ), local, target.named_cluster
+            options, from_variables(redirects.regular_variables()), local, target.named_cluster
         )
         if is_local and (conflict := target.address_conflict(target.data_folder())):
             logger.warning("the app may use the wrong cluster: %s", conflict)

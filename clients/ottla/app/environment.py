@@ -5,13 +5,14 @@ from __future__ import annotations
 import asyncio
 import sys
 import weakref
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
 from typing import Any, Final, Protocol
 
 from ottla.core.errors import OttlaError
 from ottla.core.system.operating_system import after_fork_in_child
 
 _NEED_REAL_TIME: Final = ("ottla.", "asyncio.", "concurrent.")
+_RUN_SECONDS_MAX: Final = 60.0
 
 
 def check_can_listen() -> None:
@@ -38,6 +39,23 @@ def running_loop() -> asyncio.AbstractEventLoop:
             "this call needs a running asyncio loop; with trio or without a loop, call "
             "app.send_sync and 'with app.transaction()' in a thread"
         ) from None
+
+
+def run_on(
+    loop: asyncio.AbstractEventLoop, function: Callable[[], Coroutine[Any, Any, None]]
+) -> bool:
+    """Run a coroutine on a loop, and wait for it. False: the loop is blocked."""
+    own = asyncio._get_running_loop()
+    try:
+        if loop.is_running() and loop is not own:
+            asyncio.run_coroutine_threadsafe(function(), loop).result(_RUN_SECONDS_MAX)
+        elif own is None:  # as the loop of an async fixture between two tests
+            loop.run_until_complete(asyncio.wait_for(function(), _RUN_SECONDS_MAX))
+        else:
+            return False
+    except TimeoutError:
+        return False
+    return True
 
 
 def _runs_trio() -> bool:

@@ -12,6 +12,7 @@ from ottla.app.connection import Connection
 from ottla.app.listener import Listener
 from ottla.app.observer import Observer, Tracer
 from ottla.app.sender import Sender
+from ottla.app.start_offsets import StartOffsets
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,6 +28,8 @@ class Services:
     """Of the one listener that receives these services."""
     halt: Callable[[SystemExit], None] = lambda _: None
     """Stops the app because a handler called `sys.exit`. Any thread may call it."""
+    start_offsets: StartOffsets | None = None
+    """None outside tests."""
 
 
 class Runner(Protocol):

@@ -11,8 +11,9 @@ from contextlib import contextmanager, nullcontext
 from typing import Any, Final
 
 from ottla.app import propagation
-from ottla.app.codecs import Format, SchemaPending, SchemaRegistry, encode
+from ottla.app.codecs import Format, SchemaPending, encode
 from ottla.app.connection import Connection
+from ottla.app.destination import Destination
 from ottla.app.environment import keep_clocks_running, running_loop, watch_forks
 from ottla.app.errors import SendError
 from ottla.app.listener import Listener, is_topic_name
@@ -23,6 +24,7 @@ from ottla.app.sender import Sender
 from ottla.app.staging import Send, stage_of
 from ottla.app.telemetry import configured_tracer
 from ottla.app.transactions import Committer, Transaction
+from ottla.client.settings import redirects
 
 _SCHEMA_SECONDS_MAX: Final = 30.0
 
@@ -44,7 +46,8 @@ class Template:
         self.config: dict[str, Any] = dict(config or {})
         self.observers: list[Observer] = []
         self.tracer: Tracer | None = None
-        self._registry = SchemaRegistry(schema_registry, self._connection_settings)
+        self._destination = Destination(self, schema_registry)
+        self._registry = self._destination.registry()
         self._lock = threading.RLock()  # a signal handler may send
         self._link: tuple[Connection, Sender] | None = None
         self._committer: Committer | None = None
@@ -121,23 +124,31 @@ class Template:
             propagation.install()
         keep_clocks_running()
         with self._lock:
+            self._check_caller()
             if self._link is None:
-                connection = Connection(self.name, self.bootstrap, self.config)
+                connection = self._destination.connection()
                 self._link = connection, Sender(connection)
+                self._destination.on_connected(connection)
             return self._link
 
-    def _connection_settings(self) -> dict[str, Any]:
-        return Connection(self.name, self.bootstrap, self.config).common()
+    def _check_caller(self) -> None:
+        self._destination.check_caller()
 
     def _committing(self) -> Committer:
         with self._lock:
-            self._committer = self._committer or Committer(self.name, self._linked()[0])
+            connection, _ = self._linked()
+            self._committer = self._committer or Committer(self.name, connection)
             return self._committer
 
     def _unlink(self) -> None:
+        """Disconnect. The next connection follows the present redirect of tests, if any."""
         with self._lock:
             link, self._link = self._link, None
             committer, self._committer = self._committer, None
+            if (redirect := redirects.current()) is not self._destination.followed:
+                self._destination.followed = redirect
+                self._destination.is_after_test = redirect is None
+                self._registry = self._destination.registry()
         if committer is not None:
             committer.close()
         if link is not None:
@@ -154,6 +165,8 @@ class Template:
     ) -> bytes | SchemaPending | None:
         if not is_topic_name(topic):
             raise SendError(f"{topic!r} is not a topic name: use up to 249 of a-z A-Z 0-9 . _ -")
+        if format is not None:  # it may register a schema
+            self._check_caller()
         try:
             return encode(value, topic, format, self._registry)
         except SchemaPending as pending:

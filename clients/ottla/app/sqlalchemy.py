@@ -120,7 +120,7 @@ class Outbox:
         await session.execute(self._table.insert(), row)
 
     def _relay(self, services: Services) -> Relay:
-        execute, binds = self._executor(), not self._app._is_tested()
+        execute, binds = self._executor(), self._app._destination.redirect is None
         return Relay(self._name, services, execute, database=self._database, binds=binds)
 
     def _executor(self) -> Execute:

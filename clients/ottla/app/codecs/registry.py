@@ -109,7 +109,7 @@ class _Response:
 class SchemaRegistry:
     """`settings` is a URL, or the settings of confluent-kafka's `SchemaRegistryClient`.
 
-    Without a URL there or in the environment, the registry is that of the cluster. `connection`
+    Without a URL there or from `default_url`, the registry is that of the cluster. `connection`
     returns librdkafka's settings for the cluster.
     """
 
@@ -117,9 +117,11 @@ class SchemaRegistry:
         self,
         settings: str | Mapping[str, Any] | None = None,
         connection: Callable[[], Mapping[str, Any]] | None = None,
+        default_url: Callable[[], str] = lambda: os.environ.get(URL_VARIABLE, ""),
     ) -> None:
         self._settings = {"url": settings} if isinstance(settings, str) else dict(settings or {})
         self._connection = connection
+        self._default_url = default_url
         self._is_open = False
         self._client: Any = None
         self._url = ""
@@ -137,7 +139,7 @@ class SchemaRegistry:
             return
         from confluent_kafka.schema_registry import SchemaRegistryClient
 
-        self._settings["url"] = self._settings.get("url") or os.environ.get(URL_VARIABLE, "")
+        self._settings["url"] = self._settings.get("url") or self._default_url()
         url = self._url = str(self._settings["url"])
         if self.is_of_cluster:
             url = "http://localhost"  # only to check the other settings
@@ -179,7 +181,7 @@ class SchemaRegistry:
 
     def renewed(self) -> SchemaRegistry:
         """A registry with the same settings, and without connections or remembered responses."""
-        return SchemaRegistry(self._settings, self._connection)
+        return SchemaRegistry(self._settings, self._connection, self._default_url)
 
     def config(self) -> dict[str, Any]:
         """The settings, which the serializers pass to their rules."""

@@ -57,7 +57,7 @@ class Outbox:
             self._relay_execute,
             self._disconnect,
             database=self._using,
-            binds=not self._app._is_tested(),
+            binds=self._app._destination.redirect is None,
         )
 
     def _relay_execute(self, statement: str, parameters: dict[str, Any]) -> Sequence[Any]:

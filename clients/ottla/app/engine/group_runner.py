@@ -56,7 +56,9 @@ class GroupRunner:
         self._caller = Caller(listener, services)
         # All sessions share the id, so that each one ends the open transaction of the one before.
         self._transactional_id = f"{listener.group}-{uuid.uuid4().hex}"
-        self._origin = Origin(services.connection.consumer(listener.group), listener.topics)
+        self._origin = Origin(
+            services.connection.consumer(listener.group), listener.topics, services.start_offsets
+        )
         self._recurring: str | None = None
         self._recurring_until = 0.0
         self._session: Session | None = None

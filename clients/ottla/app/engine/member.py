@@ -472,6 +472,9 @@ class Member:
                 partition = (one.topic, one.partition)
                 one.offset = self._origin.offset(partition, self._watch.ids.get(one.topic))
             self._commit(new)  # else the next owner would begin at a later end
+        if (starts := self._origin.start_offsets) is not None:
+            for one in found:
+                one.offset = starts.clamp(one.topic, one.partition, one.offset)
         return found
 
     def _on_revoke(self, _: Consumer, partitions: list[TopicPartition]) -> None:

@@ -21,6 +21,7 @@ from confluent_kafka import (
 from confluent_kafka.admin import AdminClient, OffsetSpec  # type: ignore[attr-defined]
 
 from ottla.app.engine.partition_queue import Partition
+from ottla.app.start_offsets import StartOffsets
 
 _REQUEST_SECONDS: Final = 5.0
 
@@ -28,7 +29,13 @@ _REQUEST_SECONDS: Final = 5.0
 class Origin:
     """All sessions of a listener share it, one after the other."""
 
-    def __init__(self, settings: Mapping[str, Any], named_topics: tuple[str, ...]) -> None:
+    def __init__(
+        self,
+        settings: Mapping[str, Any],
+        named_topics: tuple[str, ...],
+        start_offsets: StartOffsets | None = None,
+    ) -> None:
+        self.start_offsets = start_offsets
         self.is_latest = settings["auto.offset.reset"] in ("latest", "largest", "end")
         self.is_fixed = False
         """Whether a session has prepared the listener's first start."""

@@ -128,9 +128,12 @@ class Delivery:
     async def _sort_out(self) -> list[Job]:
         """Finish the jobs that need no call, and return the others."""
         known, hopeless, others = [], [], []
+        starts = self._place.services.start_offsets
         for job in self._jobs:
             if self._place.unconfirmed and job.identity in self._place.unconfirmed:
                 del self._place.unconfirmed[job.identity]
+                known.append(job)
+            elif starts is not None and job.is_before(starts):
                 known.append(job)
             elif job.fault is not None or job.delivery_count >= self._limits.spent_count:
                 hopeless.append(job)

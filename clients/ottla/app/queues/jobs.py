@@ -17,6 +17,7 @@ from confluent_kafka import Message
 from ottla.app.codecs import UndecodableError
 from ottla.app.listener import is_topic_name
 from ottla.app.records import HeaderList, headers_of
+from ottla.app.start_offsets import StartOffsets
 
 _HEADER: Final = "ottla_retry"
 _Long = Annotated[int, msgspec.Meta(ge=-(2**63), le=2**63 - 1)]
@@ -84,6 +85,11 @@ class Job:
         """When the job starts, or is copied again because its time has not come."""
         held_until = self.progress.copied_timestamp_ms + 1000 * limits.hold_seconds
         return min(self.progress.due_timestamp_ms, held_until)
+
+    def is_before(self, starts: StartOffsets) -> bool:
+        """Whether an earlier test has written the record. Its copy may be newer."""
+        records = [self.delivered] if self.fault else [self.delivered, self.original]
+        return any(starts.is_earlier(one.topic(), one.partition(), one.offset()) for one in records)
 
     def shares_batch_with(self, other: Job) -> bool:
         mine, theirs = self.progress, other.progress

@@ -13,6 +13,7 @@ import traceback
 from collections.abc import Callable
 from typing import Protocol
 
+from ottla.app.destination import Destination
 from ottla.app.interfaces import Application, Runner, Services
 from ottla.app.serving.pauses import Pauses
 
@@ -73,9 +74,11 @@ class Hosted(Application, Protocol):
     """What a host needs of `App` beyond its public methods."""
 
     _background: dict[str, Callable[[Services], Runner]]
+    _destination: Destination
     _hosts: list[Host]
     _pauses: Pauses
 
+    def _check_stopped(self, action: str) -> None: ...
     def _enter(self, host: Host) -> None: ...
     async def _leave(self, host: Host) -> bool: ...
     def _loop(self) -> asyncio.AbstractEventLoop | None: ...

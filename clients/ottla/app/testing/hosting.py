@@ -23,7 +23,9 @@ from ottla.app.testing.journal import Journal
 from ottla.app.testing.portals import portals_to
 from ottla.app.testing.run import Run
 from ottla.app.testing.topics import Topics
+from ottla.client.settings import redirects
 from ottla.core.errors import OttlaError
+from ottla.testing.redirection import redirect_apps
 from ottla.tools.local.control import EXEMPT_CLIENT_ID
 
 if TYPE_CHECKING:
@@ -31,7 +33,6 @@ if TYPE_CHECKING:
 
 _STOP_SECONDS: Final = 5.0
 _LOOP_SECONDS_MAX: Final = 30.0
-_OF_A_CLUSTER: Final = ("bootstrap.", "metadata.broker.", "security.", "sasl.", "ssl.", "oauth_cb")
 
 
 class Hosting(contextlib.ContextDecorator):
@@ -46,6 +47,7 @@ class Hosting(contextlib.ContextDecorator):
     ) -> None:
         self._hosted = functools.partial(hosted, app, cluster, registry, real_delays)
         self._stack = contextlib.ExitStack()
+        self._earlier_tasks: set[asyncio.Task[Any]] = set()
 
     def __enter__(self) -> Run:
         return self._stack.enter_context(self._hosted())
@@ -56,6 +58,7 @@ class Hosting(contextlib.ContextDecorator):
 
     async def __aenter__(self) -> AsyncRun:
         block = self._hosted(running_loop())
+        self._earlier_tasks = asyncio.all_tasks()
         entering = asyncio.ensure_future(asyncio.to_thread(self._stack.enter_context, block))
         try:
             return AsyncRun(await asyncio.shield(entering))
@@ -66,6 +69,7 @@ class Hosting(contextlib.ContextDecorator):
 
     async def __aexit__(self, *_: object) -> None:
         __tracebackhide__ = True
+        redirects.leftovers.update(asyncio.all_tasks() - self._earlier_tasks)
         await asyncio.to_thread(self._stack.close)
 
 
@@ -78,10 +82,8 @@ def hosted(
     loop: asyncio.AbstractEventLoop | None = None,
 ) -> Iterator[Run]:
     """See `App.on`. It blocks, so `loop` must belong to another thread."""
-    # With a protocol in the settings, the app ignores the users that variables name.
-    access = {"security.protocol": "PLAINTEXT", **cluster.client_config}
     bootstrap, config, listeners = app.bootstrap, app.config, app.listeners
-    kept = {name: value for name, value in config.items() if not name.startswith(_OF_A_CLUSTER)}
+    kept = dict(config)
     if "group.protocol" not in kept and not any(one.queue for one in listeners):
         # The first listener of a group learns by a heartbeat that a second one wants to join.
         kept.setdefault("heartbeat.interval.ms", 100)
@@ -90,8 +92,11 @@ def hosted(
     with contextlib.ExitStack() as stack:
         loop = stack.enter_context(_taken_over(app)) or loop or _shared_loop()
         stack.enter_context(app._pauses.restoring())
-        app.connect(cluster.bootstrap, {**kept, **access})
+        app._check_stopped("change its cluster")
+        redirect = stack.enter_context(redirect_apps(cluster))
+        app._destination.hosted = redirect
         stack.callback(_restore, app, bootstrap, config)
+        app.connect(cluster.bootstrap, redirect.applied_to(kept))
         if not real_delays:
             app.listeners = [_without_waits(one) for one in listeners]
             stack.callback(setattr, app, "listeners", listeners)
@@ -101,7 +106,7 @@ def hosted(
         topics = stack.enter_context(contextlib.closing(Topics(cluster)))
         handlers = [each for one in listeners for each in one.handlers]
         topics.begin(name for one in handlers for name in (*one.topics, one.to) if name)
-        sender = Sender(Connection(EXEMPT_CLIENT_ID, cluster.bootstrap, access))
+        sender = Sender(Connection(EXEMPT_CLIENT_ID, cluster.bootstrap, redirect.applied_to({})))
         stack.callback(sender.close)
         host = TestHost(_STOP_SECONDS)
         run = Run(app, registry(), sender, topics, journal, loop, host)
@@ -118,7 +123,7 @@ def _taken_over(app: Hosted) -> Iterator[asyncio.AbstractEventLoop | None]:
     """If a web application runs the listeners already, stop them meanwhile and yield their loop."""
     loop = app._loop()
     is_tested = any(isinstance(host, TestHost) for host in app._hosts)
-    if loop is None or is_tested:  # `connect` refuses a second test
+    if loop is None or is_tested:  # `hosted` refuses a second test
         yield None
         return
     if loop is asyncio._get_running_loop() or not loop.is_running():
@@ -142,6 +147,7 @@ def _without_waits(listener: Listener) -> Listener:
 
 
 def _restore(app: Hosted, bootstrap: str | None, config: dict[str, object]) -> None:
+    app._destination.hosted = None
     with contextlib.suppress(OttlaError):  # the app did not stop, and `_running` reports that
         app.connect(bootstrap, config)
 
@@ -150,7 +156,9 @@ def _restore(app: Hosted, bootstrap: str | None, config: dict[str, object]) -> N
 def _shared_loop() -> asyncio.AbstractEventLoop:
     """One loop for all tests: the locks and connections of a module belong to their first loop."""
     loop = asyncio.new_event_loop()
-    threading.Thread(target=loop.run_forever, name="ottla-app", daemon=True).start()
+    thread = threading.Thread(target=loop.run_forever, name="ottla-app", daemon=True)
+    redirects.leftovers.add(thread)  # the tasks of handlers continue here after their test
+    thread.start()
     return loop
 
 

@@ -98,7 +98,7 @@ class Run:
     def next(
         self, topic: str, kind: object = None, *, timeout: float = TIMEOUT_SECONDS
     ) -> Record[Any]:
-        """The next committed record that was written to `topic` after the run began.
+        """The next committed record that was written to `topic` during this run and test.
 
         The value has the type `kind`. The default is the annotation of the listener that writes or
         reads the topic, else bytes. A tombstone has the value None.
@@ -159,6 +159,8 @@ class Run:
 
     def _next(self, topic: str, timeout: float) -> ConsumerRecord:
         __tracebackhide__ = True
+        self._check_running()
+        self._topics.skip_earlier_tests()
         deadline = time.monotonic() + timeout
         while True:
             self._check_running()

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from ottla.app.listener import Listener
 from ottla.app.queues.jobs import retry_topic
+from ottla.app.start_offsets import StartOffsets
 from ottla.client.admin import Admin
 from ottla.client.consumer import Consumer
 from ottla.client.consuming.fetcher import ConsumerRecord
@@ -33,6 +34,8 @@ class Topics:
     def __init__(self, cluster: Cluster) -> None:
         options = ClientOptions.make(_REQUEST_SECONDS_MAX, security=cluster.security)
         self._options = replace(options, client_id=EXEMPT_CLIENT_ID)
+        self._cluster = cluster
+        self._test_starts = StartOffsets(cluster.start_offsets).by_partition
         self._bootstrap = cluster.bootstrap
         self._admin = Admin(self._bootstrap, options=self._options)
         self._starts: dict[TopicPartition, int] = {}
@@ -49,6 +52,17 @@ class Topics:
             except ProtocolError as error:
                 if error.code is not ErrorCode.TOPIC_ALREADY_EXISTS:
                     raise
+
+    def skip_earlier_tests(self) -> None:
+        """A fixture can keep one run for several tests."""
+        starts = StartOffsets(self._cluster.start_offsets).by_partition
+        with self._lock:
+            for key, offset in starts.items() - self._test_starts.items():
+                if offset > self._starts.get(key, 0):
+                    self._starts[key] = offset
+                    if (consumer := self._consumers.pop(key[0], None)) is not None:
+                        consumer.close()
+            self._test_starts = starts
 
     def ends(self, is_wanted: Callable[[str], bool]) -> dict[TopicPartition, int]:
         """The high watermark of each partition of the wanted topics that has a leader."""

@@ -1,0 +1,103 @@
+"""Whether an app uses its regular cluster or that of a test, and with which registry."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import os
+import threading
+from collections.abc import Mapping
+from typing import Any, Final, Protocol
+
+from ottla.app.codecs.registry import URL_VARIABLE, SchemaRegistry
+from ottla.app.connection import Connection
+from ottla.app.errors import SendError
+from ottla.client.settings import redirects, target
+from ottla.client.settings.redirects import Redirect
+
+logger = logging.getLogger("ottla.app")
+
+_OF_A_REGISTRY: Final = ("basic.auth.", "bearer.auth.", "ssl.", "proxy")
+
+
+class _App(Protocol):
+    name: str
+    bootstrap: str | None
+    config: dict[str, Any]
+
+
+class Destination:
+    """Creates the connections and the registries of one app."""
+
+    def __init__(self, app: _App, registry: str | Mapping[str, Any] | None) -> None:
+        self.followed = redirects.current()
+        """An app that runs keeps it beyond the end of its block."""
+        self.hosted: Redirect | None = None
+        """Of the app's own `on`, which also replaces an address in the code."""
+        self.is_after_test = False
+        """Whether a test has ended, and the app has not connected to its regular cluster since."""
+        self._app = app
+        self._registry = {"url": registry} if isinstance(registry, str) else dict(registry or {})
+
+    @property
+    def is_explicit(self) -> bool:
+        """Whether the code or the command line names the cluster."""
+        return bool(self._address or target.typed.keys() & {"bootstrap", "cluster"})
+
+    @property
+    def redirect(self) -> Redirect | None:
+        """None: the app uses its regular cluster."""
+        return self.hosted or (None if self.is_explicit else self.followed)
+
+    def connection(self) -> Connection:
+        return self._connection_to(self.redirect)
+
+    def registry(self) -> SchemaRegistry:
+        """A new one, which remembers no ids."""
+        redirect, settings = self.redirect, self._registry
+        if redirect is not None and not settings.get("url"):
+            settings = {k: one for k, one in settings.items() if not k.startswith(_OF_A_REGISTRY)}
+        return SchemaRegistry(
+            settings,
+            lambda: self._connection_to(redirect).common(),
+            lambda: "" if redirect else self._registry_variable(),
+        )
+
+    def check_caller(self) -> None:
+        """SendError: what a test has left behind would write to the regular cluster."""
+        if not (self.is_after_test or redirects.leftovers) or self.redirect or self.is_explicit:
+            return
+        task = asyncio.current_task() if asyncio._get_running_loop() else None
+        is_left = threading.current_thread() in redirects.leftovers or task in redirects.leftovers
+        is_at_exit = self.is_after_test and not threading.main_thread().is_alive()
+        if is_left or is_at_exit:
+            raise SendError(
+                f"the app {self._app.name!r} refuses to use its regular cluster for a thread, task "
+                "or exit handler that has outlived a test; finish that work inside the test, or "
+                "pass bootstrap= to App"
+            )
+
+    def on_connected(self, connection: Connection) -> None:
+        if self.is_after_test and not (self.redirect or self.is_explicit):
+            self.is_after_test = False
+            logger.warning(
+                "a test has ended, so %s uses its regular cluster at %s",
+                self._app.name,
+                connection.bootstrap,
+            )
+
+    @property
+    def _address(self) -> str | None:
+        return self._app.bootstrap or self._app.config.get("bootstrap.servers")
+
+    def _connection_to(self, redirect: Redirect | None) -> Connection:
+        app = self._app
+        if redirect is None:
+            return Connection(app.name, app.bootstrap, app.config)
+        return Connection(app.name, redirect.bootstrap, redirect.applied_to(app.config))
+
+    def _registry_variable(self) -> str:
+        test = redirects.current()
+        names_test_cluster = test is not None and test.bootstrap == self._address
+        variables = os.environ if names_test_cluster else redirects.regular_variables()
+        return variables.get(URL_VARIABLE, "")

@@ -1,0 +1,106 @@
+"""The test clusters that replace the regular cluster of this process. The latest one applies.
+
+`ottla.testing.redirection` adds them, and apps follow them. The state is here so that neither
+package has to import the other.
+"""
+
+from __future__ import annotations
+
+import os
+import threading
+import weakref
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import ExitStack
+from dataclasses import dataclass
+from typing import Any, Final, Protocol
+
+_OF_A_CLUSTER: Final = ("bootstrap.", "metadata.broker.", "security.", "sasl.", "ssl.", "oauth_cb")
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class Redirect:
+    """One block of a test."""
+
+    bootstrap: str
+    access: Mapping[str, str]
+    """The address and the identity, as settings of librdkafka."""
+    variables: Mapping[str, str | None]
+    """The same for child processes. None removes a variable."""
+    start_offsets: Callable[[], Mapping[str, Sequence[int]]]
+    """Returns `Cluster.start_offsets`. It may block."""
+
+    def applied_to(self, config: Mapping[str, Any]) -> dict[str, Any]:
+        """An app's settings of librdkafka, with the address and the identity replaced."""
+        kept = {name: one for name, one in config.items() if not name.startswith(_OF_A_CLUSTER)}
+        # With a protocol in the settings, the app ignores the users that variables name.
+        return {**kept, "security.protocol": "PLAINTEXT", **self.access}
+
+
+class Follower(Protocol):
+    def _follow_redirect(self) -> None:
+        """Use `current()` from now on. Any thread may call this, and it may block."""
+
+
+leftovers: Final[weakref.WeakSet[object]] = weakref.WeakSet()
+"""The threads and tasks that began during a redirect, and have outlived it."""
+_lock: Final = threading.Lock()
+_active: Final[list[Redirect | None]] = []
+"""None suspends the earlier ones."""
+_regular: Final[dict[str, str | None]] = {}
+"""The variables when no redirect applied."""
+_followers: Final[weakref.WeakValueDictionary[int, Follower]] = weakref.WeakValueDictionary()
+
+
+def current() -> Redirect | None:
+    return next(reversed(_active), None)
+
+
+def regular_variables() -> dict[str, str]:
+    """The environment without the changes of redirects, for apps with an address of their own."""
+    found: dict[str, str | None] = dict(os.environ)
+    if (redirect := current()) is not None:
+        for name, value in redirect.variables.items():
+            if found.get(name) == value:
+                found[name] = _regular.get(name)
+    return {name: value for name, value in found.items() if value is not None}
+
+
+def watch(follower: Follower) -> None:
+    _followers[id(follower)] = follower
+
+
+def add(redirect: Redirect | None) -> None:
+    """Call `remove` later, also if a follower raises an error here."""
+    _change(lambda: _active.append(redirect))
+
+
+def remove(redirect: Redirect | None) -> None:
+    """Blocks on different threads can end in any order."""
+    _change(lambda: _active.pop(-1 - _active[::-1].index(redirect)))
+
+
+def _change(edit: Callable[[], object]) -> None:
+    with _lock:
+        before = current()
+        edit()
+        if (after := current()) is before:
+            return
+        if after is not None and before is None:
+            _regular.update({name: os.environ.get(name) for name in after.variables})
+        _set_variables(_regular if after is None else after.variables)
+    _notify()
+
+
+def _set_variables(variables: Mapping[str, str | None]) -> None:
+    for name, value in variables.items():
+        if value is None:
+            os.environ.pop(name, None)
+        else:
+            os.environ[name] = value
+
+
+def _notify() -> None:
+    with ExitStack() as calls:  # one follower's error must not leave the others behind
+        for reference in _followers.valuerefs():
+            if (follower := reference()) is not None:
+                calls.callback(follower._follow_redirect)

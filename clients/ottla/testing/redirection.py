@@ -1,0 +1,65 @@
+"""Keeps the apps and the child processes of a test away from the developer's own cluster."""
+
+from __future__ import annotations
+
+import os
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from typing import TYPE_CHECKING, Final
+
+from ottla.client.settings import redirects
+from ottla.client.settings.cluster_settings import CLIENT_FILE, KEYS, read_client_file
+from ottla.client.settings.redirects import Redirect
+from ottla.core.errors import OttlaError
+
+if TYPE_CHECKING:
+    from ottla.testing.cluster import Cluster
+
+_REGISTRY: Final = "OTTLA_SCHEMA_REGISTRY"
+
+
+@contextmanager
+def redirect_apps(cluster: Cluster) -> Iterator[Redirect]:
+    """During the block, each `App` without an address in its code uses `cluster`, on any thread.
+
+    Child processes inherit the cluster through `OTTLA_BOOTSTRAP` and its sibling variables. Blocks
+    can be nested, and the innermost applies. OttlaError: an app runs elsewhere, and cannot move.
+    """
+    redirect = Redirect(
+        bootstrap=cluster.bootstrap,
+        access=cluster.client_config,
+        variables=_variables(cluster),
+        start_offsets=lambda: cluster.start_offsets,
+    )
+    threads = set(threading.enumerate())
+    try:
+        redirects.add(redirect)
+        yield redirect
+    finally:
+        redirects.leftovers.update(set(threading.enumerate()) - threads)
+        redirects.remove(redirect)
+
+
+@contextmanager
+def suspend_redirection() -> Iterator[None]:
+    """Undo the enclosing `redirect_apps` meanwhile, for a test that chooses its cluster itself."""
+    try:
+        redirects.add(None)
+        yield
+    finally:
+        redirects.remove(None)
+
+
+def _variables(cluster: Cluster) -> dict[str, str | None]:
+    login = read_client_file(cluster.directory.absolute() / CLIENT_FILE)
+    settings = {**login, "bootstrap": cluster.bootstrap}
+    variables = {
+        f"OTTLA_{key.upper()}": str(settings[key]) if key in settings else None for key in KEYS
+    }
+    variables[_REGISTRY] = None
+    # A program may require the variable. But only without it does an app log in to the registry.
+    if _REGISTRY in os.environ and not login:
+        with suppress(OttlaError):
+            variables[_REGISTRY] = cluster.schema_registry_url
+    return variables
