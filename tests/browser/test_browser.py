@@ -421,7 +421,7 @@ def test_the_overview_reports_a_killed_broker_without_a_reload(page, expect, clu
             raise
     page.goto("/console/")
     health = page.locator("#health")
-    expect(health).to_contain_text("All is well")
+    expect(health).to_contain_text("Every broker responds")
     cluster.kill(2)
     expect(health).to_contain_text(re.compile("Broker 2 .* does not answer.*not in sync", re.S))
     expect(page.locator("#figures")).to_contain_text("2 of 3")
@@ -429,7 +429,7 @@ def test_the_overview_reports_a_killed_broker_without_a_reload(page, expect, clu
     for name, (url, _) in PICTURES.items():
         assert page.request.get("/console" + url).status == 200, name
     cluster.start(2)
-    expect(health).to_contain_text("All is well")
+    expect(health).to_contain_text("Every broker responds")
 
 
 def test_a_page_says_when_its_own_broker_is_gone(page, expect, cluster):

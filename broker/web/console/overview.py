@@ -1,4 +1,4 @@
-"""The overview: what `ottla doctor` would say, live plots, and the groups that lag most."""
+"""The overview: what `ottla doctor` would say, dead letters, live plots, and lagging groups."""
 
 from __future__ import annotations
 
@@ -11,12 +11,15 @@ from typing import Final
 from broker.http.site.messages import DescribeHealth, DescribeLags
 from broker.http.site.samples import Sample
 from broker.web.console.page import Page, PageRequest, View
+from broker.web.console.waiting_letters import WaitingLetters
 from ottla.core.text.units import bytes_text
 
 WIDTH: Final = 300
 HEIGHT: Final = 100
 SECONDS_MIN: Final = 20.0
 LAGGING_MAX: Final = 10
+LETTER_TOPICS_MAX: Final = 5
+_LETTERS: Final = WaitingLetters()
 
 # The lines of a plot, as SVG paths in a box of WIDTH × HEIGHT. Pure.
 
@@ -75,10 +78,17 @@ def show(request: PageRequest) -> View:
     internal = [one for one in topics if one.internal]
     totals = ((group_id, sum(topics.values())) for group_id, topics in lags.by_group.items())
     lagging = heapq.nlargest(LAGGING_MAX, totals, key=lambda one: one[1])
+    is_silent = any(one.state == "silent" for one in health.brokers)
+    lacks_coordinator = any(one.offline for one in internal)
+    counts = _LETTERS.count(user, topics, can_read=not (is_silent or lacks_coordinator))
+    waiting = sorted((one for one in counts if one.letters), key=lambda one: -one.letters)
     return View(
         "overview.html",
         {
             "health": health,
+            "letters": waiting[:LETTER_TOPICS_MAX],
+            "more_letter_topics": len(waiting[LETTER_TOPICS_MAX:]),
+            "uncounted_topics": sum(one.has_more and not one.letters for one in counts),
             "live_brokers": sum(one.state != "fenced" for one in health.brokers),
             "topics": len(topics) - len(internal),
             "internal_topics": len(internal),

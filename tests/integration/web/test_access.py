@@ -189,6 +189,22 @@ def test_the_console_shows_and_changes_only_what_the_user_may(secure):
             assert thief.get("/console/").status_code == 303
 
 
+def test_the_overview_shows_only_dead_letters_that_the_user_may_read(secure):
+    with Admin(secure.bootstrap, security=secure.security) as admin, as_admin(secure) as writer:
+        admin.set_password("clerk", "p")
+        for topic, right in (("listed.dlt", Operation.DESCRIBE), ("read.dlt", Operation.READ)):
+            admin.create_acls([allow("clerk", right, topic)])
+            admin.create_topic(topic, 1)
+            url = f"/v1/topics/{topic}/records"
+            wait_until(lambda url=url: writer.post(url, content=b"x").is_success)
+    with web.client(secure) as http:
+        log_in(http, "clerk", "p")
+        wait_until(lambda: "1 in read.dlt (you lack" in text_of(http.get("/console/")))
+        page = http.get("/console/").text
+    assert "listed.dlt" not in page
+    assert "not counted" not in page
+
+
 def test_a_login_leads_only_to_the_console(secure):
     with web.client(secure) as http:
         cookie = log_in(http, "reader", "pass:wörd").headers["set-cookie"].lower()

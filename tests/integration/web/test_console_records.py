@@ -9,7 +9,7 @@ import re
 import pytest
 
 from broker.web.console.exporting import csv_rows
-from ottla.client import ClientOptions, Producer, TransactionalProducer
+from ottla.client import Admin, ClientOptions, Producer, TransactionalProducer
 from ottla.dead_letters import retry
 from ottla.record.json_format import parse_record
 from ottla.testing import Cluster
@@ -176,6 +176,22 @@ def test_a_copy_keeps_the_bytes_that_are_not_edited(cluster, http):
     assert exported(http, url, partition=1) == [*originals, *originals, edited]
 
 
+def test_the_overview_counts_neither_markers_nor_aborted_or_deleted_letters(cluster, http):
+    with Admin(cluster.bootstrap) as admin:
+        admin.create_topic("counted.dlt", 2)
+        with TransactionalProducer(cluster.bootstrap, transactional_id="counted") as producer:
+            producer.init_transactions()
+            for end in (producer.commit, producer.abort):
+                producer.begin()
+                producer.send("counted.dlt", b"x", partition=1)
+                producer.flush()
+                end()
+        wait_until(lambda: "1 in counted.dlt" in text_of(http.get("/console/?partition=0")))
+        assert "All is well" not in http.get("/console/").text
+        admin.delete_records({("counted.dlt", 1): 1})
+        wait_until(lambda: "counted.dlt" not in http.get("/console/").text)
+
+
 def test_a_retry_sends_only_the_matching_or_chosen_letters_and_each_once(cluster, http, tmp_path):
     topic = dead_letters(cluster, "address", "gateway", "address", "gateway", "address")
     url = f"/console/dead-letters/{topic}.dlt"
@@ -186,6 +202,9 @@ def test_a_retry_sends_only_the_matching_or_chosen_letters_and_each_once(cluster
 
     def wait_for(waiting):
         wait_until(lambda: places(http.get(url)) == [(0, n) for n in reversed(waiting)])
+        counts = [str(len(waiting))] if waiting else []
+        pattern = rf'(\S+) in <a href="{url}"'
+        wait_until(lambda: re.findall(f"<li>{pattern}", http.get("/console/").text) == counts)
 
     for _ in range(2):
         send(link_of(http.get(f"{url}?text=gateway"), "Retry matching"))

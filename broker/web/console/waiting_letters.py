@@ -1,0 +1,127 @@
+"""Counts the dead letters that wait for a retry, for the overview.
+
+Letters are counted by reading, because transaction markers and aborted records have offsets too.
+The overview refreshes itself, so each request counts only for a short time, and the next continues.
+"""
+
+from __future__ import annotations
+
+import math
+import threading
+import time
+from collections.abc import Hashable, Iterator, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from broker.http.site.messages import TopicRow
+from broker.http.site.problems import EXPECTED
+from broker.web.console.dead_letters import COUNTED_MAX
+from broker.web.records.reading import Reader
+from broker.web.user_request import UserRequest
+from ottla.core.security.acls import Operation, ResourceType
+from ottla.dead_letters.headers import retry_group, source_topic
+from ottla.dead_letters.progress import Progress
+from ottla.dead_letters.reader import read_progress
+from ottla.tools.search import Scan
+
+REQUEST_SECONDS: Final = 0.15
+"""After this time, a request begins no further topic."""
+TOPIC_SECONDS: Final = 1.0
+"""How long the partitions of one topic are searched for a first letter."""
+KEPT_SECONDS: Final = 30.0
+"""A topic in which no letter was found is read again after this time, or when it changes."""
+USERS_MAX: Final = 64
+
+
+@dataclass(frozen=True, slots=True)
+class Count:
+    topic: str
+    letters: int = 0
+    has_more: bool = True
+    """Whether a part of the topic was not read."""
+    sees_retries: bool = True
+    """False: the user may not know which of the letters are retried."""
+    offsets: int | None = None
+    """The size of the topic at that time."""
+    counted_at: float = -math.inf
+
+
+class WaitingLetters:
+    """Any thread may use it. Each user has counts of their own, since rights shape them."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._by_user: dict[Hashable, dict[str, Count]] = {}
+
+    def count(
+        self, user: UserRequest, topics: Sequence[TopicRow], *, can_read: bool
+    ) -> list[Count]:
+        """The readable dead letter topics that are not empty.
+
+        Without `can_read`, earlier counts remain: a page must not wait for a silent broker.
+        """
+        rows = {one.name: one for one in topics if source_topic(one.name)}
+        if not rows:
+            return []
+        key = user.principal, user.groups
+        known = self._by_user.get(key, {})
+        names = user.permitted(Operation.READ, ResourceType.TOPIC, [*rows])
+        counts = {name: known.get(name) or Count(name) for name in names}
+        if can_read:
+            _update(counts, user, [rows[name] for name in names if not rows[name].offline])
+        with self._lock:
+            self._by_user.pop(key, None)
+            self._by_user[key] = counts
+            if len(self._by_user) > USERS_MAX:
+                del self._by_user[next(iter(self._by_user))]
+        return [one for one in counts.values() if one.offsets != 0]
+
+
+def _update(counts: dict[str, Count], user: UserRequest, topics: list[TopicRow]) -> None:
+    sizes = user.logs({one.name: range(one.partitions) for one in topics}, details=False).records
+    began_at = time.monotonic()
+    due = []
+    for name, offsets in sizes.items():
+        known = counts[name]
+        if not offsets:
+            counts[name] = Count(name, offsets=0)
+        elif offsets != known.offsets and not known.letters:
+            counts[name] = Count(name)
+            due.append(name)
+        elif known.letters or began_at > known.counted_at + KEPT_SECONDS:
+            due.append(name)
+    for name in sorted(due, key=lambda name: counts[name].counted_at):
+        sees_retries = user.may_see(ResourceType.GROUP, retry_group(name))
+        try:
+            letters, has_more = _read(user, name, sees_retries=sees_retries)
+        except EXPECTED:
+            letters, has_more = 0, True
+        counts[name] = Count(name, letters, has_more, sees_retries, sizes[name], time.monotonic())
+        if time.monotonic() > began_at + REQUEST_SECONDS:
+            break
+
+
+def _read(user: UserRequest, topic: str, *, sees_retries: bool) -> tuple[int, bool]:
+    """The number of waiting letters, and whether there may be more."""
+    reader = Reader(user, topic)
+    retried = read_progress(user.cluster, topic) if sees_retries else {}
+    ranges = reader.ranges(range(len(reader.partitions)))
+    letters, began_at = 0, time.monotonic()
+    for index, offsets in ranges.items():
+        for part in _not_retried(offsets, retried.get((topic, index), Progress())):
+            seconds_max = REQUEST_SECONDS if letters else TOPIC_SECONDS
+            if letters >= COUNTED_MAX or time.monotonic() > began_at + seconds_max:
+                return letters, True
+            scan = Scan(reader, {index: part})
+            letters += len(scan.step(COUNTED_MAX - letters))
+            if not scan.is_done:
+                return letters, True
+    return letters, False
+
+
+def _not_retried(offsets: range, progress: Progress) -> Iterator[range]:
+    start = max(offsets.start, progress.offset)
+    for done in (*progress.ahead, range(offsets.stop, offsets.stop)):
+        if part := range(start, min(done.start, offsets.stop)):
+            yield part
+        start = max(start, done.stop)
