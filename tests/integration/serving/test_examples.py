@@ -22,5 +22,5 @@ def test_the_tests_of_the_manual_pass(tmp_path):
     python = project(tmp_path)
     # --doctest-modules imports the other files too.
     output = python("pytest", "-v", "-o", "ottla_brokers=1", "--doctest-modules")
-    assert len(re.findall(r"test_billing\w*\.py::\w+ PASSED", output)) == 4
+    assert len(re.findall(r"test_billing\w*\.py::\w+ PASSED", output)) == 5
     assert "SKIPPED" not in output

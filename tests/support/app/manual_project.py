@@ -32,7 +32,7 @@ async def types_are_kept(cluster: Cluster, order: Order) -> None:
 
 def project(folder):
     """Write the files. Return a function that runs a module there and returns its output."""
-    for name in (MANUAL.name, "application-running.md", "testing.md"):
+    for name in (MANUAL.name, "application-running.md", "testing-applications.md"):
         write_files(MANUAL.with_name(name), folder)
     (folder / "kept_types.py").write_text(TYPES)
     (folder / "pyrightconfig.json").write_text('{"typeCheckingMode": "strict"}')
