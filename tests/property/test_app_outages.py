@@ -94,19 +94,20 @@ class SimulatedListener:
         else:
             self.triage.on_failure(run, error, self.now)
 
-    def assert_complete_and_in_order(self):
+    def assert_complete_and_in_order(self, given_up=()):
         assert sorted(self.finished) == list(range(len(self.keys)))
         by_key = defaultdict(list)
         for n in self.finished:
             is_serial = self.listener.order == "partition"
             by_key[self.keys[n] % self.partitions if is_serial else self.keys[n]].append(n)
         assert all(numbers == sorted(numbers) for numbers in by_key.values())
-        assert sorted(self.dead) == sorted(self.poison)
+        assert sorted(self.dead) == sorted({*self.poison, *given_up})
         assert self.admission.problem() is None
 
 
 @pytest.mark.parametrize("first_seed", [0, 40])
-def test_an_outage_makes_few_calls_and_only_poison_becomes_a_dead_letter(first_seed):
+def test_an_outage_makes_few_calls_and_keeps_its_backlog(first_seed):
+    """In knative-extensions/eventing-kafka-broker#2239, an open breaker drained the backlog."""
     for seed in range(first_seed, first_seed + 40):
         pick = random.Random(seed).choice
         keys = pick([1, 2, 6, 50])
@@ -128,12 +129,13 @@ def test_an_outage_makes_few_calls_and_only_poison_becomes_a_dead_letter(first_s
             simulated.add([0], poison=KeyError)
         simulated.add(n % keys for n in range(100))
         simulated.run(150)
-        assert not simulated.dead, seed
+        given_up = list(simulated.dead)
+        assert len(given_up) <= (0 if simulated.error is ConnectionError else 4), seed
         assert len(simulated.calls) < 150, seed
         assert simulated.error.__name__ in simulated.admission.problem(), seed
         simulated.is_down = False
         simulated.run(100)
-        simulated.assert_complete_and_in_order()
+        simulated.assert_complete_and_in_order(given_up)
 
 
 def run_mix(seed):
@@ -190,7 +192,7 @@ def test_a_busy_second_handler_neither_hides_an_outage_nor_prevents_its_end(erro
     assert len(simulated.finished) > 40
     simulated.is_down = False
     simulated.run(40)
-    simulated.assert_complete_and_in_order()
+    simulated.assert_complete_and_in_order([0, 2] if error is RuntimeError else [])
     assert simulated.finished[-1] == 599
 
 
@@ -259,10 +261,10 @@ def test_a_record_that_cannot_connect_while_others_succeed_becomes_a_dead_letter
 
 
 def test_the_first_record_of_an_outage_waits_for_the_next_fetch():
-    simulated = SimulatedListener(retry=[])
-    simulated.is_down = True
-    simulated.add([0])
+    simulated = SimulatedListener(retry=[], error=ConnectionError)
+    simulated.add([0], poison=RuntimeError)
     simulated.run(0.1)
+    simulated.is_down = True
     simulated.add(range(20))
     simulated.run(5)
     assert not simulated.dead
@@ -299,7 +301,7 @@ def test_the_success_of_an_earlier_call_does_not_end_an_outage():
     simulated.end(slow, None)
     simulated.run(1)
     assert simulated.admission.problem()
-    assert not simulated.dead
+    assert sorted(simulated.dead) == [1, 2]
 
 
 def test_resume_releases_records_that_are_all_poison_but_not_after_a_pause():
@@ -310,7 +312,7 @@ def test_resume_releases_records_that_are_all_poison_but_not_after_a_pause():
     assert simulated.admission.problem() is None
     simulated.admission.resume()
     simulated.run(30)
-    assert not simulated.dead
+    assert sorted(simulated.dead) == [0, 1]
     assert "app.resume()" in simulated.admission.problem()
     simulated.admission.resume()
     simulated.run(3)
@@ -325,7 +327,7 @@ def test_an_outage_ends_with_its_partitions_and_leaves_their_records():
     simulated.scheduler.revoke(simulated.scheduler.partitions)
     simulated.triage.on_revoked(simulated.now)
     simulated.run(1)
-    assert (simulated.admission.problem(), simulated.dead) == (None, [])
+    assert (simulated.admission.problem(), simulated.dead) == (None, [0, 1])
 
 
 def test_without_pause_on_outage_every_record_uses_up_its_attempts():
@@ -366,25 +368,69 @@ def test_bad_records_that_block_every_key_do_not_wait_for_a_person(options):
     simulated = SimulatedListener(retry=[1], **options)
     simulated.add([0, 1], poison=RuntimeError)
     simulated.add([0, 1] * 5)
-    simulated.run(290)
+    simulated.run(0.7)
     assert not simulated.finished
-    simulated.run(50)
+    simulated.run(4)
     simulated.assert_complete_and_in_order()
+
+
+@pytest.mark.parametrize("options", [{}, {"workers": 4}, {"batch": 5}])
+@pytest.mark.parametrize("retry", [[], [1], [1, 10, 60]])
+@pytest.mark.parametrize(("bad", "key"), [(2, 0), (3, 0), (3, 2), (20, 0), (20, 14), (20, 19)])
+def test_a_good_record_waits_about_as_long_as_the_retries_before_it(bad, key, retry, options):
+    """In pipeshub-ai/pipeshub-ai#3037, failures that never counted blocked a partition."""
+    simulated = SimulatedListener(retry=retry, **options)
+    simulated.add(range(bad), poison=RuntimeError)
+    simulated.add([key])
+    simulated.run(1.5 * sum(retry) + 10)
+    assert bad in simulated.finished
+    for number in simulated.dead:
+        times = [at for at, numbers in simulated.calls if numbers == [number]]
+        assert len(times) > len(retry)
+        assert times[-1] - times[0] >= sum(retry)
+
+
+def test_a_second_bad_record_of_a_key_makes_way_too():
+    simulated = SimulatedListener(retry=[1])
+    simulated.add([0, 1, 0], poison=RuntimeError)
+    simulated.add([0])
+    simulated.run(30)
+    simulated.assert_complete_and_in_order()
+
+
+def test_two_bad_records_on_a_quiet_topic_end_their_own_pause():
+    simulated = SimulatedListener()
+    for _ in range(2):
+        simulated.add([0, 1], poison=RuntimeError)
+        simulated.run(60)
+        assert simulated.admission.problem()
+        simulated.run(25)
+        simulated.assert_complete_and_in_order()
+        simulated.run(300)
+
+
+def test_an_outage_does_not_cost_each_record_of_a_quiet_topic():
+    simulated = SimulatedListener(retry=[1])
+    simulated.is_down = True
+    for key in range(30):
+        simulated.add([key])
+        simulated.run(20)
+    assert simulated.dead == [0, 1]
 
 
 @pytest.mark.parametrize(
     ("options", "keys", "dead"),
     [
-        ({}, [0, 1] * 9, 3),
-        ({}, [0, 1], 0),
-        ({}, [*range(200)] * 2, 0),
+        ({}, [0, 1] * 9, 6),
+        ({}, [0, 1, 2], 2),
+        ({}, [*range(200)] * 2, 2),
         ({"error": ConnectionError}, [0, 1] * 9, 0),
         ({"outage_on": RuntimeError}, [0, 1] * 9, 0),
         ({"retry": [1, ...]}, [0, 1] * 9, 0),
         ({"retry": [3_600]}, [0, 1] * 9, 0),
     ],
 )
-def test_a_long_outage_gives_up_a_record_only_to_reach_a_new_probe(options, keys, dead):
+def test_a_long_outage_gives_up_its_first_records_and_a_few_that_block_probes(options, keys, dead):
     simulated = SimulatedListener(**options)
     simulated.is_down = True
     simulated.add(keys)

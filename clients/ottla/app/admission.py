@@ -10,7 +10,7 @@ from typing import Final
 from ottla.app.causes import Cause, cause_of, is_final, retry_delay
 from ottla.app.errors import reason
 from ottla.app.listener import Listener
-from ottla.app.observer import Observer
+from ottla.app.observer import Observer, PauseObserver
 from ottla.app.outages import Breaker, Case
 from ottla.app.retries import Endless
 from ottla.app.telemetry import Metrics
@@ -40,6 +40,13 @@ class Admission:
         self.interrupt: Callable[[], None] = lambda: None
         """Ends the runs in progress after their current call. The workers set it."""
         self._listener = listener
+        self._observers = observers
+        self._shadows = {
+            handler: Breaker()
+            for handler, one in enumerate(listener.handlers)
+            if one.warns_of_outage
+        }
+        """In a test, the breakers that production would have. They pause nothing."""
         retry = listener.retry
         self._retry_seconds = math.inf if isinstance(retry, Endless) else sum(retry)
         self._metrics = [one for one in observers if isinstance(one, Metrics)]
@@ -89,7 +96,7 @@ class Admission:
 
     def on_end(self, succeeded: Container[int], started_at: float, now: float) -> None:
         """The calls have ended in any way, and these handlers have had a success."""
-        for handler, breaker in enumerate(self.breakers):
+        for handler, breaker in (*enumerate(self.breakers), *self._shadows.items()):
             breaker.on_end(started_at, now, is_success=handler in succeeded)
 
     def on_failure(
@@ -115,11 +122,27 @@ class Admission:
             self._last_errors[handler] = f"{type(error).__name__}: {reason(error)}"
             is_outage = cause is Cause.OUTAGE
             if not breaker.on_failure(case, key, started_at, now, is_outage_error=is_outage):
-                is_spent = blocks_others and now - case.first_failed_at > self._retry_seconds
-                return None if is_spent and breaker.give_up_one(now) else math.inf
+                if not self.is_overdue(handler, case, now, blocks_others=blocks_others):
+                    return math.inf
+                breaker.on_overdue(started_at, now)
+                if case.failures <= len(options.retry):
+                    return math.inf
+                if blocks_others:
+                    breaker.on_unblocked(case, now)
+                return None
+        if handler in self._shadows and not case.counted:
+            self._warn_of_pause(handler, key, error, started_at, now)
         case.counted += 1
         delay = retry_delay(options, error, case.counted)
         return breaker if delay is None and cause is not Cause.RECORD else delay
+
+    def is_overdue(
+        self, handler: int, case: Case | None, now: float, *, blocks_others: bool
+    ) -> bool:
+        """Whether a record is expendable in an outage, and the time of its retries has passed."""
+        breaker = self.breakers[handler]
+        since = breaker.expendable_since(case, blocks_others=blocks_others)
+        return breaker.is_open and now >= since + self._retry_seconds
 
     def end_outages(self, now: float, unused_seconds: float = -math.inf) -> None:
         """End all outages, or those whose probe has found no record for this long."""
@@ -147,6 +170,18 @@ class Admission:
                 logger.info("%s continues after an outage", self._listener.handlers[handler].name)
             else:
                 logger.error("listener %s: %s", self._listener.name, self._describe(handler))
+
+    def _warn_of_pause(
+        self, handler: int, key: Hashable, error: BaseException, started_at: float, now: float
+    ) -> None:
+        options, shadow = self._listener.handlers[handler], self._shadows[handler]
+        if (cause := cause_of(error, options.outage_on)) is not Cause.RECORD:
+            shadow.on_failure(Case(), key, started_at, now, is_outage_error=cause is Cause.OUTAGE)
+        if shadow.is_open:
+            del self._shadows[handler]
+            for observer in self._observers:
+                if isinstance(observer, PauseObserver):
+                    observer.would_pause(options, error)
 
     def _describe(self, handler: int) -> str:
         return (

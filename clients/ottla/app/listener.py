@@ -54,6 +54,8 @@ class Listener:
     """The app, and the routers down to the one that has declared the listener."""
     others: tuple[Listener, ...] = ()
     """Further handlers of the same topics. Each record goes to one handler."""
+    warns_of_outage: bool = False
+    """A test has switched `pause_on_outage` off."""
 
     def __post_init__(self) -> None:
         if (fault := self._fault()) is not None:

@@ -28,6 +28,13 @@ class Observer:
         """The cluster acknowledged answers, or records of `App.send`."""
 
 
+class PauseObserver(Observer):
+    """The observer of a test."""
+
+    def would_pause(self, handler: Listener, error: BaseException) -> None:
+        """Outside the test, this error would have begun an outage."""
+
+
 class Tracer(Protocol):
     """Surrounds single calls. A tracer costs time for each record, unlike an observer."""
 

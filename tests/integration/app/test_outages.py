@@ -21,7 +21,7 @@ def gauge(scene, name):
     return REGISTRY.get_sample_value(f"ottla_app_{name}", {"app": scene.name, "listener": "handle"})
 
 
-async def an_outage_makes_no_dead_letter(scene, keys=20, error=RuntimeError, **options):
+async def an_outage_keeps_its_backlog(scene, keys=20, error=RuntimeError, **options):
     scene.fill((str(n % keys), n) for n in range(100))
     app, calls, seen, is_down = scene.app(), [], [], True
 
@@ -41,13 +41,36 @@ async def an_outage_makes_no_dead_letter(scene, keys=20, error=RuntimeError, **o
         assert gauge(scene, "outage") == 1
         assert len(calls) < 50
         is_down = False
-        await async_wait_until(lambda: len(seen) == 99, lambda: str(calls), pause_seconds=0.05)
-        await async_wait_until(lambda: dead_letters(scene) and app.healthy(), pause_seconds=0.05)
+        await async_wait_until(
+            lambda: len(seen) + dead_letters(scene) == 100, lambda: str(calls), pause_seconds=0.05
+        )
+        await async_wait_until(app.healthy, pause_seconds=0.05)
         assert gauge(scene, "outage") == 0
-    assert scene.numbers(scene.dlt) == [50]
+    dead = scene.numbers(scene.dlt)
+    assert 50 in dead
+    assert len(dead) <= (1 if error is ConnectionError else 3)  # and the two that began it
     if not options.get("queue"):
-        expected = [n for n in range(100) if n != 50]
+        expected = [n for n in range(100) if n not in dead]
         assert sorted(seen, key=lambda n: n % keys) == sorted(expected, key=lambda n: n % keys)
+
+
+async def two_bad_records_use_up_their_retries(scene, **options):
+    scene.fill([("ann", 0), ("bob", 1)])
+    app, seen = scene.app(), []
+
+    class UnknownProduct(Exception):
+        pass
+
+    @app.listener(scene.name, retry=[0.2], workers=2, **options)
+    def handle(value):
+        if int(value[0] if "batch" in options else value) < 2:
+            raise UnknownProduct
+        seen.append(value)
+
+    async with app:
+        await async_wait_until(lambda: dead_letters(scene) == 2, pause_seconds=0.05)
+        await app.send(scene.name, 2, key="ann")
+        await async_wait_until(lambda: seen and app.healthy(), pause_seconds=0.05)
 
 
 def dead_letters(scene):
@@ -127,7 +150,9 @@ async def ignored_records_do_not_end_an_outage(scene, **options):
     for n in range(20):
         await app.send(scene.name, n, key=n, headers={"type": "known" if n % 2 else "other"})
 
-    @app.listener(scene.name, when={"type": "known"}, ignore_unknown=True, retry=[1], **options)
+    @app.listener(
+        scene.name, when={"type": "known"}, ignore_unknown=True, retry=[1, ...], **options
+    )
     async def handle(n: int):
         assert not is_down
         seen.append(n)
@@ -188,12 +213,16 @@ STORIES = {
         f"mix-{kind}": partial(a_mix_of_bad_records_and_outages_needs_no_person, **its)
         for kind, its in KINDS.items()
     },
+    **{
+        f"two-bad-{kind}": partial(two_bad_records_use_up_their_retries, **KINDS[kind])
+        for kind in ("group", "exactly-once", "batch", "queue")
+    },
     "ignored": ignored_records_do_not_end_an_outage,
     "ignored-queue": partial(ignored_records_do_not_end_an_outage, queue=True),
-    "outage": partial(an_outage_makes_no_dead_letter, workers=8, retry=[1], exactly_once=True),
-    "outage-one-key": partial(an_outage_makes_no_dead_letter, keys=1, error=ConnectionError),
-    "outage-batch": partial(an_outage_makes_no_dead_letter, batch=50),
-    "outage-queue": partial(an_outage_makes_no_dead_letter, queue=True, retry=[1]),
+    "outage": partial(an_outage_keeps_its_backlog, workers=8, retry=[1], exactly_once=True),
+    "outage-one-key": partial(an_outage_keeps_its_backlog, keys=1, error=ConnectionError),
+    "outage-batch": partial(an_outage_keeps_its_backlog, batch=50),
+    "outage-queue": partial(an_outage_keeps_its_backlog, queue=True, retry=[1]),
     "pause": a_pause_stops_after_the_current_call,
     "pause-queue": partial(a_pause_stops_after_the_current_call, count=20, queue=True),
     "rate": a_rate_limits_all_workers_together,

@@ -20,6 +20,8 @@ from starlette.routing import Route
 from starlette.testclient import TestClient
 
 from ottla.app import Answer, App, Avro, Record
+from ottla.app.testing import OutageWarning
+from ottla.client import Producer
 from ottla.core.errors import OttlaError
 from ottla.testing import Cluster
 from tests.support.http.schema_registry import local_registry
@@ -62,6 +64,49 @@ def test_one_app_serves_many_tests_with_or_without_a_reset(cluster, options):
             cluster.reset()
     with pytest.raises(OttlaError, match="has stopped"):
         run.next("invoices", timeout=60)
+
+
+@pytest.mark.parametrize("options", [{}, {"queue": True}], ids=str)
+def test_a_run_skips_the_records_and_retries_of_earlier_tests(cluster, options):
+    app = billing(retry=[2], **options)
+    with app.on(cluster, real_delays=True) as run:
+        run.send("orders", Order(0), key="alice")
+        if options:
+            run.next("orders.billing.retry", bytes, timeout=60)
+    with Producer(cluster.bootstrap) as producer:
+        producer.send("orders", b'{"parts": 1}', b"alice")
+        producer.flush()
+        cluster.begin_test()
+        producer.send("orders", b'{"parts": 2}', b"alice")
+    with app.on(cluster) as run:
+        assert run.next("invoices", timeout=60).value == Invoice(50)
+        run.send("orders", Order(0), key="bob")
+        assert run.dead_letter("orders", timeout=60).key == "bob"
+        run.send("orders", Order(4), key="alice")
+        run.wait(timeout=60)
+        cluster.begin_test()  # a fixture keeps the run
+        run.send("orders", Order(5), key="alice")
+        assert run.next("invoices", timeout=60).value == Invoice(20)
+
+
+def test_a_run_warns_of_the_listeners_that_production_would_pause(cluster, recwarn):
+    app = App("warned")
+
+    @app.listener("orders", group="a")
+    async def pauses(order: str) -> None:
+        raise RuntimeError
+
+    @app.listener("orders", group="b", outage_on=())
+    async def continues(order: str) -> None:
+        raise RuntimeError
+
+    with app.on(cluster) as run:
+        for customer in ("ann", "bob"):
+            run.send("orders", "unicorn", key=customer)
+        run.wait(timeout=60)
+    (warning,) = [one for one in recwarn if one.category is OutageWarning]
+    assert "listener pauses would pause after RuntimeError" in str(warning.message)
+    assert warning.filename == __file__
 
 
 def test_failures_appear_as_dead_letters_and_in_the_metrics(cluster):

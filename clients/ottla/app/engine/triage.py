@@ -11,6 +11,7 @@ from __future__ import annotations
 import math
 from collections import deque
 from collections.abc import Callable, Container
+from itertools import islice
 from typing import Final, Generic
 
 from ottla.app.admission import Admission
@@ -25,6 +26,8 @@ _BUSY_SECONDS: Final = 2.0
 _HELD_SECONDS_MAX: Final = 60.0
 _EXAMINED_MAX: Final = 50
 """How many records one `take` may set aside, since it occupies the loop."""
+_SEARCHED_MAX: Final = 500
+"""Among how many failed records, and untried ones, a probe looks for an overdue one."""
 
 
 class Triage(Generic[R]):
@@ -83,7 +86,7 @@ class Triage(Generic[R]):
             error,
             run.started_at,
             now,
-            blocks_others=run.queue.has_parked_behind(run),
+            blocks_others=self._blocks_probes(handler, run),
         )
         if isinstance(outcome, Breaker):
             self._held.append((run, case, error, outcome))
@@ -126,6 +129,8 @@ class Triage(Generic[R]):
         for handler, (untried, failed) in enumerate(self._waiting):
             if not (breaker := breakers[handler]).admits(now):
                 continue
+            if (overdue := self._take_overdue(handler, now)) is not None:
+                return handler, overdue
             # Probes rotate, since the records that failed, and their neighbours, may be poison.
             turn = breaker.probes % 3 if breaker.probes >= breaker.quick_probes else 0
             if untried and not (failed and turn == 2):
@@ -135,6 +140,23 @@ class Triage(Generic[R]):
             if run is None:
                 breaker.close(now)
         return None, None
+
+    def _take_overdue(self, handler: int, now: float) -> Run[R] | None:
+        """A record that must have its last attempts, and cannot wait for its turn."""
+        for runs in reversed(self._waiting[handler]):
+            for run in islice(runs, _SEARCHED_MAX):
+                blocks = self._blocks_probes(handler, run)
+                if self._admission.is_overdue(handler, run.case, now, blocks_others=blocks):
+                    runs.remove(run)
+                    return run
+        return None
+
+    def _blocks_probes(self, handler: int, run: Run[R]) -> bool:
+        """Once a record was given up in vain, the next follows only if all keys have failed."""
+        untried, _ = self._waiting[handler]
+        if untried and self._admission.breakers[handler].unblocked:
+            return False
+        return run.queue.has_parked_behind(run)
 
     def _expects_calls(self, now: float, *, is_busy: bool) -> bool:
         seconds = now - self._held[0][1].failed_at

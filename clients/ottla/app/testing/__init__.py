@@ -1,6 +1,7 @@
 """Tests listeners on real brokers: ``with app.on(cluster) as run``."""
 
 from ottla.app.testing.async_run import AsyncRun
+from ottla.app.testing.journal import OutageWarning
 from ottla.app.testing.run import DeadLetter, Run
 
-__all__ = ["AsyncRun", "DeadLetter", "Run"]
+__all__ = ["AsyncRun", "DeadLetter", "OutageWarning", "Run"]

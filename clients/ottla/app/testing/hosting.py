@@ -116,6 +116,7 @@ def hosted(
             finally:
                 run._end()
         run._raise_exit()
+    journal.warn_of_pauses()
 
 
 @contextlib.contextmanager
@@ -143,7 +144,13 @@ def _taken_over(app: Hosted) -> Iterator[asyncio.AbstractEventLoop | None]:
 
 def _without_waits(listener: Listener) -> Listener:
     retry, others = without_delays(listener.retry), tuple(map(_without_waits, listener.others))
-    return replace(listener, retry=retry, pause_on_outage=False, others=others)
+    return replace(
+        listener,
+        retry=retry,
+        pause_on_outage=False,
+        warns_of_outage=listener.pause_on_outage,
+        others=others,
+    )
 
 
 def _restore(app: Hosted, bootstrap: str | None, config: dict[str, object]) -> None:

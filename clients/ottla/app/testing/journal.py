@@ -1,4 +1,4 @@
-"""Records what the listeners do during a test, to explain a time-out."""
+"""Records what the listeners do during a test, to explain a time-out and to warn of pauses."""
 
 from __future__ import annotations
 
@@ -7,15 +7,20 @@ import inspect
 import sys
 import threading
 import traceback
+import warnings
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from types import FrameType
 
 from ottla.app.listener import Listener
-from ottla.app.observer import Observer
+from ottla.app.observer import PauseObserver
 
 
-class Journal(Observer):
+class OutageWarning(UserWarning):
+    """A handler's errors in a test would have paused it in production."""
+
+
+class Journal(PauseObserver):
     def __init__(self) -> None:
         self.last_error: BaseException | None = None
         self._lock = threading.Lock()
@@ -24,6 +29,7 @@ class Journal(Observer):
         self._dead: Counter[Listener] = Counter()
         self._sent: Counter[str] = Counter()
         self._failures: dict[Listener, tuple[BaseException, bool]] = {}
+        self._pauses: dict[Listener, BaseException] = {}
 
     def handled(self, listener: Listener, records: int, seconds: float) -> None:
         with self._lock:
@@ -42,6 +48,22 @@ class Journal(Observer):
     def sent(self, topic: str, records: int) -> None:
         with self._lock:
             self._sent[topic] += records
+
+    def would_pause(self, handler: Listener, error: BaseException) -> None:
+        with self._lock:
+            self._pauses[handler] = error
+
+    def warn_of_pauses(self) -> None:
+        """Call it after the stop. In a worker, a warning that is an error would fail a record."""
+        for handler, error in self._pauses.items():
+            text = (
+                f"in production, listener {handler.name} would pause after {error!r:.200}, which "
+                "looks like an outage; if the records are at fault, raise Reject, or set "
+                "give_up_on or outage_on; to test the pause, pass real_delays=True to app.on"
+            )
+            code = getattr(inspect.unwrap(handler.function), "__code__", None)
+            file, line = (code.co_filename, code.co_firstlineno) if code else (handler.name, 0)
+            warnings.warn_explicit(text, OutageWarning, file, line)
 
     def lines(self, listeners: Sequence[Listener], loop: asyncio.AbstractEventLoop) -> list[str]:
         """What each listener did, and where its handler is running."""
