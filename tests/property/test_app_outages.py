@@ -327,7 +327,7 @@ def test_an_outage_ends_with_its_partitions_and_leaves_their_records():
     simulated.scheduler.revoke(simulated.scheduler.partitions)
     simulated.triage.on_revoked(simulated.now)
     simulated.run(1)
-    assert (simulated.admission.problem(), simulated.dead) == (None, [0, 1])
+    assert (simulated.admission.problem(), sorted(simulated.dead)) == (None, [0, 1])
 
 
 def test_without_pause_on_outage_every_record_uses_up_its_attempts():

@@ -138,7 +138,7 @@ class Breaker:
         wanted = 4 * self.probes if now < self._closed_at + PROBE_SECONDS_MAX else 0
         self.quick_probes = min(max(wanted, _QUICK_PROBES_MIN), _QUICK_PROBES_MAX)
         self.is_open, self.opened_at, self.probe_at = True, now, now
-        self.probes = 0
+        self.probes, self._suspect = 0, None
         self._backoff.reset()
 
     def close(self, now: float) -> None:

@@ -41,16 +41,6 @@ def redirect_apps(cluster: Cluster) -> Iterator[Redirect]:
         redirects.remove(redirect)
 
 
-@contextmanager
-def suspend_redirection() -> Iterator[None]:
-    """Undo the enclosing `redirect_apps` meanwhile, for a test that chooses its cluster itself."""
-    try:
-        redirects.add(None)
-        yield
-    finally:
-        redirects.remove(None)
-
-
 def _variables(cluster: Cluster) -> dict[str, str | None]:
     login = read_client_file(cluster.directory.absolute() / CLIENT_FILE)
     settings = {**login, "bootstrap": cluster.bootstrap}

@@ -19,7 +19,7 @@ from ottla.app.sqlalchemy import Outbox
 from ottla.client import Admin
 from ottla.core.errors import OttlaError
 from ottla.testing import Cluster
-from ottla.testing.redirection import redirect_apps, suspend_redirection
+from ottla.testing.redirection import redirect_apps
 from tests.support.app.registry_app import Order
 from tests.support.cluster.shell import INSTALLED
 
@@ -55,15 +55,17 @@ def subjects(cluster):
 
 def test_a_second_app_follows_the_test_although_it_has_connected(regular, tested, caplog):
     """In pytest-dev/pytest-django#176 and #182, an open connection kept the real database."""
-    web = App("web")
+    web, own = App("web"), App("own", bootstrap=regular.bootstrap)
     with web.transaction():
         web.send_sync("before", Order(1), format=Avro())
     with App("billing").on(tested), ThreadPoolExecutor() as pool:
         with web.transaction():
             web.send_sync("during", Order(2), format=Avro())
         pool.submit(lambda: App("new").send_sync("new", 3)).result()
-        App("own", bootstrap=regular.bootstrap).send_sync("own", Order(4), format=Avro())
+        own.send_sync("own", Order(4), format=Avro())
     web.send_sync("after", 5)
+    for app in (web, own):  # a producer would create its topics again after the reset
+        asyncio.run(app.stop())
     assert (topics(tested), topics(regular)) == ({"during", "new"}, {"before", "own", "after"})
     assert (subjects(tested), subjects(regular)) == (
         {"during-value"},
@@ -77,11 +79,8 @@ def test_the_innermost_block_applies_and_the_variables_return(regular, tested):
     with redirect_apps(tested):
         with redirect_apps(regular):
             app.send_sync("inner", 1)
-        with suspend_redirection():
-            assert os.environ == before
-            app.send_sync("suspended", 1)
         app.send_sync("outer", 1)
-    assert (topics(tested), topics(regular)) == ({"outer"}, {"inner", "suspended"})
+    assert (topics(tested), topics(regular)) == ({"outer"}, {"inner"})
     assert os.environ == before
 
 

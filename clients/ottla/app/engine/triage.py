@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import math
 from collections import deque
-from collections.abc import Callable, Container
+from collections.abc import Callable, Container, Hashable
 from itertools import islice
 from typing import Final, Generic
 
@@ -50,6 +50,8 @@ class Triage(Generic[R]):
         self._held: deque[tuple[Run[R], Case, BaseException, Breaker]] = deque()
         self._waiting = [(deque[Run[R]](), deque[Run[R]]()) for _ in admission.breakers]
         """For each handler, the runs that have never failed, and those that have."""
+        self._freed_key: Hashable = None
+        """Of the latest dead letter that blocked others. Its next record probes first."""
 
     def take(self, size: int, now: float, *, is_busy: bool) -> Run[R] | None:
         """Start a run, if one is admitted. `is_busy`: other calls are in progress."""
@@ -77,7 +79,7 @@ class Triage(Generic[R]):
     def on_failure(self, run: Run[R], error: BaseException, now: float) -> None:
         """Follows `on_end`. The run has only the record that failed."""
         case = run.case = run.case or Case()
-        key = run.queue.partition, run.queue.order_key(run.records[0])
+        key = _key_of(run)
         handler = self._handler_of(run.records[0]) or 0
         outcome = self._admission.on_failure(
             handler,
@@ -88,6 +90,8 @@ class Triage(Generic[R]):
             now,
             blocks_others=self._blocks_probes(handler, run),
         )
+        if outcome is None and run.queue.has_parked_behind(run):
+            self._freed_key = key
         if isinstance(outcome, Breaker):
             self._held.append((run, case, error, outcome))
         else:
@@ -125,6 +129,9 @@ class Triage(Generic[R]):
                     return handler, run
                 self._scheduler.put_back(run)  # a busy handler must not prevent the probes
                 break
+            if _key_of(run) == self._freed_key and breakers[handler].admits(now):
+                self._freed_key = None
+                return handler, run
             self._waiting[handler][run.attempt > 1].append(run)
         for handler, (untried, failed) in enumerate(self._waiting):
             if not (breaker := breakers[handler]).admits(now):
@@ -184,3 +191,7 @@ class Triage(Generic[R]):
             self._scheduler.settle(run, 1)
         else:
             self._scheduler.retry(run, 1000 * (now if delay == math.inf else now + delay))
+
+
+def _key_of(run: Run[R]) -> Hashable:
+    return run.queue.partition, run.queue.order_key(run.records[0])

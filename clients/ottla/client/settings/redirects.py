@@ -44,8 +44,7 @@ class Follower(Protocol):
 leftovers: Final[weakref.WeakSet[object]] = weakref.WeakSet()
 """The threads and tasks that began during a redirect, and have outlived it."""
 _lock: Final = threading.Lock()
-_active: Final[list[Redirect | None]] = []
-"""None suspends the earlier ones."""
+_active: Final[list[Redirect]] = []
 _regular: Final[dict[str, str | None]] = {}
 """The variables when no redirect applied."""
 _followers: Final[weakref.WeakValueDictionary[int, Follower]] = weakref.WeakValueDictionary()
@@ -69,14 +68,14 @@ def watch(follower: Follower) -> None:
     _followers[id(follower)] = follower
 
 
-def add(redirect: Redirect | None) -> None:
+def add(redirect: Redirect) -> None:
     """Call `remove` later, also if a follower raises an error here."""
     _change(lambda: _active.append(redirect))
 
 
-def remove(redirect: Redirect | None) -> None:
+def remove(redirect: Redirect) -> None:
     """Blocks on different threads can end in any order."""
-    _change(lambda: _active.pop(-1 - _active[::-1].index(redirect)))
+    _change(lambda: _active.remove(redirect))
 
 
 def _change(edit: Callable[[], object]) -> None:
