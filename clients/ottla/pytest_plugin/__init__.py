@@ -1,0 +1,111 @@
+"""The pytest fixtures `ottla_cluster`, `ottla_clean_cluster` and `ottla_topic`.
+
+pytest loads this plugin wherever Ottla is installed. It imports and starts nothing else until a
+test uses a fixture, or the settings name a variable or a port.
+
+    settings.py   reads pytest's settings and the marker
+    clusters.py   the clusters of one process, and what happens to them around each test
+    sharing.py    one cluster for all workers of pytest-xdist
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Any, Final
+
+import pytest
+
+if TYPE_CHECKING:
+    from ottla.pytest_plugin.clusters import Clusters
+    from ottla.testing import Cluster
+
+_FIXTURES: Final = frozenset({"ottla_cluster", "ottla_clean_cluster", "ottla_topic"})
+_CLUSTERS: Final = "ottla-clusters"
+"""The name of the plugin that has the other hooks."""
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    # In [tool.pytest], a setting of the type "string" rejects a number without quotes.
+    version: Any = getattr(pytest, "version_tuple", ())
+    number: Any = str | int if version[:2] >= (9, 2) else "string"
+    parser.addini("ottla_brokers", "brokers of Ottla's clusters", type=number, default="3")
+    parser.addini("ottla_secure", "whether Ottla's clusters are secure", type="bool", default=False)
+    parser.addini("ottla_apply", "a file for 'ottla apply' that Ottla's clusters begin with")
+    parser.addini("ottla_topics", "topics to create, as NAME or NAME:PARTITIONS", type="linelist")
+    parser.addini("ottla_settings", "settings of the brokers, as NAME=VALUE", type="linelist")
+    parser.addini("ottla_env", "variables to set, such as BROKERS={bootstrap}", type="linelist")
+    parser.addini("ottla_port", "a fixed port for the first broker", type=number, default="")
+    parser.addini("ottla_http_port", "the same for its schema registry", type=number, default="")
+    parser.addini("ottla_shared", "one cluster for all xdist workers", type="bool", default=False)
+    parser.addini("ottla_clean_up", "delete earlier tests' records", type="bool", default=True)
+    parser.getgroup("ottla").addoption(
+        "--ottla-keep",
+        action="store_true",
+        help="stop at the first failure, keep its cluster running, and print the console's address",
+    )
+
+
+@pytest.hookimpl(tryfirst=True)  # before pytest-django imports the project's settings
+def pytest_load_initial_conftests(early_config: pytest.Config) -> None:
+    options = early_config.known_args_namespace
+    if not (options.help or options.version):
+        _prepare(early_config)
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    config.addinivalue_line("markers", "ottla(settings): settings of Ottla's brokers for this test")
+    if config.option.ottla_keep:
+        config.option.maxfail = 1
+        _clusters(config)
+
+
+def pytest_sessionstart(session: pytest.Session) -> None:
+    _prepare(session.config)  # a plugin that conftest.py loads misses the earlier hook
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_protocol(item: pytest.Item) -> None:
+    if _FIXTURES.intersection(getattr(item, "fixturenames", ())):
+        _clusters(item.config)
+
+
+@pytest.fixture(scope="session")
+def ottla_cluster(pytestconfig: pytest.Config) -> Cluster:
+    """A ready cluster that all tests of the run share."""
+    return _clusters(pytestconfig).main()
+
+
+@pytest.fixture
+def ottla_clean_cluster(pytestconfig: pytest.Config) -> Iterator[Cluster]:
+    """A cluster that is reset before each test: healthy, empty and on real time."""
+    with _clusters(pytestconfig).clean() as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def ottla_topic(request: pytest.FixtureRequest) -> str:
+    """A new topic: in `ottla_clean_cluster` if the test uses that, else in `ottla_cluster`."""
+    is_clean = "ottla_clean_cluster" in request.fixturenames
+    name = "ottla_clean_cluster" if is_clean else "ottla_cluster"
+    cluster: Cluster = request.getfixturevalue(name)
+    return cluster.fresh_topic()
+
+
+def _prepare(config: pytest.Config) -> None:
+    early = ("ottla_env", "ottla_port", "ottla_http_port", "ottla_shared")
+    try:
+        is_needed = any(config.getini(name) for name in early)
+    except (TypeError, ValueError) as error:
+        raise pytest.UsageError(f"Ottla's settings: {error}") from None
+    if is_needed:
+        _clusters(config).prepare()
+
+
+def _clusters(config: pytest.Config) -> Clusters:
+    from ottla.pytest_plugin.clusters import Clusters
+
+    clusters = config.pluginmanager.get_plugin(_CLUSTERS)
+    if not isinstance(clusters, Clusters):
+        clusters = Clusters(config)
+        config.pluginmanager.register(clusters, _CLUSTERS)
+    return clusters

@@ -1,0 +1,103 @@
+"""Reads what pytest's settings and the marker `ottla` ask for. Mistakes raise ConfigError."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Mapping
+from typing import Final
+
+import pytest
+
+from ottla.core.errors import ConfigError
+from ottla.core.text.units import setting_value
+from ottla.testing import Cluster
+from ottla.tools.local.plan import SettingValue
+
+_PLACEHOLDERS: Final[dict[str, Callable[[Cluster], str]]] = {
+    "bootstrap": lambda cluster: cluster.bootstrap,
+    "host": lambda cluster: cluster.address(1).rpartition(":")[0],
+    "port": lambda cluster: cluster.address(1).rpartition(":")[2],
+    "schema_registry_url": lambda cluster: cluster.schema_registry_url,
+    "user": lambda cluster: cluster.client_config.get("sasl.username", ""),
+    "password": lambda cluster: cluster.client_config.get("sasl.password", ""),
+    "ca_file": lambda cluster: cluster.client_config.get("ssl.ca.location", ""),
+}
+_PLACEHOLDER: Final = re.compile(r"\$?\{\s*([\w.-]+)\s*\}")
+_ASSIGNMENT: Final = re.compile(r"([\w.-]+)\s*=\s*(.*)")
+_SECOND_VARIABLE: Final = re.compile(r"\}[\"']?[\s,]+[A-Z_]+\s*=")
+_COMMENT: Final = re.compile(r"(^|\s+)#( .*|$)")
+_QUOTED: Final = re.compile(r"""(["'])([^"']*)\1""")
+
+
+def new_cluster(config: pytest.Config, *, has_fixed_ports: bool) -> Cluster:
+    file = config.getini("ottla_apply")
+    folder = config.inipath.parent if config.inipath else config.rootpath
+    settings = _assignments(config, "ottla_settings", example="num.partitions=3")
+    return Cluster(
+        _number(config, "ottla_brokers") or 3,
+        settings={name: setting_value(name, text) for name, text in settings.items()},
+        secure=config.getini("ottla_secure"),
+        apply=folder / file if file else None,
+        topics=_lines(config, "ottla_topics"),
+        port=_number(config, "ottla_port") if has_fixed_ports else None,
+        http_port=_number(config, "ottla_http_port") if has_fixed_ports else None,
+    )
+
+
+def variable_templates(config: pytest.Config) -> dict[str, str]:
+    templates = _assignments(config, "ottla_env", example="KAFKA_BOOTSTRAP_SERVERS={bootstrap}")
+    for name, template in templates.items():
+        if _SECOND_VARIABLE.search(template):
+            raise ConfigError(f"ottla_env: put {name} and the next variable on separate lines")
+        for unknown in set(_PLACEHOLDER.findall(template)) - set(_PLACEHOLDERS):
+            known = ", ".join(f"{{{one}}}" for one in _PLACEHOLDERS)
+            raise ConfigError(f"ottla_env: there is no {{{unknown}}} for {name}; use {known}")
+    return templates
+
+
+def fill_in(template: str, cluster: Cluster) -> str:
+    return _PLACEHOLDER.sub(lambda found: _PLACEHOLDERS[found[1]](cluster), template)
+
+
+def marked_settings(item: pytest.Item) -> dict[str, SettingValue]:
+    """The marker of a test overrides those of its class and module, setting by setting."""
+    settings: dict[str, SettingValue] = {}
+    for mark in item.iter_markers("ottla"):
+        values = [*mark.args, *mark.kwargs.values()]
+        has_one_dict = len(values) == 1 and isinstance(values[0], Mapping)
+        if not has_one_dict or set(mark.kwargs) - {"settings"}:
+            raise ConfigError(
+                'write the marker as @pytest.mark.ottla(settings={"num.partitions": 3})'
+            )
+        settings = {**values[0], **settings}
+    return settings
+
+
+def _number(config: pytest.Config, name: str) -> int | None:
+    text = _COMMENT.sub("", str(config.getini(name)))
+    if not text:
+        return None
+    if not text.isdecimal() or int(text) == 0:
+        raise ConfigError(f"{name} must be a whole number from 1, not {text!r}")
+    return int(text)
+
+
+def _lines(config: pytest.Config, name: str) -> list[str]:
+    """pytest leaves the comment at the end of a line in the value."""
+    lines = [_COMMENT.sub("", str(line)).strip() for line in config.getini(name)]
+    return [line for line in lines if line]
+
+
+def _assignments(config: pytest.Config, setting: str, *, example: str) -> dict[str, str]:
+    values = {}
+    for line in _lines(config, setting):
+        found = _ASSIGNMENT.fullmatch(_unquoted(line))
+        if found is None:
+            raise ConfigError(f"{setting}: expected lines such as {example}, not {line!r}")
+        values[found[1]] = _unquoted(found[2])
+    return values
+
+
+def _unquoted(text: str) -> str:
+    quoted = _QUOTED.fullmatch(text)
+    return quoted[2] if quoted else text
