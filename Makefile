@@ -100,7 +100,7 @@ check-linux check-darwin: check-%:
 	$(BIN)/mypy --platform $* --cache-dir .mypy_cache/$*
 
 # Windows runs all of `ottla` but the modules that run local nodes or create private keys.
-NOT_ON_WINDOWS := /(local/(cluster|control|launcher|ports|parent_pipe)|nodes/testing|certificates/folder|system/private_files|deploy/(installing|preflight))\.py
+NOT_ON_WINDOWS := /(local/(cluster|control|launcher|ports|parent_pipe)|nodes/testing|pytest_plugin/sharing|certificates/folder|system/private_files|deploy/(installing|preflight))\.py
 check-win32:
 	$(BIN)/mypy --platform win32 --cache-dir .mypy_cache/win32 --follow-imports silent \
 	  --exclude '$(NOT_ON_WINDOWS)' clients/ottla
@@ -193,7 +193,7 @@ bench-scale: $(GROUP)test #b# Throughput with 3 to 9 brokers, each on a share of
 bench-silence: $(GROUP)test $(KAFKA_JARS)/.ready #b# How long a silent node stops writes; ONLY=faults CLIENTS=a,b; as root, needs java and mvn
 	@$(BENCH).silence $(BENCH_OPTIONS) $(if $(CLIENTS),--clients $(CLIENTS))
 
-bench-listener: $(GROUP)test $(GROUP)benchmark #b# A listener of ottla.app beside FastStream and confluent-kafka loops
+bench-listener: $(GROUP)test #b# A listener of ottla.app beside FastStream and confluent-kafka loops
 	@$(BENCH).listener $(BENCH_OPTIONS)
 
 bench-neighbours: $(GROUP)test #b# What a busy client costs a quiet one; BOOTSTRAP=host:port of any cluster, ONLY=a,b SECONDS=n
@@ -231,6 +231,9 @@ streams: $(GROUP)test $(KAFKA_JARS)/.ready #c# Kafka Streams exactly once under 
 
 upgrade: $(GROUP)test #c# Upgrade a loaded cluster from each released version to this one, and back, under kills; RELEASE=commit SEED=s
 	@PYTHONPATH=. $(BIN)/python -m tests.upgrade $(if $(RELEASE),--release $(RELEASE)) $(if $(SEED),--seed $(SEED))
+
+projects: $(GROUP)test #c# Test three projects that know nothing of Ottla, again and again beside a busy core; ROUNDS=n
+	PROJECT_ROUNDS=$(or $(ROUNDS),30) $(PYTEST) -x tests/scenarios/testing/test_projects.py
 
 kubernetes: $(GROUP)test #c# Install, update, break and resize the Helm chart on a real kubelet, under load; ONLY=steps KEEP=1; as root, needs micromamba
 	@PYTHONPATH=. $(BIN)/python -m tests.kubernetes $(if $(ONLY),--only $(ONLY)) $(if $(KEEP),--keep)

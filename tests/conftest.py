@@ -17,6 +17,8 @@ from ottla.core.slicing import guard
 
 pytest.register_assert_rewrite("tests.support", "tests.property", "tests.chaos")
 
+collect_ignore = ["projects"]  # scenarios/testing/test_projects.py runs them
+
 pytest_plugins = [
     "pytester",
     "tests.support.examples",

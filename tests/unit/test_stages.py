@@ -9,7 +9,7 @@ from tests.support.paths import ROOT, matching
 
 pytestmark = pytest.mark.process
 
-RUN_BY_OTHER_TESTS = {"clients/python-shop/test_shop.py"}
+RUN_BY_OTHER_TESTS = {"clients/python-shop/test_shop.py", "tests/projects/*/test_*.py"}
 REPEATING_STAGES = {"check", "macos", "oldest", "newest"}
 """These repeat a part of the other stages."""
 
@@ -32,7 +32,7 @@ def test_every_test_is_in_a_folder_that_a_stage_runs_whole():
     assert not words & {"-m", "-k", "--deselect"}
     assert {word.partition("=")[2] for word in words if word.startswith("--ignore")} <= words
     folders = tuple(f"{word}/" for word in words if word.startswith("tests/"))
-    tests = set(files("*/test_*.py", "*_test.py")) - RUN_BY_OTHER_TESTS
+    tests = set(files("*/test_*.py", "*_test.py")) - set(files(*RUN_BY_OTHER_TESTS))
     without_stage = sorted(name for name in tests if not name.startswith(folders))
     assert without_stage == [], (
         "move them to the folder of a stage: see docs/internals/contributing.md"
