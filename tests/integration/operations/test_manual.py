@@ -261,7 +261,8 @@ def test_named_commands_and_options_exist() -> None:
 
 def test_the_python_examples_run(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("OTTLA_BOOTSTRAP", cluster.bootstrap)
-    pages = [page for page in PAGES if page.name != "testing.md"]  # see testing/test_examples.py
+    with_fixtures = ("testing.md", "test-cluster.md")  # see testing/test_examples.py
+    pages = [page for page in PAGES if page.name not in with_fixtures]
     examples = [block for file in pages for block in blocks(file, "python")]
     assert len(examples) >= 2
     for example in examples:
@@ -271,6 +272,8 @@ def test_the_python_examples_run(cluster: Cluster, monkeypatch: pytest.MonkeyPat
         exec(compile(example, "README", "exec", dont_inherit=True), names)
         for name, test in names.items():
             if name.startswith("test_") and callable(test):
+                cluster.end_test(clean_up=False)
+                cluster.begin_test()
                 test(cluster)
 
 

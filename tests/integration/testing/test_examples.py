@@ -13,6 +13,7 @@ from tests.support.paths import ROOT
 from tests.support.waiting import SECONDS_MAX
 
 PAGE = ROOT / "docs/develop/testing.md"
+REFERENCE = ROOT / "docs/reference/test-cluster.md"
 LAST_TEST = """
 def test_no_reset_touched_the_other_cluster(ottla_cluster):
     with Admin(ottla_cluster.bootstrap) as admin:
@@ -20,10 +21,16 @@ def test_no_reset_touched_the_other_cluster(ottla_cluster):
 """
 
 
+def test_the_first_example_passes(pytester: pytest.Pytester) -> None:
+    pytester.makeini(blocks(PAGE, "ini")[0])
+    service = (ROOT / "tests/projects/billing/billing.py").read_text()
+    pytester.makepyfile(billing=service, test_billing=blocks(PAGE, "python")[0])
+    pytester.runpytest_subprocess().assert_outcomes(passed=2)
+
+
 def test_the_python_examples_pass(pytester: pytest.Pytester) -> None:
     pytester.makeini("[pytest]\nottla_brokers = 1\n")
-    # A block that begins with a file's name belongs to the project of serving/test_examples.py.
-    examples = [block for block in blocks(PAGE, "python") if not block.startswith("# ")]
+    examples = [*blocks(PAGE, "python")[1:], *blocks(REFERENCE, "python")]
     pytester.makepyfile("\n".join([*examples, LAST_TEST]))
     pytester.runpytest_subprocess().assert_outcomes(passed=5)
 
@@ -37,4 +44,4 @@ def test_the_javascript_example_runs() -> None:
         text=True,
         timeout=SECONDS_MAX,
     )
-    assert output.startswith("send to test-")
+    assert output.startswith("order 1 is in 127.0.0.1:")
