@@ -11,8 +11,6 @@ from __future__ import annotations
 
 import contextlib
 import ssl
-import subprocess
-import sys
 import threading
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
@@ -25,6 +23,7 @@ from ottla.testing import Cluster
 from ottla.tools.local.plan import SettingValue
 from ottla.tools.local.ports import free_ports
 from tests.chaos.hosts import AddressedCluster
+from tests.support.cluster.shell import run_in_child
 
 LOOPBACK: Final = "127.0.1."
 """Beside 127.0.0.1, where a node that starts again expects its ports to be free."""
@@ -138,9 +137,7 @@ class Security:
 
 
 def run_certs(folder: Path, *arguments: str) -> None:
-    ottla = str(Path(sys.executable).with_name("ottla"))
-    command = [ottla, "certs", *arguments, "--out", str(folder)]
-    subprocess.run(command, check=True, capture_output=True, timeout=SECONDS_MAX)
+    run_in_child("certs", *arguments, "--out", folder, code=0)
 
 
 def add_user(connect: Mapping[str, str]) -> None:

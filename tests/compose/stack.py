@@ -9,7 +9,6 @@ from __future__ import annotations
 import json
 import os
 import subprocess
-import sys
 import urllib.parse
 import urllib.request
 from collections.abc import Mapping
@@ -17,10 +16,10 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, Final
 
+from tests.support.cluster.shell import run_in_child
 from tests.support.paths import ROOT
 from tests.support.waiting import wait_until
 
-OTTLA = Path(sys.executable).with_name("ottla")
 BROKERS: Final = ("broker-1", "broker-2", "broker-3")
 CONTROLLERS: Final = ("controller-1", "controller-2", "controller-3")
 START: Final = ("compose", "up", "-d", "--wait")
@@ -153,14 +152,7 @@ class Stack:
 
     def doctor_outside(self, bootstrap: str) -> list[str]:
         """What `ottla doctor` finds on this machine."""
-        done = subprocess.run(
-            [str(OTTLA), "doctor", "--json", "--bootstrap", bootstrap],
-            capture_output=True,
-            text=True,
-            timeout=60,
-            check=False,
-        )
-        return _problems(done.stdout)
+        return _problems(run_in_child("doctor", "--json", "--bootstrap", bootstrap).output)
 
     def _beside(self) -> tuple[str, ...]:
         where = ("--network", self.network, "--entrypoint", "ottla")

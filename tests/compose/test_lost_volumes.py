@@ -37,7 +37,7 @@ def test_the_steps_of_the_manual_bring_every_record_back(engine: Mapping[str, st
 
     def run(command: str) -> str:
         done = ottla(SimpleNamespace(bootstrap=stack.outside), command)
-        return str(done.stdout + done.stderr)
+        return str(done.output + done.error)
 
     try:
         stack.build()

@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 import re
-import subprocess
-import sys
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
+from tests.support.cluster.shell import run_in_child
 from tests.support.kafka.apache_kafka import run_tool
 from tests.support.security.secured_cluster import SecuredCluster, secured_cluster
 
@@ -81,8 +79,7 @@ def test_entries_for_subjects_are_neither_listed_nor_removed(secured: SecuredClu
     """Kafka's client fails on a response with a resource type that it does not know."""
 
     def ottla(*arguments: str) -> str:
-        command = [Path(sys.executable).with_name("ottla"), "acl", *arguments]
-        return subprocess.check_output([*command, "--bootstrap", secured.open_address], text=True)
+        return run_in_child("acl", *arguments, "--bootstrap", secured.open_address, code=0).output
 
     ottla("allow", "User:zoe", "read", "topic:notes", "subject:notes")
     listing = ("--list", "--principal", "User:zoe")

@@ -19,8 +19,8 @@ from ottla.client.consuming.fetcher import ConsumerRecord
 from ottla.dead_letters.failure import read_failure
 from ottla.dead_letters.reader import Reader
 from ottla.testing import Cluster
+from tests.support.client.command_line import ottla
 from tests.support.paths import ROOT
-from tests.support.shares.queue_commands import ottla
 from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.needs("mvn", "javac"), pytest.mark.xdist_group("spring")]

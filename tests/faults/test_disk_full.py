@@ -9,8 +9,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import errno
-import subprocess
-import sys
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -27,6 +25,7 @@ from storage.manager.manager import LogManager
 from storage.vfs import OsVfs
 from tests.support.cluster.ledger import SteadyProducer, account
 from tests.support.cluster.ledger import read_all as read_topic
+from tests.support.cluster.operating import ottla
 from tests.support.cluster.partition_probes import partitions
 from tests.support.cluster.readiness import wait_reported
 from tests.support.cluster.topics import create_topic
@@ -201,12 +200,6 @@ def fill_all(three: Disks) -> tuple[str, str]:
     return large, small
 
 
-def ottla(cluster: Cluster, command: str) -> None:
-    program = str(Path(sys.executable).with_name("ottla"))
-    arguments = [program, *command.split(), "--bootstrap", cluster.bootstrap]
-    subprocess.run(arguments, check=True, stdin=subprocess.DEVNULL, timeout=60)
-
-
 def check_writes_resume(cluster: Cluster, topic: str) -> None:
     assert produce_all(cluster, topic, 1)
     for node in cluster.node_ids:
@@ -225,7 +218,7 @@ def check_writes_resume(cluster: Cluster, topic: str) -> None:
 )
 def test_giving_up_records_frees_disks_that_are_all_full(three: Disks, command: str) -> None:
     large, small = fill_all(three)
-    ottla(three.cluster, command.format(large))
+    ottla(three.cluster, f"ottla {command.format(large)}", code=0)
     check_writes_resume(three.cluster, small)
 
 
@@ -233,7 +226,7 @@ def test_a_shorter_retention_frees_full_disks_after_a_crash_of_all_brokers(three
     large, small = fill_all(three)
     three.cluster.kill_all()
     three.cluster.start_all()
-    ottla(three.cluster, f"config set retention.ms=1s --topic {large}")
+    ottla(three.cluster, f"ottla config set retention.ms=1s --topic {large}", code=0)
     check_writes_resume(three.cluster, small)
 
 
@@ -241,7 +234,11 @@ def test_without_a_free_byte_retention_needs_a_leader_that_commits_alone(three: 
     large, small = fill_all(three)
     for disk in three.disks.values():
         disk.fill()
-    ottla(three.cluster, f"config set retention.ms=1s min.insync.replicas=1 --topic {large}")
+    ottla(
+        three.cluster,
+        f"ottla config set retention.ms=1s min.insync.replicas=1 --topic {large}",
+        code=0,
+    )
     check_writes_resume(three.cluster, small)
 
 

@@ -36,7 +36,7 @@ def test_both_command_lines_drain_and_fill_at_each_step(tmp_path):
         cluster.upgrade(3)
         drain_and_fill(older)
         drain_and_fill(PRESENT)
-        assert "metadata.version 29" in ottla(cluster, "ottla broker remove 3").stderr
+        assert "metadata.version 29" in ottla(cluster, "ottla broker remove 3").error
         cluster.upgrade(1)
         cluster.upgrade(2)
         cluster.finalize()

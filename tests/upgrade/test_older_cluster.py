@@ -11,8 +11,8 @@ def test_a_command_works_or_names_the_release_that_it_needs(tmp_path):
     with MixedCluster(released("6a00cea"), tmp_path / "cluster", {}) as cluster:
         for command in (f"apply {file} --execute", f"apply {file} --check", "export", "doctor"):
             done = ottla(cluster, f"ottla {command}")
-            assert done.returncode == 0, done
+            assert done.code == 0, done
         for command in ("scrub", "scrub status", "healing status", "clock confirm", "mirror list"):
             done = ottla(cluster, f"ottla {command}")
-            assert done.returncode == 1, done
-            assert "Ottla 0.4 or later" in " ".join((done.stdout + done.stderr).split()), done
+            assert done.code == 1, done
+            assert "Ottla 0.4 or later" in " ".join((done.output + done.error).split()), done

@@ -2,18 +2,16 @@
 
 from __future__ import annotations
 
-import io
 import json
 from collections.abc import Iterator
-from contextlib import redirect_stderr, redirect_stdout
 from typing import Any
 
 import confluent_kafka
 import pytest
 
-from ottla.cli.main import run
 from ottla.client.inspection import stalled_members
 from ottla.testing import Cluster
+from tests.support.client.command_line import run_in_process
 from tests.support.waiting import SECONDS_MAX, attempts, wait_until
 
 
@@ -25,11 +23,8 @@ def cluster() -> Iterator[Cluster]:
 
 def ottla(cluster: Cluster, *arguments: str) -> str:
     """Run the command in this process, which has a shorter `SILENT_MS`."""
-    output = io.TextIOWrapper(io.BytesIO(), encoding="utf-8", write_through=True)
-    with redirect_stdout(output), redirect_stderr(output):
-        run([*arguments, "--bootstrap", cluster.bootstrap])
-    output.seek(0)
-    return output.read()
+    done = run_in_process(*arguments, "--bootstrap", cluster.bootstrap)
+    return done.text + done.errors
 
 
 def describe(cluster: Cluster, group_id: str) -> Any:

@@ -4,8 +4,6 @@
 from __future__ import annotations
 
 import json
-import os
-import subprocess
 from collections.abc import Iterator
 from typing import Any
 
@@ -28,7 +26,7 @@ from ottla.protocol.messages.produce_request import (
 from ottla.protocol.messages.produce_response import ProduceResponse
 from ottla.record.build import build_batch
 from ottla.testing import Cluster
-from tests.support.cluster.shell import OTTLA
+from tests.support.cluster.shell import run_in_child
 from tests.support.waiting import SECONDS_MAX, wait_until
 
 WAIT_S = 30.0
@@ -44,16 +42,8 @@ def cluster() -> Iterator[Cluster]:
 
 
 def ottla(cluster: Cluster, *arguments: str, code: int = 0) -> str:
-    done = subprocess.run(
-        [OTTLA, *arguments],
-        env={**os.environ, "OTTLA_BOOTSTRAP": cluster.bootstrap},
-        capture_output=True,
-        text=True,
-        timeout=90,
-        check=False,
-    )
-    assert done.returncode == code, done.stderr
-    return done.stdout if code == 0 else done.stderr
+    done = run_in_child(*arguments, bootstrap=cluster.bootstrap, code=code)
+    return done.output if code == 0 else done.error
 
 
 def ottla_json(cluster: Cluster, *arguments: str) -> Any:

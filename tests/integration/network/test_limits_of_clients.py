@@ -18,7 +18,7 @@ import pytest
 from ottla.client import Admin
 from ottla.client.configs import ConfigChange, ConfigOperation, ConfigResource, ResourceKind
 from ottla.testing import Cluster
-from tests.support.shares.queue_commands import ottla
+from tests.support.client.command_line import ottla
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.skipif(not hasattr(resource, "prlimit"), reason="needs prlimit")

@@ -10,18 +10,18 @@ from pathlib import Path
 import pytest
 import yaml
 
-from ottla.cli.main import run
 from ottla.cli.resources import apply as apply_command
 from ottla.client import Admin
 from ottla.testing import Cluster
+from tests.support.client.command_line import Outcome, run_in_process
 from tests.support.cluster.local_user import user as user
-from tests.support.cluster.shell import Ended, User, first_port
+from tests.support.cluster.shell import User, first_port
 from tests.support.paths import ROOT
 
 PAGE = (ROOT / "docs/operate/topics-as-code.md").read_text("utf-8")
 (EXAMPLE,) = re.findall(r"```yaml\n(.*?)```", PAGE, re.S)
 FITTED = EXAMPLE.partition("\n")[2].replace("factor: 3", "factor: 1")
-Command = Callable[..., Ended]
+Command = Callable[..., Outcome]
 
 
 @pytest.fixture(scope="module")
@@ -35,7 +35,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 
 
 @pytest.fixture
-def ottla(cluster: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys) -> Command:
+def ottla(cluster: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Command:
     """Runs a command as the administrator. `file` is the text of ottla.yaml."""
     cluster.reset()
     monkeypatch.chdir(tmp_path)
@@ -46,13 +46,12 @@ def ottla(cluster: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, cap
     Path("password").touch(0o600)
     Path("password").write_text(cluster.client_config["sasl.password"])
 
-    def command(line: str, file: str | None = None, code: int = 0) -> Ended:
+    def command(line: str, file: str | None = None, code: int = 0) -> Outcome:
         if file is not None:
             Path("ottla.yaml").write_text(file)
             line += " ottla.yaml"
-        ended = Ended(run(line.split()), *capsys.readouterr())
-        assert ended.code == code, ended.output + ended.error
-        assert "hunter" not in ended.output + ended.error
+        ended = run_in_process(*line.split(), code=code)
+        assert "hunter" not in ended.text + ended.errors
         return ended
 
     return command
@@ -61,27 +60,27 @@ def ottla(cluster: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, cap
 def test_an_export_changes_nothing_and_leaves_throttles_alone(ottla: Command) -> None:
     ottla("config set leader.replication.throttled.replicas=* --topic orders")
     ottla("config set leader.replication.throttled.rate=1MB --all-brokers")
-    exported = ottla("export").output
+    exported = ottla("export").text
     found = yaml.safe_load(exported)
     assert found.keys() == yaml.safe_load(EXAMPLE).keys()
     assert all(found.values())
     assert list(found["topics"]) == ["customers", "orders"]
     assert "throttled" not in exported
     for file in (exported, FITTED):
-        assert "Nothing to change" in ottla("apply --check --prune", file).output
-    ottla("apply --check", ottla("export --json").output)
+        assert "Nothing to change" in ottla("apply --check --prune", file).text
+    ottla("apply --check", ottla("export --json").text)
 
     ottla("apply --execute --prune", "users: {}\nrights: []\nquotas: []\nconsumer-groups: {}\n...")
-    pruned = ottla("export --only users,rights,quotas,consumer-groups").output
+    pruned = ottla("export --only users,rights,quotas,consumer-groups").text
     assert not re.search("shop|sales|workers", pruned)
     ottla("topic delete orders")
     ottla("apply --check", exported, code=3)
     ottla("apply --execute", exported)
-    assert ottla("export").output == exported
+    assert ottla("export").text == exported
 
 
 def test_a_refused_file_changes_nothing(ottla: Command) -> None:
-    before = ottla("export").output
+    before = ottla("export").text
     for file, error in (
         (EXAMPLE, "is for cluster"),
         ("topics: {new: {}, orders: {}}", "retention of 14 d"),
@@ -92,13 +91,13 @@ def test_a_refused_file_changes_nothing(ottla: Command) -> None:
         ("schemas: {a: {schema: '\"B\"', references: {B: b}}}", "subject 'a'"),
         ("users: {admin: {password-env: SHOP_PASSWORD}}", "--allow-lockout"),
     ):
-        refusal = ottla("apply --execute", file, code=1).error
+        refusal = ottla("apply --execute", file, code=1).errors
         assert error in refusal
         assert "nothing was changed" in refusal
-    assert "line 2" in ottla("apply --execute", "topics:\n  a: {partition: 1}", code=2).error
-    plan = ottla("apply --prune", "settings: {}\ntopics: {orders: {}}\n...").output
+    assert "line 2" in ottla("apply --execute", "topics:\n  a: {partition: 1}", code=2).errors
+    plan = ottla("apply --prune", "settings: {}\ntopics: {orders: {}}\n...").text
     assert "retention of 2 d" in plan  # from the broker's file
-    assert ottla("export").output == before
+    assert ottla("export").text == before
 
     file = "topics: {orders: {partitions: 7}, customers: {delete: true}}"
     ottla("apply --execute --allow-data-loss --allow-repartition", file)
@@ -112,7 +111,7 @@ def test_only_a_changed_password_is_set(ottla: Command, monkeypatch: pytest.Monk
     assert ottla("apply --execute --json", FITTED).json["changes"] == changed
     ottla("apply --check", FITTED)
     ottla("user cut-off shop")
-    assert "not compared" in ottla("apply --check", FITTED).error
+    assert "not compared" in ottla("apply --check", FITTED).errors
     assert ottla("apply --reset-passwords --json", FITTED).json["changes"] == changed
 
 
@@ -124,23 +123,23 @@ def test_a_user_manages_the_part_that_it_sees(
     Path("password").write_text("hunter2")
     ottla("apply --execute", "topics: {shop-a: {}}")
     shorter = "topics: {shop-a: {settings: {retention.ms: 10d}}}"
-    assert "--allow-data-loss" in ottla("apply --execute", shorter, code=1).error
+    assert "--allow-data-loss" in ottla("apply --execute", shorter, code=1).errors
     for hidden in ("topics: {customers: {delete: true}}", "topics: {orders: {}}", "rights: []"):
-        assert "describe-configs" in ottla("apply --check", hidden, code=1).error
-    assert "--only" in ottla("export", code=1).error
+        assert "describe-configs" in ottla("apply --check", hidden, code=1).errors
+    assert "--only" in ottla("export", code=1).errors
     partial = ottla("export --only topics --json")
     assert list(partial.json["topics"]) == ["shop-a"]
-    assert "only the topics" in partial.error
+    assert "only the topics" in partial.errors
 
 
 def test_a_second_run_finishes_after_a_failure(ottla: Command) -> None:
     file = FITTED.replace('"USD"', '"USD", "CHF"').replace("30d", "40d")
-    assert "stopped after 1 of 3" in ottla("apply --execute", file, code=1).error
+    assert "stopped after 1 of 3" in ottla("apply --execute", file, code=1).errors
     file = file.replace("FULL", "BACKWARD")
-    assert "Made 3 changes" in ottla("apply --execute", file).output
+    assert "Made 3 changes" in ottla("apply --execute", file).text
     ottla("apply --check", file)
     assert ottla("schema show orders-value --json").json["references"][0]["version"] == 2
-    assert "stays the latest" in ottla("apply", FITTED).error
+    assert "stays the latest" in ottla("apply", FITTED).errors
 
 
 def test_imports_and_contexts_survive_an_export(ottla: Command, cluster: Cluster) -> None:
@@ -154,11 +153,11 @@ def test_imports_and_contexts_survive_an_export(ottla: Command, cluster: Cluster
     }
     for option in ("--execute", "--check"):
         ottla(f"apply {option}", json.dumps({"schemas": schemas}))
-    exported = ottla("export --only schemas").output
+    exported = ottla("export --only schemas").text
     assert yaml.safe_load(exported)["schemas"].keys() > schemas.keys()
     ottla("apply --check", exported)
     cluster.reset()
-    assert "Made 4 changes" in ottla("apply --execute", exported).output
+    assert "Made 4 changes" in ottla("apply --execute", exported).text
 
 
 def test_it_waits_for_the_cluster(
@@ -166,7 +165,7 @@ def test_it_waits_for_the_cluster(
 ) -> None:
     cluster.stop(1)
     monkeypatch.setattr(apply_command, "RetryReporter", lambda: lambda _: cluster.start_all())
-    assert "Made 1 change" in ottla("apply --execute --wait 2m", "topics: {new: {}}").output
+    assert "Made 1 change" in ottla("apply --execute --wait 2m", "topics: {new: {}}").text
 
 
 def test_a_moving_partition_keeps_its_replication_factor(user: User) -> None:

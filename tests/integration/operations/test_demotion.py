@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-import json
-import subprocess
 from typing import Any
 
 import confluent_kafka
 
 from ottla.client.admin import Admin
 from ottla.testing import Cluster
-from tests.support.cluster.shell import OTTLA
+from tests.support.cluster.shell import run_in_child
 from tests.support.waiting import attempts
 
 SETTINGS: dict[str, str | int | bool] = {
@@ -20,10 +18,7 @@ SETTINGS: dict[str, str | int | bool] = {
 
 
 def ottla(cluster: Cluster, *arguments: str) -> Any:
-    command = [OTTLA, *arguments, "--json", "--bootstrap", cluster.bootstrap]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
-    assert done.returncode == 0, done
-    return json.loads(done.stdout)
+    return run_in_child(*arguments, "--json", "--bootstrap", cluster.bootstrap, code=0).json
 
 
 def leaders(cluster: Cluster, topic: str) -> set[int | None]:

@@ -1,6 +1,5 @@
 """`ottla doctor` and `ottla broker ok-to-stop` on three nodes with the defaults of a node."""
 
-import json
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -33,13 +32,13 @@ def cluster():
 
 def test_the_doctor_names_the_topics_that_one_disk_can_lose(cluster):
     done = ottla(cluster, "ottla doctor")
-    assert done.returncode == 0, done.stdout
-    assert "(payments) with one replica" in done.stdout
-    assert "(refunds) with min.insync.replicas=1" in done.stdout
-    assert not any(word in done.stdout for word in ("All is well", "differs", "orders"))
+    assert done.code == 0, done.output
+    assert "(payments) with one replica" in done.output
+    assert "(refunds) with min.insync.replicas=1" in done.output
+    assert not any(word in done.output for word in ("All is well", "differs", "orders"))
     strict = ottla(cluster, "ottla doctor --production --json")
-    assert strict.returncode == 1
-    checks = {one.get("check") for one in json.loads(strict.stdout)["findings"]}
+    assert strict.code == 1
+    checks = {one.get("check") for one in strict.json["findings"]}
     assert checks >= {"machines", "defaults", "replicas", "backup", "security"}
     wait_until(lambda: not observe_for_doctor(cluster.bootstrap, None).unread)
 
@@ -51,10 +50,10 @@ def test_a_node_may_stop_only_while_the_others_can_replace_it(cluster):
     single = cluster.leader("payments", 0)
     first, second = {1, 2, 3} - {single}
     refused = ask(f"{single} --wait 1h")
-    assert (refused.returncode, "payments-0" in refused.stdout) == (1, True)
-    assert "no node 9" in ask("9 --wait 1h").stderr
+    assert (refused.code, "payments-0" in refused.output) == (1, True)
+    assert "no node 9" in ask("9 --wait 1h").error
     cluster.kill(first)
-    assert ask(second).returncode == 1
+    assert ask(second).code == 1
     with Admin(cluster.address(second)) as admin:
         wait_until(lambda: not find_obstacles(admin, first))
         wait_until(lambda: len(find_obstacles(admin, second)) == 2)
@@ -64,10 +63,8 @@ def test_a_node_may_stop_only_while_the_others_can_replace_it(cluster):
     with ThreadPoolExecutor() as threads:
         waiting = threads.submit(ask, f"{single} --wait 100s --ignore-permanent --json")
         cluster.start(first)
-    assert waiting.result().returncode == 0
-    assert [one["partitions"] for one in json.loads(waiting.result().stdout)["obstacles"]] == [
-        ["payments-0"]
-    ]
+    assert waiting.result().code == 0
+    assert [one["partitions"] for one in waiting.result().json["obstacles"]] == [["payments-0"]]
 
 
 def test_the_doctor_reads_the_file_and_the_flags_of_each_broker(cluster, tmp_path):
@@ -76,7 +73,7 @@ def test_the_doctor_reads_the_file_and_the_flags_of_each_broker(cluster, tmp_pat
         try:
             wait_until(lambda: 4 in observe_for_doctor(cluster.bootstrap, None).hosts)
             assert observe_for_doctor(cluster.bootstrap, None).hosts[4].initializes
-            said = ottla(cluster, "ottla doctor").stdout
+            said = ottla(cluster, "ottla doctor").output
         finally:
             process.kill()
     assert "min.insync.replicas differs: 1 on broker 1, 2, 3 but 2 on broker 4" in said

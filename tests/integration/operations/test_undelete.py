@@ -18,7 +18,8 @@ from ottla.client.configs import ConfigResource, ResourceKind
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import uuid_text
 from ottla.testing import Cluster
-from tests.support.cluster.shell import OTTLA
+from tests.support.cluster.operating import ottla
+from tests.support.cluster.shell import OTTLA, run_in_child
 from tests.support.waiting import wait_until
 
 SETTINGS = {
@@ -34,17 +35,8 @@ def three() -> Iterator[Cluster]:
         yield cluster
 
 
-def ottla(cluster: Cluster, *arguments: str) -> subprocess.CompletedProcess[str]:
-    command = [OTTLA, *arguments, "--bootstrap", cluster.bootstrap]
-    return subprocess.run(
-        command, capture_output=True, stdin=subprocess.DEVNULL, text=True, check=False, timeout=90
-    )
-
-
 def done(cluster: Cluster, *arguments: str) -> str:
-    result = ottla(cluster, *arguments)
-    assert result.returncode == 0, result.stderr
-    return result.stdout
+    return run_in_child(*arguments, "--bootstrap", cluster.bootstrap, code=0).output
 
 
 def write(cluster: Cluster, topic: str, count: int) -> list[bytes]:
@@ -86,7 +78,7 @@ def test_an_undeletion_survives_restarts_and_brokers_that_are_away(three: Cluste
         admin.delete_records({("orders", 0): 10})
         admin.set_offsets("billing", {("orders", 0): 42})
         three.stop(3)
-        assert "ottla topic undelete orders" in ottla(three, "topic", "delete", "orders").stderr
+        assert "ottla topic undelete orders" in ottla(three, "ottla topic delete orders").error
         assert offsets(admin, "billing") == {}
         three.start(3)
         three.kill(1)
@@ -115,10 +107,10 @@ def test_a_new_topic_of_the_same_name_and_the_old_one_keep_their_own_offsets(
         assert offsets(admin, "shipping") == {}
         new = write(three, "twice", 2)
         admin.set_offsets("shipping", {("twice", 0): 1})
-        refused = ottla(three, "topic", "undelete", "twice")
-        assert (refused.returncode, "--as" in refused.stderr) == (1, True)
+        refused = ottla(three, "ottla topic undelete twice")
+        assert (refused.code, "--as" in refused.error) == (1, True)
         admin.delete_topic("twice")
-        assert "choose a deleted topic" in ottla(three, "topic", "undelete", "twice").stderr
+        assert "choose a deleted topic" in ottla(three, "ottla topic undelete twice").error
         listed = json.loads(done(three, "topic", "list", "--deleted", "--json"))
         first, second = [one["topic_id"] for one in listed if one["name"] == "twice"]
         done(three, "topic", "undelete", "twice", "--id", second)
@@ -149,9 +141,9 @@ def test_an_undeletion_says_that_all_folders_are_gone_and_how_to_continue(three:
         wait_until(lambda: are_kept(three, "lost", 3))
         for folder in folders(three, "lost"):
             shutil.rmtree(folder)
-        result = ottla(three, "topic", "undelete", "lost")
-        assert result.returncode == 1
-        assert "ottla leader elect --topic lost --unclean" in result.stderr
+        result = ottla(three, "ottla topic undelete lost")
+        assert result.code == 1
+        assert "ottla leader elect --topic lost --unclean" in result.error
         done(three, "leader", "elect", "--topic", "lost", "--unclean")
         wait_until(lambda: len(admin.describe_topic("lost").partitions[0].isr) == 3)
         assert write(three, "lost", 1) == read(three, "lost")
@@ -175,8 +167,8 @@ def test_internal_topics_and_the_audit_topic_need_execute(three: Cluster) -> Non
         admin.create_topic("plain", 1, 1)
         admin.set_offsets("counting", {("plain", 0): 0})
         for name in ("__consumer_offsets", "audit"):
-            result = ottla(three, "topic", "delete", "plain", name)
-            assert (result.returncode, "--execute" in result.stderr) == (1, True)
+            result = ottla(three, "ottla topic delete plain", name)
+            assert (result.code, "--execute" in result.error) == (1, True)
         assert offsets(admin, "counting") == {"plain": 0}
 
 
@@ -226,7 +218,7 @@ def test_a_deleted_topic_is_purged_when_its_time_is_over_and_deletion_can_be_dis
             admin.create_topic("brief", 1, 1)
             admin.delete_topic("brief")
             wait_until(lambda: not folders(cluster, "brief") and not admin.list_deleted_topics())
-        assert "no deleted topic 'brief'" in ottla(cluster, "topic", "undelete", "brief").stderr
+        assert "no deleted topic 'brief'" in ottla(cluster, "ottla topic undelete brief").error
     with (
         Cluster(brokers=1, settings={"delete.topic.enable": False}) as cluster,
         Admin(cluster.bootstrap) as admin,

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import subprocess
 import sys
 import tomllib
@@ -12,16 +11,15 @@ from typing import Any
 from ottla import __version__
 from ottla.testing import Cluster
 from ottla.tools.local.plan import to_toml
-from tests.support.cluster.shell import OTTLA
+from tests.support.cluster.shell import run_in_child
 from tests.support.waiting import attempts
 
 SECONDS_MAX = 60
 
 
 def status(cluster: Cluster) -> dict[int, Any]:
-    command = [OTTLA, "upgrade", "status", "--json", "--bootstrap", cluster.bootstrap]
-    done = subprocess.run(command, capture_output=True, timeout=SECONDS_MAX, check=True)
-    return {one["node"]: one for one in json.loads(done.stdout)["nodes"]}
+    done = run_in_child("upgrade", "status", "--json", "--bootstrap", cluster.bootstrap, code=0)
+    return {one["node"]: one for one in done.json["nodes"]}
 
 
 def test_the_status_shows_the_version_of_a_controller_that_is_no_broker(tmp_path: Path) -> None:

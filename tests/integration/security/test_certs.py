@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-import json
 import ssl
-import subprocess
 from typing import Any
 
 import confluent_kafka
@@ -18,7 +16,7 @@ from broker.common.internal.stream import StreamClosed
 from broker.common.internal.tls import dialling_context, listening_context
 from ottla.client.admin import Admin
 from ottla.testing import Cluster
-from tests.support.cluster.shell import OTTLA
+from tests.support.cluster.shell import run_in_child
 from tests.support.waiting import SECONDS_MAX
 
 NODES = ("node-1", "node-2", "node-3")
@@ -29,11 +27,8 @@ def created(tmp_path_factory: pytest.TempPathFactory) -> Any:
     """The output of the command, for three nodes on this machine and the client alice."""
     nodes = [word for name in NODES for word in ("--node", f"{name},127.0.0.1")]
     out = tmp_path_factory.mktemp("tls") / "certs"
-    command = [OTTLA, "certs", "create", "--out", str(out), "--json"]
-    done = subprocess.run(
-        [*command, *nodes, "--client", "alice"], check=True, capture_output=True, text=True
-    )
-    return json.loads(done.stdout)
+    command = ["certs", "create", "--out", out, "--json"]
+    return run_in_child(*command, *nodes, "--client", "alice", code=0).json
 
 
 def context_of(properties: dict[str, str]) -> ssl.SSLContext:

@@ -19,7 +19,7 @@ from ottla.client.admin import Admin
 from ottla.core.errors import ErrorCode
 from ottla.testing import Cluster
 from ottla.tools.local.plan import ClusterPlan
-from tests.support.cluster.shell import OTTLA
+from tests.support.cluster.shell import run_in_child
 from tests.support.security import stranger
 from tests.support.security.node_calls import (
     CONTROL,
@@ -40,8 +40,7 @@ def certificates(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The folder of `ottla certs`, for three nodes on this machine and the client alice."""
     out = tmp_path_factory.mktemp("tls") / "certs"
     nodes = [word for name in NODES for word in ("--node", f"{name},127.0.0.1")]
-    command = [OTTLA, "certs", "create", "--out", str(out), *nodes, "--client", "alice"]
-    subprocess.run(command, check=True, capture_output=True)
+    run_in_child("certs", "create", "--out", out, *nodes, "--client", "alice", code=0)
     return out
 
 

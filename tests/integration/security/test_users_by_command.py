@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import json
-import os
 import ssl
-import subprocess
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -19,7 +17,7 @@ from ottla.tools.local.cluster import LocalCluster
 from ottla.tools.local.plan import PORTS_PER_NODE, ClusterPlan, plan_on_ports
 from ottla.tools.local.ports import free_ports
 from tests.support.broker.node_settings import CLUSTER_ID
-from tests.support.cluster.shell import OTTLA
+from tests.support.cluster.shell import User
 from tests.support.security.certificates import Authority
 
 SECONDS_MAX = 60
@@ -35,18 +33,10 @@ class Commands:
     authority: Path
 
     def __call__(self, *arguments: str, code: int = 0) -> str:
-        variables = {key: value for key, value in os.environ.items() if key[:6] != "OTTLA_"}
-        done = subprocess.run(
-            [OTTLA, *arguments],
-            cwd=self.folder,
-            env={**variables, "OTTLA_CLUSTERS_FILE": "clusters.toml", "OTTLA_CLUSTER": "secure"},
-            capture_output=True,
-            text=True,
-            timeout=SECONDS_MAX,
-            check=False,
-        )
-        assert done.returncode == code, done.stdout + done.stderr
-        return done.stdout + done.stderr
+        user = User(self.folder)
+        user.environment |= {"OTTLA_CLUSTERS_FILE": "clusters.toml", "OTTLA_CLUSTER": "secure"}
+        done = user.ottla(*arguments, code=code)
+        return done.output + done.error
 
 
 @pytest.fixture(scope="module")

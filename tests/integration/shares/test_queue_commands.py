@@ -13,6 +13,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from ottla.cli.options import common
 from ottla.client import Admin, ClientOptions, Producer
 from ottla.testing import Cluster
+from tests.support.client import command_line
 from tests.support.shares import queue_commands
 from tests.support.shares.queue_commands import Queue
 from tests.support.waiting import SECONDS_MAX, wait_until
@@ -74,7 +75,7 @@ def test_the_rights_of_a_consumer_suffice_but_hide_the_records_in_flight(
         monkeypatch.setattr(
             common, "client_options", lambda *_, **__: ClientOptions.make(30, security=users[-1])
         )
-        ottla = partial(queue_commands.ottla, secured.bootstrap)
+        ottla = partial(command_line.ottla, secured.bootstrap)
         with Admin(secured.bootstrap, security=secured.security) as admin:
             admin.set_password("alice", "wonderland")
         with Producer(secured.bootstrap, security=secured.security) as producer:

@@ -9,9 +9,9 @@ import pytest
 
 from ottla.client import Admin, Consumer, TransactionalProducer
 from ottla.client.model import OffsetSpec
+from tests.support.client.command_line import ottla
 from tests.support.http import web
 from tests.support.http.web import ok, problem
-from tests.support.shares.queue_commands import ottla
 from tests.support.waiting import wait_until
 
 

@@ -101,12 +101,12 @@ async def test_a_cut_off_reports_what_it_ended_and_names_similar_users(secure, a
     with web.client(secure) as console:
         web.log_in(console, "User:zed", "secret")
     missed = ottla(secure, "cut-off", "zed")
-    assert "Nobody with this name" in missed.stdout
-    assert "Still logged in: User:zed" in missed.stderr
-    assert "2 connections and 1 console session." in ottla(secure, "cut-off", "User:zed").stdout
+    assert "Nobody with this name" in missed.output
+    assert "Still logged in: User:zed" in missed.error
+    assert "2 connections and 1 console session." in ottla(secure, "cut-off", "User:zed").output
     for client in clients:
         assert await client.is_closed()
-    warned = ottla(secure, "remove", "User:admin", "--dry-run").stderr
+    warned = ottla(secure, "remove", "User:admin", "--dry-run").error
     assert "no super user can log in" in warned
     assert "You are logged in as admin" in warned
 

@@ -2,9 +2,6 @@
 
 import contextlib
 import json
-import subprocess
-import sys
-from pathlib import Path
 
 import pytest
 
@@ -17,13 +14,13 @@ from ottla.protocol.messages.join_group_response import JoinGroupResponse
 from ottla.protocol.messages.leave_group_request import LeaveGroupRequest, MemberIdentity
 from ottla.protocol.messages.leave_group_response import LeaveGroupResponse
 from ottla.testing import Cluster
+from tests.support.cluster.shell import run_in_child
 from tests.support.http import web
 from tests.support.http.numbered_schemas import avro, register, schema_record
 from tests.support.http.web import ok
 from tests.support.waiting import wait_until
 
 TOPIC = "_schemas"
-OTTLA = Path(sys.executable).with_name("ottla")
 
 
 @pytest.fixture(scope="module")
@@ -71,9 +68,8 @@ def test_the_first_write_creates_the_topic_and_the_registry_follows_its_deletion
 
 def test_the_command_line_deletes_the_topic_only_with_execute(cluster, http, admin):
     ok(register(http, "a", 1))
-    words = ["topic", "delete", TOPIC, "--bootstrap", cluster.bootstrap]
-    done = subprocess.run([OTTLA, *words], capture_output=True, check=False)
-    assert (done.returncode, b"--execute" in done.stderr) == (1, True)
+    done = run_in_child("topic", "delete", TOPIC, "--bootstrap", cluster.bootstrap, code=1)
+    assert "--execute" in done.error
     assert ok(http.get("/subjects")) == ["a"]
 
 

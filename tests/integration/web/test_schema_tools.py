@@ -1,7 +1,6 @@
 """The command line, the console and the HTTP API with the cluster's schema registry."""
 
 import html
-import io
 import json
 import re
 import sys
@@ -9,13 +8,12 @@ import sys
 import pytest
 
 from ottla import __version__
-from ottla.cli.main import run
 from ottla.client import Admin
 from ottla.core.security.acls import Acl, AclPermission, Operation, PatternType, ResourceType
 from ottla.core.system.installation import install_command
 from ottla.schemas import wire
 from ottla.testing import Cluster
-from tests.support.client.command_line import Outcome
+from tests.support.client.command_line import run_in_process
 from tests.support.http import web
 from tests.support.http.web import log_in, ok, problem, text_of, token_of
 from tests.support.waiting import wait_until
@@ -44,19 +42,17 @@ def http(cluster):
 
 
 @pytest.fixture
-def ottla(cluster, monkeypatch, capsysbinary, tmp_path):
+def ottla(cluster, monkeypatch, tmp_path):
     monkeypatch.chdir(tmp_path)
 
-    def command(line, given="", user=(cluster.security.user, cluster.security.password), code=0):
+    def command(
+        line, given="", user=(cluster.security.user, cluster.security.password), code=0, **more
+    ):
         (tmp_path / "password").write_text(user[1], encoding="utf-8")
-        stream = io.TextIOWrapper(io.BufferedReader(io.BytesIO(given.encode())))
-        monkeypatch.setattr(sys, "stdin", stream)
         options = ["--bootstrap", cluster.bootstrap, "--user", user[0], "--password-file"]
         authority = cluster.client_config["ssl.ca.location"]
-        ended = run([*options, "password", "--tls-ca", authority, *line.split()])
-        output, errors = capsysbinary.readouterr()
-        assert ended == code, (output, errors)
-        return Outcome(ended, output, errors.decode())
+        options += ["password", "--tls-ca", authority]
+        return run_in_process(*options, *line.split(), stdin=given.encode(), code=code, **more)
 
     return command
 
@@ -126,13 +122,12 @@ def test_a_schema_is_the_same_however_its_file_is_saved(ottla, tmp_path, lines):
     assert "line 2: the byte 0xF6" in ottla(f"schema check {subject} saved", code=1).errors
 
 
-def test_names_cannot_control_the_terminal(ottla, monkeypatch):
+def test_names_cannot_control_the_terminal(ottla):
     def schema(kind):
         return json.dumps(
             {"type": "object", "properties": {"x\x1b[2J\x9b\nforged": {"type": kind}}}
         )
 
-    monkeypatch.setattr(sys.stdout, "isatty", lambda: True)
     subject = "turned\u202e"
     for line, given, code in (
         (f"register {subject} -", schema("integer"), 0),
@@ -141,7 +136,7 @@ def test_names_cannot_control_the_terminal(ottla, monkeypatch):
         (f"show {subject}", "", 0),
         (f"list {subject}", "", 0),
     ):
-        outcome = ottla(f"schema {line}", given, code=code)
+        outcome = ottla(f"schema {line}", given, code=code, is_terminal=True)
         printed = outcome.text + outcome.errors
         assert re.search(r"\\u202e|forged", printed)
         assert not re.search("\x1b\\[2J|[\x9b\u202e]|^forged", printed, re.M)

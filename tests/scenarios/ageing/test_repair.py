@@ -49,8 +49,8 @@ def read(cluster, topic, first=0):
 
 def succeed(cluster, command):
     done = ottla(cluster, command)
-    assert done.returncode == 0, done.stdout + done.stderr
-    return done.stdout
+    assert done.code == 0, done.output + done.error
+    return done.output
 
 
 def test_two_damaged_replicas_fill_a_new_disk():

@@ -49,17 +49,17 @@ def test_a_scrub_repairs_every_file_of_every_node():
         folders = [str(log_directory(cluster, node)) for node in cluster.node_ids]
         assert all(read_copy(OsVfs(), folder) for folder in folders)
         verified = ottla(cluster, f"ottla log verify --deep --json {' '.join(folders)}")
-        assert verified.returncode == 0, verified.stdout
-        assert '"warning"' not in verified.stdout
+        assert verified.code == 0, verified.output
+        assert '"warning"' not in verified.output
         cluster.start_all()
         assert read(cluster, "orders") == [(number, number) for number in range(COUNT)]
         assert "keeps damaging data" in reported(cluster, 1, "disk_damages_data")
         documented(cluster, "ottla scrub reset-count --broker 1")
         cluster.kill(3)
         done = ottla(cluster, "ottla scrub --topic orders --json")
-        assert done.returncode == 1
-        assert "broker 3 is not fully checked" in done.stderr
-        assert json.loads(done.stdout)["brokers"][0]["directories"][0]["damage_count"] == 0
+        assert done.code == 1
+        assert "broker 3 is not fully checked" in done.error
+        assert done.json["brokers"][0]["directories"][0]["damage_count"] == 0
 
 
 def test_a_scrub_writes_open_segments_again_that_were_removed_or_replaced():
@@ -89,9 +89,9 @@ def test_the_weekly_scrub_finds_a_lost_range_and_the_doctors_command_gives_it_up
         assert "ottla scrub give-up orders 0 4" in reported(cluster, 1, "records_damaged")
         documented(cluster, "ottla scrub give-up orders 0 OFFSET --dry-run", OFFSET=4)
         done = ottla(cluster, f"ottla scrub --bootstrap {cluster.bootstrap}")
-        assert done.returncode == 1
-        assert f"give-up orders 0 4 --bootstrap {cluster.bootstrap}" in done.stdout
-        assert "no running broker" in ottla(cluster, "ottla scrub give-up orders 0 5").stderr
+        assert done.code == 1
+        assert f"give-up orders 0 4 --bootstrap {cluster.bootstrap}" in done.output
+        assert "no running broker" in ottla(cluster, "ottla scrub give-up orders 0 5").error
         documented(cluster, "ottla scrub give-up orders 0 OFFSET", OFFSET=4)
         with Consumer(cluster.bootstrap) as consumer:
             consumer.assign({("orders", 0): 4})
@@ -100,7 +100,7 @@ def test_the_weekly_scrub_finds_a_lost_range_and_the_doctors_command_gives_it_up
         documented(cluster, "ottla scrub stop")
         documented(cluster, "ottla scrub status")
         documented(cluster, "ottla doctor")
-        assert ottla(cluster, f"ottla log verify {log_directory(cluster, 1)}").returncode == 0
+        assert ottla(cluster, f"ottla log verify {log_directory(cluster, 1)}").code == 0
     entries = [json.loads(line) for line in audit.read_text().splitlines()]
     (entry,) = [one for one in entries if one["resource_name"] == "/scrub/give-up"]
     assert (entry["resource_type"], entry["result"]) == ("SCRUB", "allowed")

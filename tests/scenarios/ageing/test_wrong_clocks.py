@@ -55,7 +55,7 @@ def test_a_single_node_that_boots_a_year_ahead_waits_for_the_command():
         shift_clock(cluster, 1, YEAR_SECONDS)
         cluster.start(1)
         assert "365 days ahead" in reported(cluster, 1, "clock_unconfirmed")
-        preview = ottla(cluster, "ottla clock confirm --dry-run").stdout
+        preview = ottla(cluster, "ottla clock confirm --dry-run").output
         assert "Would confirm" in preview
         assert f"2 records of topic {topic}" in preview
         assert f"1 deleted topic ({deleted})" in preview
@@ -63,9 +63,9 @@ def test_a_single_node_that_boots_a_year_ahead_waits_for_the_command():
         cluster.restart(1)
         reported(cluster, 1, "clock_unconfirmed")
         assert all(kept())
-        assert "Confirmed" in ottla(cluster, "ottla clock confirm").stdout
+        assert "Confirmed" in ottla(cluster, "ottla clock confirm").output
         wait_until(lambda: not any(kept()))
-        assert ottla(cluster, "ottla doctor").returncode == 0
+        assert ottla(cluster, "ottla doctor").code == 0
 
 
 @pytest.mark.parametrize("years", [1, -1])

@@ -1,6 +1,5 @@
 """Applications continue after a restore, with their schemas, transactions and retention."""
 
-import json
 import time
 
 import pytest
@@ -33,7 +32,7 @@ def test_every_record_returns_although_the_clients_keep_running(tmp_path):
 
     def run(command):
         done = ottla(cluster, command)
-        return done.stdout + done.stderr
+        return done.output + done.error
 
     with FromTheSameFiles(3, archive=tmp_path) as cluster:
         outlive_cluster(cluster.bootstrap, cluster.schema_registry_url, lose_cluster, run)
@@ -91,10 +90,10 @@ def test_a_kafka_with_zookeeper_keeps_its_commits_and_its_old_records(tmp_path):
     kafka.segment("_schemas-0", batch(0, b"schema", key=b"key"))
     kafka.segment("__transaction_state-0", transaction(0, 1, 2, TOPIC), transaction(1, 2, 1, TOPIC))
     with Cluster(1, archive=tmp_path / "archive") as new:
-        assert "is unknown" in ottla(new, f"ottla restore --from-kafka {kafka.path}").stdout
+        assert "is unknown" in ottla(new, f"ottla restore --from-kafka {kafka.path}").output
         assert repeat_commit(new, "id-1", (1, 0), is_classic=True)[0] == "NONE"
         assert repeat_commit(new, "id-2", (2, 0), is_classic=True)[0] == "PRODUCER_FENCED"
-        shown = ottla(new, "ottla backup release").stdout
+        shown = ottla(new, "ottla backup release").output
         assert f"{TOPIC}: retention deletes nothing now (no limit)" in shown
         assert "_schemas: retention deletes nothing now (delete.retention.ms=" in shown
 
@@ -115,10 +114,10 @@ def test_a_release_deletes_what_it_has_shown_by_the_old_retention(tmp_path, is_d
     with Cluster(2, archive=tmp_path, settings=FAST) as new, Admin(new.bootstrap) as admin:
         plan = restore(new, point_name="last", is_download=is_download, is_joining=True)
         assert "retention.ms is set to -1, since the default differs here: bookings." in plan.notes
-        expired = json.loads(ottla(new, "ottla backup release --dry-run --json").stdout)["expired"]
+        expired = ottla(new, "ottla backup release --dry-run --json").json["expired"]
         assert [one["expired_offsets"] for one in expired.values()] == [0, 2]
         assert (
-            "clicks: retention deletes 2 of 2 offsets" in ottla(new, "ottla backup release").stdout
+            "clicks: retention deletes 2 of 2 offsets" in ottla(new, "ottla backup release").output
         )
         key = ("clicks", 0)
         wait_until(lambda: admin.list_offsets({key: OffsetSpec.EARLIEST})[key].offset == 1)

@@ -36,15 +36,15 @@ def test_deleted_records_can_return_during_the_delay_and_then_leave_a_shared_obj
         admin.delete_records({(countries, 0): 1})
         admin.forget_restore_point("all")
         admin.prune_archive()
-        assert " all " in ottla(cluster, "ottla backup list --expired").stdout
-        assert ottla(cluster, "ottla backup undelete all").returncode == 0
+        assert " all " in ottla(cluster, "ottla backup list --expired").output
+        assert ottla(cluster, "ottla backup undelete all").code == 0
         restore(cluster, topic=patients, point_name="all", is_download=True)
         assert len(read(cluster, patients)) == 1
         admin.delete_topic(patients)
         admin.forget_restore_point("all")
-        assert ottla(cluster, "ottla backup prune --now --execute --yes").returncode == 0
+        assert ottla(cluster, "ottla backup prune --now --execute --yes").code == 0
         assert [has(number) for number in (11111111, 22222222, 33333333)] == [False, False, True]
-        assert ottla(cluster, "ottla backup verify").returncode == 0
+        assert ottla(cluster, "ottla backup verify").code == 0
 
 
 def test_refused_deletions_are_a_problem_until_the_store_accepts_them(monkeypatch):
@@ -71,7 +71,7 @@ def test_points_continue_while_a_partition_is_offline_and_name_it(tmp_path):
         generation = admin.backup_status().generation
         wait_until(lambda: admin.backup_status().generation > generation + 5)
         admin.prune_archive(now=True)
-        assert "scratch-0" in ottla(old, "ottla backup list").stdout
+        assert "scratch-0" in ottla(old, "ottla backup list").output
     with Cluster(1, archive=tmp_path) as new, Admin(new.bootstrap) as admin:
         newest = admin.list_restore_points()[-1].generation
         plan = admin.restore(RestoreRequest(is_dry_run=True))
@@ -80,7 +80,7 @@ def test_points_continue_while_a_partition_is_offline_and_name_it(tmp_path):
         with pytest.raises(ProtocolError, match=r"scratch-0.*--allow-partial"):
             admin.restore(RestoreRequest(point_name=str(newest)))
         assert admin.restore(RestoreRequest(topic="orders", is_dry_run=True)).generation == newest
-        assert "is partial" in ottla(new, "ottla restore --allow-partial").stdout
+        assert "is partial" in ottla(new, "ottla restore --allow-partial").output
         assert [len(read(new, topic)) for topic in ("orders", "scratch")] == [9, 3]
 
 
@@ -99,7 +99,7 @@ def test_prune_says_that_it_keeps_the_pins_of_a_cluster_whose_silence_is_not_pro
             (tmp_path / key).parent.mkdir(parents=True, exist_ok=True)
             (tmp_path / key).write_bytes(layout.encode(message))
         admin.retire_cluster("staging")
-        assert "'ottla backup prune' again in" in ottla(cluster, "ottla backup prune").stdout
+        assert "'ottla backup prune' again in" in ottla(cluster, "ottla backup prune").output
     assert [*tmp_path.glob("*/pins/*")]
 
 

@@ -60,12 +60,12 @@ def test_a_cluster_that_was_rolled_back_only_reads_and_then_both_histories_stay(
         write(cluster, "events", [20, 21, 22])
         assert "backup take-over" in reported(cluster, 1, "archive_foreign")
         for command in ("create new", "prune", "repair --execute --yes"):
-            assert "rolled back" in ottla(cluster, f"ottla backup {command}").stderr
-        assert "Nothing is changed" in ottla(cluster, "ottla backup take-over").stdout
+            assert "rolled back" in ottla(cluster, f"ottla backup {command}").error
+        assert "Nothing is changed" in ottla(cluster, "ottla backup take-over").output
         assert "its newer records" in " ".join(admin.take_over_archive(validate_only=True))
         assert "rolled back" in admin.backup_status().refusal
         assert objects(archive) == before
-        assert ottla(cluster, "ottla backup take-over --execute --yes").returncode == 0
+        assert ottla(cluster, "ottla backup take-over --execute --yes").code == 0
         offload(cluster, admin, [23])
         assert values(cluster) == [0, 1, 20, 21, 22, 23]
         restore(cluster, topic="events", new_name="undone", point_name="undone")
@@ -118,7 +118,7 @@ def test_an_older_copy_of_the_archive_is_continued_only_by_a_command_that_names_
         copy.rename(archive)
         before = objects(archive)
         write(cluster, "events", [4])
-        assert "older copy" in ottla(cluster, "ottla backup create new").stderr
+        assert "older copy" in ottla(cluster, "ottla backup create new").error
         assert "take-over" in reported(cluster, 1, "archive_damaged")
         assert objects(archive) == before
         assert "events-0 loses the offsets 2 to 3." in admin.repair_archive()
@@ -147,9 +147,9 @@ def test_staging_cannot_retire_production_and_its_pin_ends_with_its_own_retireme
                 other.retire_cluster(production_id)
             assert values(staging) == [123_456_789]
             assert production_id in " ".join(found.notes)
-        assert found.cluster_id in ottla(production, "ottla backup status").stdout
+        assert found.cluster_id in ottla(production, "ottla backup status").output
         retire = f"ottla backup retire --execute --yes -- {found.cluster_id}"
-        wait_until(lambda: ottla(production, retire).returncode == 0)
+        wait_until(lambda: ottla(production, retire).code == 0)
         admin.prune_archive()
     assert not any(b"123456789" in data for data in objects(tmp_path).values())
     assert not [*tmp_path.glob("*/pins/*")]
@@ -173,7 +173,7 @@ def test_retire_names_what_only_the_other_history_has(tmp_path):
         admin.take_over_archive()
         write(new, "events", [20, 21])
         admin.create_restore_point("own")
-        wait_until(lambda: ottla(new, f"ottla backup retire -- {old_id}").returncode == 0)
+        wait_until(lambda: ottla(new, f"ottla backup retire -- {old_id}").code == 0)
         written, *lost = admin.preview_retirement(old_id)
     assert "last wrote to the archive at 20" in written
     assert lost == [

@@ -17,4 +17,4 @@ def test_a_backup_into_a_locked_bucket_continues_after_a_restart(monkeypatch):
         cluster.restart(1)
         for command in ("create after", "verify"):
             done = ottla(cluster, f"ottla backup {command}")
-            assert done.returncode == 0, done.stderr
+            assert done.code == 0, done.error

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import re
 import shutil
-import subprocess
-import sys
 from pathlib import Path
 
 import confluent_kafka
@@ -17,6 +15,7 @@ from ottla.core.backup import RestoreRequest
 from ottla.testing import Cluster
 from ottla.tools.local import processes
 from ottla.tools.local.cluster import LocalCluster
+from tests.support.cluster.shell import run_in_child
 from tests.support.paths import existing_module
 from tests.support.waiting import wait_until
 
@@ -133,8 +132,8 @@ def test_a_stale_leader_continues_from_the_archive(tmp_path: Path):
 
 
 def elect(cluster: Cluster, option: str) -> str:
-    command = [Path(sys.executable).with_name("ottla"), "leader", "elect", "--unclean", option]
-    return subprocess.check_output([*command, "--bootstrap", cluster.bootstrap], text=True)
+    command = ["leader", "elect", "--unclean", option]
+    return run_in_child(*command, "--bootstrap", cluster.bootstrap, code=0).output
 
 
 @pytest.mark.parametrize("loss", ["new disk", "old disk", "cut files", "cut after a stop"])

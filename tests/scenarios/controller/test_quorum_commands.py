@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import json
-import os
 import shlex
 import shutil
 import subprocess
@@ -18,7 +16,7 @@ from ottla.client.admin import Admin
 from ottla.testing import Cluster
 from ottla.tools.local.health import observe_for_doctor
 from ottla.tools.local.plan import to_toml
-from tests.support.cluster.shell import OTTLA
+from tests.support.cluster.shell import Ended, run_in_child
 from tests.support.waiting import wait_until
 
 SECONDS_MAX = 90
@@ -31,20 +29,11 @@ class Operator:
         self.cluster = cluster
         self.folder = folder
 
-    def ottla(self, *arguments: str, code: int = 0) -> subprocess.CompletedProcess[str]:
-        done = subprocess.run(
-            [OTTLA, *arguments],
-            env={**os.environ, "OTTLA_BOOTSTRAP": self.cluster.bootstrap},
-            capture_output=True,
-            text=True,
-            timeout=SECONDS_MAX,
-            check=False,
-        )
-        assert done.returncode == code, done.stderr
-        return done
+    def ottla(self, *arguments: str, code: int = 0) -> Ended:
+        return run_in_child(*arguments, bootstrap=self.cluster.bootstrap, code=code)
 
     def describe(self) -> Any:
-        return json.loads(self.ottla("quorum", "describe", "--json").stdout)
+        return self.ottla("quorum", "describe", "--json").json
 
     def voters(self) -> list[int]:
         return [one["node"] for one in self.describe()["voters"]]
@@ -73,7 +62,7 @@ class Operator:
             node.terminate()
             node.wait(SECONDS_MAX)
 
-    def add(self, command: str) -> subprocess.CompletedProcess[str]:
+    def add(self, command: str) -> Ended:
         name, *arguments = shlex.split(command)
         assert name == "ottla"
         return self.ottla(*arguments)
@@ -84,10 +73,10 @@ def test_voters_come_and_go_while_the_cluster_serves(tmp_path: Path) -> None:
         operator = Operator(cluster, tmp_path)
         cluster.stop(4)
         with operator.controller(4) as command, Admin(cluster.bootstrap) as admin:
-            assert operator.add(command).stdout == "Node 4 is a voter now.\n"
+            assert operator.add(command).output == "Node 4 is a voter now.\n"
             assert operator.voters() == [1, 2, 3, 4]
             again = operator.ottla(*shlex.split(command)[1:], code=1)
-            assert again.stderr == "error: node 4 is already a voter (DUPLICATE_VOTER)\n"
+            assert again.error == "error: node 4 is already a voter (DUPLICATE_VOTER)\n"
 
             # One dies for good; the three that remain bear the loss of another.
             dead = next(one for one in (1, 2, 3) if one != operator.describe()["leader"])
@@ -110,7 +99,7 @@ def test_voters_come_and_go_while_the_cluster_serves(tmp_path: Path) -> None:
             assert [topic.name for topic in admin.list_topics()] == ["one", "two"]
 
             gone = operator.ottla("quorum", "remove-voter", str(dead), code=1)
-            assert gone.stderr == f"error: node {dead} is not a voter (VOTER_NOT_FOUND)\n"
+            assert gone.error == f"error: node {dead} is not a voter (VOTER_NOT_FOUND)\n"
 
 
 def test_a_controller_that_lost_its_disk_is_taken_back(tmp_path: Path) -> None:
@@ -122,9 +111,7 @@ def test_a_controller_that_lost_its_disk_is_taken_back(tmp_path: Path) -> None:
         shutil.rmtree(cluster.directory / f"node-{lost}" / "metadata")
         with operator.controller(lost) as command:
             refused = operator.ottla(*shlex.split(command)[1:], code=1)
-            assert (
-                f"remove that one first with 'ottla quorum remove-voter {lost}'" in refused.stderr
-            )
+            assert f"remove that one first with 'ottla quorum remove-voter {lost}'" in refused.error
             operator.ottla("quorum", "remove-voter", str(lost))
             operator.add(command)
             after = {one["node"]: one["directory_id"] for one in operator.describe()["voters"]}

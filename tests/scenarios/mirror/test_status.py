@@ -9,8 +9,8 @@ from urllib.request import urlopen
 import confluent_kafka as ck
 import pytest
 
-from ottla.cli.main import run
 from ottla.core.security.acls import Acl, AclPermission, Operation, PatternType, ResourceType
+from tests.support.client.command_line import run_in_process
 from tests.support.mirror.entries import entries
 from tests.support.mirror.pair import Pair, Side, two_clusters
 from tests.support.waiting import wait_until
@@ -25,12 +25,10 @@ def pair():
 
 
 @pytest.fixture
-def ottla(pair, capsys):
+def ottla(pair):
     def ottla(line, code=0, at=pair.target):
-        ended = run([*line.split(), "--bootstrap", at.bootstrap])
-        text = "".join(capsys.readouterr())
-        assert code in (None, ended), text
-        return text
+        done = run_in_process(*line.split(), "--bootstrap", at.bootstrap, code=code)
+        return done.text + done.errors
 
     return ottla
 

@@ -15,10 +15,10 @@ def test_the_commands_of_the_doctor_remove_leftover_throttles():
             "follower.replication.throttled.rate=1000 --broker 1",
             "leader.replication.throttled.rate=1000 --all-brokers",
         ):
-            assert ottla(cluster, f"ottla config set {words}").returncode == 0
-        commands = re.findall("'(ottla config unset .*)'", ottla(cluster, "ottla doctor").stdout)
-        assert [ottla(cluster, one).returncode for one in commands] == [0, 0, 0]
-        assert "replication throttle" not in ottla(cluster, "ottla doctor").stdout
+            assert ottla(cluster, f"ottla config set {words}").code == 0
+        commands = re.findall("'(ottla config unset .*)'", ottla(cluster, "ottla doctor").output)
+        assert [ottla(cluster, one).code for one in commands] == [0, 0, 0]
+        assert "replication throttle" not in ottla(cluster, "ottla doctor").output
 
 
 def test_a_partition_in_one_rack_is_a_finding_once_there_is_a_second_rack(tmp_path):
@@ -26,7 +26,7 @@ def test_a_partition_in_one_rack_is_a_finding_once_there_is_a_second_rack(tmp_pa
         topic = cluster.fresh_topic(partitions=1, replication_factor=2)
 
         def is_reported():
-            return f"({topic}-0) on fewer racks" in ottla(cluster, "ottla doctor").stdout
+            return f"({topic}-0) on fewer racks" in ottla(cluster, "ottla doctor").output
 
         assert not is_reported()
         with second_process(cluster, 1, tmp_path, NODE_ID=3, broker_rack="b") as process:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import subprocess
 import time
 import urllib.request
 
@@ -12,7 +11,7 @@ import confluent_kafka
 
 from ottla.client.admin import Admin
 from ottla.testing import Cluster
-from tests.support.cluster.shell import OTTLA
+from tests.support.cluster.shell import run_in_child
 from tests.support.waiting import wait_until
 
 SETTINGS: dict[str, str | int | bool] = {
@@ -24,10 +23,9 @@ RECORDS = 6_000
 
 
 def ottla(cluster: Cluster, line: str, code: int = 0) -> str:
-    command = [OTTLA, *line.split(), "--bootstrap", cluster.address(cluster.running[0])]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
-    assert done.returncode == code, done
-    return done.stdout + done.stderr
+    address = cluster.address(cluster.running[0])
+    done = run_in_child(*line.split(), "--bootstrap", address, code=code)
+    return done.output + done.error
 
 
 def status(cluster: Cluster):

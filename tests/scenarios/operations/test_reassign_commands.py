@@ -18,7 +18,8 @@ from ottla.client.admin import Admin
 from ottla.testing import Cluster
 from tests.chaos.moves.counted import RECEIVED, Counted
 from tests.support.cluster.ledger import SteadyProducer, account, read_all
-from tests.support.cluster.shell import OTTLA
+from tests.support.cluster.operating import ottla
+from tests.support.cluster.shell import OTTLA, run_in_child
 
 SECONDS_MAX = 120.0
 PARTITIONS = 6
@@ -31,20 +32,8 @@ def cluster() -> Iterator[Cluster]:
         yield cluster
 
 
-def ottla(cluster: Cluster, *arguments: str) -> subprocess.CompletedProcess[str]:
-    return subprocess.run(
-        [OTTLA, *arguments, "--bootstrap", cluster.bootstrap],
-        capture_output=True,
-        text=True,
-        timeout=SECONDS_MAX,
-        check=False,
-    )
-
-
 def said(cluster: Cluster, *arguments: str) -> str:
-    done = ottla(cluster, *arguments)
-    assert done.returncode == 0, done
-    return done.stdout
+    return run_in_child(*arguments, "--bootstrap", cluster.bootstrap, code=0).output
 
 
 def seen(cluster: Cluster, *arguments: str) -> Any:
@@ -150,9 +139,9 @@ def test_the_throttle_and_the_bytes_said_are_true_by_the_bytes_counted(
 
 
 def test_bad_input_gets_a_sentence(cluster: Cluster, tmp_path: Path) -> None:
-    missing = ottla(cluster, "reassign", "apply", str(tmp_path / "nowhere.json"))
-    assert (missing.returncode, "cannot read " in missing.stderr) == (1, True)
-    unknown = ottla(cluster, "reassign", "plan", "--brokers", "1,2,9")
-    assert unknown.returncode != 0
-    assert "9" in unknown.stderr
-    assert "Traceback" not in unknown.stderr + missing.stderr
+    missing = ottla(cluster, "ottla reassign apply", str(tmp_path / "nowhere.json"))
+    assert (missing.code, "cannot read " in missing.error) == (1, True)
+    unknown = ottla(cluster, "ottla reassign plan --brokers 1,2,9")
+    assert unknown.code != 0
+    assert "9" in unknown.error
+    assert "Traceback" not in unknown.error + missing.error

@@ -28,10 +28,10 @@ def test_the_last_live_replica_of_a_partition_without_a_leader_may_not_stop():
         wait_until(lambda: partition().leader_id is None)
         cluster.start(4)
         done = ottla(cluster, "ottla broker ok-to-stop 4")
-        assert (done.returncode, "start broker 5" in done.stdout) == (1, True)
+        assert (done.code, "start broker 5" in done.output) == (1, True)
         with pytest.raises(urllib.error.HTTPError, match="503") as refused:
             urllib.request.urlopen(f"http://{cluster.http_address(4)}/health/ok-to-stop")
         with refused.value as response:
             assert b"there is no leader" in response.read()
         cluster.start(5)
-        assert ottla(cluster, "ottla broker ok-to-stop 4 --wait 60s").returncode == 0
+        assert ottla(cluster, "ottla broker ok-to-stop 4 --wait 60s").code == 0

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import ssl
-import subprocess
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -17,7 +16,7 @@ from ottla.core.errors import OttlaError
 from ottla.core.security.acls import Acl, AclPermission, Operation, PatternType, ResourceType
 from ottla.tools.local.cluster import LocalCluster
 from ottla.tools.local.plan import ClusterPlan, plan_ports
-from tests.support.cluster.shell import OTTLA, first_port
+from tests.support.cluster.shell import first_port, run_in_child
 from tests.support.cluster.topics import create_topic
 from tests.support.waiting import attempts
 
@@ -83,7 +82,7 @@ def test_an_open_cluster_becomes_secure_without_a_failed_send(tmp_path: Path) ->
     local = LocalCluster.create(tmp_path / "cluster", plan)
     certs = tmp_path / "certs"
     nodes = [part for n in (1, 2, 3) for part in ("--node", f"node-{n},127.0.0.1")]
-    subprocess.run([OTTLA, "certs", "create", "--out", certs, *nodes], check=True)
+    run_in_child("certs", "create", "--out", certs, *nodes, code=0)
 
     open_listener = f"PLAINTEXT://127.0.0.1:{port // 10}{{node.id}}"
     secure_port = port + SECURE_PORT_DISTANCE

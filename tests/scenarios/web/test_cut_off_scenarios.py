@@ -1,7 +1,6 @@
 """Cut-offs that need their own cluster: a silent broker, certificates and OAuth tokens."""
 
 import asyncio
-import json
 import ssl
 import time
 
@@ -22,22 +21,22 @@ def test_the_commands_report_what_changed_and_name_a_silent_broker(tmp_path):
     with Cluster(brokers=3, secure=True) as cluster:
         ottla(cluster, "add", "bob", "--new-password-file", file)
         own = ottla(cluster, "password", "--generate", "--json", user="bob", password_file=file)
-        with admin_of(cluster, "bob", json.loads(own.stdout)["password"]) as bob:
+        with admin_of(cluster, "bob", own.json["password"]) as bob:
             bob.describe_cluster()
-        assert ottla(cluster, "join", "User:bob", "a", "Group:b").stdout == "bob is in a, b.\n"
-        assert ottla(cluster, "leave", "bob", "a").stdout == "bob is in b.\n"
-        assert "yourself" in ottla(cluster, "cut-off", "admin").stderr
-        assert "exactly the name" in ottla(cluster, "cut-off", "bbo", "--dry-run").stderr
+        assert ottla(cluster, "join", "User:bob", "a", "Group:b").output == "bob is in a, b.\n"
+        assert ottla(cluster, "leave", "bob", "a").output == "bob is in b.\n"
+        assert "yourself" in ottla(cluster, "cut-off", "admin").error
+        assert "exactly the name" in ottla(cluster, "cut-off", "bbo", "--dry-run").error
         cluster.kill(3)
         done = ottla(cluster, "cut-off", "bob", "--json")
-        assert done.returncode == 1
-        assert 3 in json.loads(done.stdout)["unconfirmed_brokers"]
+        assert done.code == 1
+        assert 3 in done.json["unconfirmed_brokers"]
         cluster.start(3)
-        _, response = asyncio.run(log_in(cluster, 3, "bob", json.loads(own.stdout)["password"]))
+        _, response = asyncio.run(log_in(cluster, 3, "bob", own.json["password"]))
         assert "cut" in response.error_message
-        _, listed = json.loads(ottla(cluster, "list", "--json").stdout)
+        _, listed = ottla(cluster, "list", "--json").json
         assert (listed["groups"], listed["cut_off"]) == (["b"], True)
-        assert ottla(cluster, "readmit", "bob").stdout == "Readmitted bob.\n"
+        assert ottla(cluster, "readmit", "bob").output == "Readmitted bob.\n"
 
 
 @in_loop

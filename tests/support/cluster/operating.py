@@ -1,6 +1,5 @@
 """What an operator does and sees on a test cluster: disks, commands, problems."""
 
-import json
 import os
 import shlex
 import shutil
@@ -12,7 +11,7 @@ from ottla.client import Admin, Consumer, Producer
 from ottla.client.model import OffsetSpec
 from ottla.tools.local.ports import free_ports
 from ottla.tools.local.readiness import problems_at
-from tests.support.cluster.shell import BIN
+from tests.support.cluster.shell import BIN, run_in_child
 from tests.support.paths import ROOT
 from tests.support.waiting import wait_until
 
@@ -21,17 +20,11 @@ RECOVERIES = "".join(
 )
 
 
-def ottla(cluster, command):
-    """Run a command of the command line against the cluster."""
-    return subprocess.run(
-        [BIN / "ottla", *shlex.split(command)[1:]],
-        env={**os.environ, "OTTLA_BOOTSTRAP": cluster.bootstrap},
-        stdin=subprocess.DEVNULL,
-        capture_output=True,
-        text=True,
-        timeout=120,
-        check=False,
-    )
+def ottla(cluster, command, *arguments, code=None):
+    """`run_in_child` against the cluster, for a command as the manual or the doctor prints it."""
+    program, *words = shlex.split(command)
+    assert program == "ottla", command
+    return run_in_child(*words, *arguments, bootstrap=cluster.bootstrap, code=code)
 
 
 def documented(cluster, command, **placeholders):
@@ -39,9 +32,7 @@ def documented(cluster, command, **placeholders):
     assert command in RECOVERIES
     for name, value in placeholders.items():
         command = command.replace(name, shlex.quote(str(value)))
-    done = ottla(cluster, command)
-    assert done.returncode == 0, done.stderr
-    return done.stdout
+    return ottla(cluster, command, code=0).output
 
 
 def reported(cluster, node_id, kind, *options):
@@ -56,10 +47,10 @@ def reported(cluster, node_id, kind, *options):
     with urllib.request.urlopen(f"http://{address}/metrics", timeout=30) as page:
         assert f'ottla_node_problem{{kind="{kind}"}} 1' in page.read().decode()
     done = ottla(cluster, " ".join(["ottla doctor --json", *options]))
-    assert done.returncode == 1
+    assert done.code == 1
     remedy = find().remedy
-    found = [one for one in json.loads(done.stdout)["findings"] if one["remedy"] == remedy]
-    assert found, done.stdout
+    found = [one for one in done.json["findings"] if one["remedy"] == remedy]
+    assert found, done.output
     return "\n".join(f"{one['problem']}; {remedy}" for one in found)
 
 

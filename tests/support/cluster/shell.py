@@ -26,6 +26,8 @@ BIN = Path(os.environ.get(FOLDER_VARIABLE, INSTALLED))
 """Has `ottla` and `ottla-server`. Under pytest they are those of fork_server.py."""
 OTTLA = str(BIN / "ottla")
 SECONDS_MAX = 60.0
+COMMAND_SECONDS_MAX = 120.0
+"""Longer than a command's own wait, such as `--wait 60s`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,35 +41,59 @@ class Ended:
         return json.loads(self.output)
 
 
+def plain_environment() -> dict[str, str]:
+    """The variables of this process, without those that choose a cluster or colors."""
+    return {
+        name: value
+        for name, value in os.environ.items()
+        if not name.startswith("OTTLA_") and name not in ("NO_COLOR", "FORCE_COLOR")
+    }
+
+
+def run_in_child(
+    *arguments: str | Path,
+    bootstrap: str | None = None,
+    folder: Path | None = None,
+    environment: dict[str, str] | None = None,
+    stdin: str = "",
+    code: int | None = None,
+) -> Ended:
+    """Run `ottla` as a child process. It must print no traceback, and exit with `code` if given."""
+    if environment is None:
+        environment = plain_environment()
+    if bootstrap is not None:
+        environment = environment | {"OTTLA_BOOTSTRAP": bootstrap}
+    done = subprocess.run(
+        [OTTLA, *arguments],
+        cwd=folder,
+        env=environment,
+        input=stdin,
+        capture_output=True,
+        text=True,
+        timeout=COMMAND_SECONDS_MAX,
+        check=False,
+    )
+    printed = done.stdout + done.stderr
+    assert "Traceback" not in printed, printed
+    if code is not None:
+        assert done.returncode == code, f"{arguments}: {printed}"
+    return Ended(done.returncode, done.stdout, done.stderr)
+
+
 class User:
     """Somebody in a folder with a shell."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
-        self.environment = {
-            name: value
-            for name, value in os.environ.items()
-            if not name.startswith("OTTLA_") and name not in ("NO_COLOR", "FORCE_COLOR")
-        }
+        self.environment = plain_environment()
 
-    def ottla(self, *arguments: str, stdin: str = "") -> Ended:
-        done = subprocess.run(
-            [OTTLA, *arguments],
-            cwd=self.folder,
-            env=self.environment,
-            input=stdin,
-            capture_output=True,
-            text=True,
-            timeout=SECONDS_MAX,
-            check=False,
+    def ottla(self, *arguments: str, stdin: str = "", code: int | None = None) -> Ended:
+        return run_in_child(
+            *arguments, folder=self.folder, environment=self.environment, stdin=stdin, code=code
         )
-        assert "Traceback" not in done.stdout + done.stderr
-        return Ended(done.returncode, done.stdout, done.stderr)
 
     def well(self, *arguments: str, stdin: str = "") -> Ended:
-        done = self.ottla(*arguments, stdin=stdin)
-        assert done.code == 0, done
-        return done
+        return self.ottla(*arguments, stdin=stdin, code=0)
 
     def pids(self, data: str = ".ottla") -> dict[int, int]:
         state = json.loads((self.folder / data / "cluster.json").read_text())

@@ -26,17 +26,15 @@ class Side(Cluster):
     def admin(self) -> Admin:
         return Admin(self.bootstrap, security=self.security)
 
-    def ottla(self, *arguments: str, stdin: str = "") -> Ended:
+    def ottla(self, *arguments: str, stdin: str = "", code: int | None = None) -> Ended:
         """Run a command against this cluster."""
         user = User(self.directory.parent)
         user.environment |= {"OTTLA_DATA": str(self.directory), "COLUMNS": "200"}
-        return user.ottla(*arguments, stdin=stdin)
+        return user.ottla(*arguments, stdin=stdin, code=code)
 
     def well(self, *arguments: str, stdin: str = "") -> Ended:
         """Run a command that must succeed."""
-        done = self.ottla(*arguments, stdin=stdin)
-        assert done.code == 0, done.output + done.error
-        return done
+        return self.ottla(*arguments, stdin=stdin, code=0)
 
 
 class Pair:

@@ -1,12 +1,10 @@
 """Rights, logins and `ottla user` commands on a secure cluster."""
 
-import os
-import subprocess
 from dataclasses import replace
 
 from ottla.client import Admin
 from ottla.core.security.acls import Acl, AclPermission, PatternType, ResourceType
-from tests.support.cluster.shell import OTTLA
+from tests.support.cluster.shell import run_in_child
 
 
 def admin_of(cluster, user, password, **more):
@@ -17,14 +15,8 @@ def admin_of(cluster, user, password, **more):
 def ottla(cluster, *words, user="admin", password_file=None):
     password_file = password_file or cluster.directory / "clients" / "admin.password"
     login = ("--user", user, "--password-file", password_file)
-    return subprocess.run(
-        [OTTLA, *login, "--tls-ca", cluster.directory / "certs" / "ca.pem", "user", *words],
-        env={**os.environ, "OTTLA_BOOTSTRAP": cluster.bootstrap},
-        capture_output=True,
-        text=True,
-        timeout=60,
-        check=False,
-    )
+    authority = ("--tls-ca", cluster.directory / "certs" / "ca.pem")
+    return run_in_child(*login, *authority, "user", *words, bootstrap=cluster.bootstrap)
 
 
 def allow(user, operation, name, host="*", resource=ResourceType.TOPIC):

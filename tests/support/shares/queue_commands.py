@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-import contextlib
-import io
 import json
 from typing import Any
 from unittest.mock import ANY
 
-from ottla.cli.main import run
 from ottla.client import Admin, Producer, ShareConsumer, TransactionalProducer
 from ottla.client.connections.cluster import Cluster
 from ottla.client.connections.coordinator import GroupCoordinatorLink
@@ -21,20 +18,10 @@ from ottla.protocol.messages.streams_group_heartbeat_request import (
     Topology,
 )
 from ottla.protocol.messages.streams_group_heartbeat_response import StreamsGroupHeartbeatResponse
-from tests.support.client.command_line import Outcome
+from tests.support.client.command_line import Outcome, ottla
 from tests.support.waiting import wait_until
 
 SECONDS_MAX = 60.0
-
-
-def ottla(bootstrap: str, line: str, code: int = 0) -> Outcome:
-    """Run a command in this process, and check its exit code."""
-    output, errors = io.BytesIO(), io.StringIO()
-    text = io.TextIOWrapper(output, "utf-8", write_through=True)
-    with contextlib.redirect_stdout(text), contextlib.redirect_stderr(errors):
-        returned = run([*line.split(), "--bootstrap", bootstrap])
-    assert returned == code, (line, errors.getvalue())
-    return Outcome(returned, output.getvalue(), errors.getvalue())
 
 
 class Queue:

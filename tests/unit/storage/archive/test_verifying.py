@@ -17,6 +17,7 @@ from storage.archive.stores import open_store
 from storage.archive.verifying import LATEST, list_points, verify
 from storage.generated.archive_pb2 import Head, Manifest, Member, Partition
 from tests.support.archive.memory_store import MemoryStore
+from tests.support.client.command_line import run_in_process
 from tests.support.in_loop import in_loop
 from tests.support.storage.disk import batch, replicated
 
@@ -265,13 +266,12 @@ async def test_the_points_are_listed_from_the_archive_alone():
 
 
 @pytest.fixture
-def dump(tmp_path, capsys):
+def dump(tmp_path):
     asyncio.run(five_points(open_store(str(tmp_path))))
 
     def call(*arguments: str, code: int = 0) -> str:
-        assert run(["log", "dump", "--archive", str(tmp_path), *arguments]) == code
-        shown = capsys.readouterr()
-        return shown.err if code else shown.out
+        shown = run_in_process("log", "dump", "--archive", str(tmp_path), *arguments, code=code)
+        return shown.errors if code else shown.text
 
     return call
 
