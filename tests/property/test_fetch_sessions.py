@@ -19,8 +19,8 @@ from ottla.protocol.messages.fetch_request import FetchPartition
 from ottla.record.batch import iter_headers
 from ottla.record.build import build_batch
 from tests.support.broker.fetching import Broker, Consumer, id_of, on_still_time, settle
+from tests.support.broker.partitions import lead
 from tests.support.examples import examples
-from tests.unit.broker.replication.replication_support import lead
 
 KEYS = [("a", 0), ("a", 1), ("b", 0)]
 USERS = ("User:ANONYMOUS", "User:eve")

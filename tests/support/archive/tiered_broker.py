@@ -26,10 +26,10 @@ from storage.generated.archive_pb2 import Manifest
 from storage.generated.archive_pb2 import Partition as Archived
 from tests.support.archive.memory_store import MemoryStore
 from tests.support.broker.fake_broker import FakeBroker
+from tests.support.broker.partitions import TOPIC_ID, Host
 from tests.support.storage.compaction import records_of, runs_here
 from tests.support.storage.disk import batch
 from tests.support.waiting import SECONDS_MAX
-from tests.unit.broker.replication.replication_support import TOPIC_ID, Host
 
 TIERED = {
     "remote.storage.enable": "true",

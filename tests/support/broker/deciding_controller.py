@@ -17,11 +17,13 @@ from tests.support.controller.cluster_states import CLUSTER, Cluster
 
 
 class DecidingController:
-    """Decides commands on a cluster of one broker, and tells the cache. With `repeat` each command
-    is decided twice, as when the first answer was lost."""
+    """Decides commands on `cluster`, by default one broker, and updates the cache.
 
-    def __init__(self) -> None:
-        self.cluster = Cluster(1)
+    With `repeat`, each command is decided twice, as when the first response was lost.
+    """
+
+    def __init__(self, cluster: Cluster | None = None) -> None:
+        self.cluster = cluster or Cluster(1)
         self.cache = MetadataCache()
         self.commands: list[pb.Command] = []
         self.repeat = False

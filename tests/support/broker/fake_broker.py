@@ -263,7 +263,7 @@ class FakeState:
         return topic.partitions[index]
 
 
-class FakeController:
+class ScriptedController:
     """Responds to each call with what the test prepared, and remembers the arguments."""
 
     def __init__(self) -> None:
@@ -303,7 +303,7 @@ class FakeBroker:
             self.state.add_broker(broker_id)
         self.clock = ManualClock()
         self.metadata = SimpleNamespace(state=self.state, offset=100)
-        self.controller = FakeController()
+        self.controller = ScriptedController()
         self.settings = SimpleNamespace(
             auto_create_topics=True, bytes_max=57_671_680, replica_selector_class=None
         )

@@ -23,8 +23,8 @@ from ottla.protocol.messages.fetch_request import (
 )
 from ottla.protocol.messages.fetch_response import FetchResponse
 from tests.support.broker.fake_broker import FakeBroker
+from tests.support.broker.partitions import Host
 from tests.support.turns.measuring import frame_of
-from tests.unit.broker.replication.replication_support import Host
 
 WAIT_MS = 500
 

@@ -27,6 +27,7 @@ from controller.metadata.state import (
 from controller.state_machine import Applied, Restored
 from ottla.core.security.acls import Acl, AclPermission, Operation, PatternType, ResourceType
 from ottla.core.slicing import run_steps
+from tests.support.broker.partitions import TOPIC_ID
 from tests.support.broker.replica_manager import Node, lead, running
 from tests.support.turns.measuring import (
     ANY_TURN_MS_MAX,
@@ -35,7 +36,6 @@ from tests.support.turns.measuring import (
     SLOWDOWN_MAX,
 )
 from tests.support.waiting import async_wait_until
-from tests.unit.broker.replication.replication_support import TOPIC_ID
 
 TURN_MS_MAX = SLOWDOWN_MAX * REAL_TURN_MS_MAX
 """Without steps, the smaller size needs 150 ms."""

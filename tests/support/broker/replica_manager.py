@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import replace
 
@@ -15,26 +15,34 @@ from broker.replication.settings import ReplicationSettings
 from broker.replication.stream.transport import ReplicaStream
 from controller.metadata.state import PartitionMetadata, PartitionsChanged, Record, TopicCreated
 from ottla.core.clock import ManualClock
-from tests.support.storage.memory_vfs import MemoryVfs
-from tests.support.waiting import async_wait_until
-from tests.unit.broker.replication.replication_support import (
+from ottla.core.errors import ProtocolError
+from tests.support.broker.partitions import (
     TOPIC_ID,
     make_logs,
     open_queued,
     settled,
 )
+from tests.support.storage.memory_vfs import MemoryVfs
+from tests.support.waiting import async_wait_until
 
 
-class Controller:
-    def __init__(self) -> None:
+class IsrController:
+    """Notes ISR proposals, and returns or raises `responses` in turn. Without any, it hangs."""
+
+    def __init__(self, responses: Sequence[PartitionMetadata | ProtocolError] = ()) -> None:
         self.broker_epoch: int | None = 10
         self.unfenced = asyncio.Event()
         self.proposals: list[IsrProposal] = []
+        self._responses = responses
 
     async def alter_partition(self, proposal: IsrProposal) -> PartitionMetadata:
         self.proposals.append(proposal)
-        await asyncio.Event().wait()
-        raise AssertionError
+        if not self._responses:
+            await asyncio.Event().wait()
+        response = self._responses[len(self.proposals) - 1]
+        if isinstance(response, ProtocolError):
+            raise response
+        return response
 
 
 class Node:
@@ -44,7 +52,7 @@ class Node:
         self.clock = ManualClock()
         self.logs = make_logs(1, vfs, self.clock)
         self.metadata = MetadataCache()
-        self.controller = Controller()
+        self.controller = IsrController()
         self.dialled: list[tuple[str, int]] = []
         self.opens_at_once = True
 

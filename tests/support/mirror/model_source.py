@@ -24,10 +24,10 @@ from ottla.protocol.messages.fetch_response import (
 from ottla.record.batch import iter_headers, iter_records, patch_offset_and_epoch, read_header
 from ottla.record.build import build_batch
 from ottla.record.control import end_transaction_batch
+from tests.support.broker.partitions import TOPIC_ID
 from tests.support.broker.replica_manager import partition, running, topic
 from tests.support.kafka.api_versions import served_by
 from tests.support.storage.memory_vfs import MemoryVfs
-from tests.unit.broker.replication.replication_support import TOPIC_ID
 
 SOURCE_ID = b"s" * 16
 OLD_MS = 1_000_000_000_000

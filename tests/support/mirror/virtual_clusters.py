@@ -39,9 +39,9 @@ from ottla.core.mirror import LinkRequest
 from ottla.protocol.api import ApiKey
 from tests.simulation.loop import Process
 from tests.support.broker.node_settings import node_settings
+from tests.support.broker.partitions import make_logs
 from tests.support.storage.memory_vfs import MemoryVfs
 from tests.support.virtual_time import run_on_virtual_time
-from tests.unit.broker.replication.replication_support import make_logs
 
 
 async def _unblocked(function):

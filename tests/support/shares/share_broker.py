@@ -21,9 +21,9 @@ from ottla.protocol.messages import share_acknowledge_request as acknowledging
 from ottla.protocol.messages import share_fetch_request as fetching
 from tests.support.broker.error_codes import error_codes
 from tests.support.broker.fake_broker import FakeBroker
+from tests.support.broker.partitions import Host, batch_of
 from tests.support.in_loop import turns
 from tests.support.shares.share_states import MemoryShareStates
-from tests.unit.broker.replication.replication_support import Host, batch_of
 
 Range = tuple[int, int, int]
 """First offset, last offset, and an acknowledge type or a delivery count."""

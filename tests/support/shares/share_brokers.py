@@ -34,10 +34,10 @@ from controller.metadata.state import (
 )
 from ottla.core.clock import ManualClock
 from ottla.core.errors import ErrorCode, ProtocolError
+from tests.support.broker.partitions import make_logs, open_queued
 from tests.support.in_loop import turns
 from tests.support.storage.memory_vfs import MemoryVfs
 from tests.support.waiting import SECONDS_MAX
-from tests.unit.broker.replication.replication_support import make_logs, open_queued
 
 
 class Network:

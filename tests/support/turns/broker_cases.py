@@ -36,6 +36,8 @@ from ottla.protocol.messages.push_telemetry_request import PushTelemetryRequest
 from ottla.protocol.messages.sasl_authenticate_request import SaslAuthenticateRequest
 from ottla.protocol.messages.sasl_handshake_request import SaslHandshakeRequest
 from ottla.protocol.wire import write_uvarint
+from tests.support.broker.partitions import Host, fill
+from tests.support.broker.telemetry_payloads import gauge, payload
 from tests.support.turns.large_cluster import ELEMENTS, PARTITIONS, LargeCluster, topic_name
 from tests.support.turns.measuring import (
     LISTENER,
@@ -46,8 +48,6 @@ from tests.support.turns.measuring import (
     frame_of,
     serving,
 )
-from tests.unit.broker.api.telemetry.payloads import gauge, payload
-from tests.unit.broker.replication.replication_support import Host, fill
 
 WITHOUT_LISTS = (
     ApiKey.API_VERSIONS,

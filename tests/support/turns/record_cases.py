@@ -22,9 +22,9 @@ from ottla.protocol.messages.produce_request import (
 from ottla.record.build import build_batch
 from ottla.record.compression import Compression
 from tests.support.broker.fake_broker import FakeBroker
+from tests.support.broker.partitions import Host
 from tests.support.turns.measuring import Meter, case
 from tests.support.waiting import async_wait_until
-from tests.unit.broker.replication.replication_support import Host
 
 TIME_MS = 1_700_000_000_000
 SMALL = bytes(build_batch([(b"k", b"v", (), TIME_MS)]))

@@ -3,7 +3,7 @@ from __future__ import annotations
 import asyncio
 
 from controller.generated import metadata_pb2 as pb
-from tests.unit.controller.service_harness import Harness, run, running_service
+from tests.support.controller.service_harness import Harness, run, running_service
 
 
 async def create(harness: Harness, token_id: str, lifetime_ms: int) -> pb.DelegationTokenRecord:

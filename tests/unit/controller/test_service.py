@@ -6,13 +6,13 @@ from dataclasses import replace
 from controller.generated import control_pb2 as pb
 from controller.generated import metadata_pb2
 from ottla.core.errors import ErrorCode
-from tests.support.in_loop import turns
-from tests.support.waiting import async_wait_until
-from tests.unit.controller.service_harness import (
+from tests.support.controller.service_harness import (
     new_topic,
     run,
     running_service,
 )
+from tests.support.in_loop import turns
+from tests.support.waiting import async_wait_until
 
 
 def test_defaults_ids_and_seeds_are_put_into_the_command() -> None:

@@ -14,7 +14,7 @@ from controller.metadata.rules import LEVEL_MAX, RULES_FEATURE, rules_of
 from controller.state_machine import Crossing, MetadataStateMachine
 from ottla.core.errors import ConfigError, ErrorCode
 from tests.support.controller.cluster_states import Cluster
-from tests.unit.controller.service_harness import (
+from tests.support.controller.service_harness import (
     CLUSTER,
     of_first_release,
     run,

@@ -17,7 +17,7 @@ from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import record_message
 from controller.metadata.rules import rules_of
 from controller.metadata.state import ClusterState, Record
-from tests.unit.controller.service_harness import (
+from tests.support.controller.service_harness import (
     Harness,
     new_topic,
     of_first_release,

@@ -13,10 +13,10 @@ from controller.metadata.state import Restore
 from storage.config import LogConfig
 from storage.log.retention import NO_HOLD
 from tests.support.archive.tiered_broker import COMPACTED, TIERED, TieredBroker, compact, write
+from tests.support.broker.partitions import TOPIC_ID, lead
 from tests.support.in_loop import in_loop
 from tests.support.storage.compaction import keyed
 from tests.support.storage.disk import batch, marker
-from tests.unit.broker.replication.replication_support import TOPIC_ID, lead
 
 EXPIRING = {"retention.bytes": "0", "segment.bytes": "1000"}
 RESTORE = Restore(TOPIC_ID, "manifest", TOPIC_ID, is_download=True, is_finished=True)

@@ -26,11 +26,11 @@ from controller.metadata.state import ClusterState, PartitionMetadata, TopicMeta
 from ottla.core.errors import ProtocolError
 from ottla.record.batch import iter_headers
 from tests.support.archive.tiered_broker import COMPACTED, TIERED, TieredBroker, compact, write
+from tests.support.broker.partitions import TOPIC_ID, lead, lose_start
 from tests.support.in_loop import in_loop
 from tests.support.storage.compaction import keyed
 from tests.support.storage.disk import batch
 from tests.support.waiting import async_wait_until
-from tests.unit.broker.replication.replication_support import TOPIC_ID, lead, lose_start
 
 READER: Any = SimpleNamespace(read=lambda found, done: done(found.read()))
 TRANSACTION = {"producer_id": 7, "producer_epoch": 0, "sequence": 0, "transactional": True}

@@ -27,11 +27,11 @@ from storage.archive.reading_cache import SLOW_MS
 from storage.archive.store import StoreError
 from storage.config import LogConfig
 from tests.support.archive.tiered_broker import TIERED, TieredBroker, bytes_of, settled, write
+from tests.support.broker.partitions import TOPIC_ID, lead, make_logs, replicate
 from tests.support.in_loop import in_loop, turns
 from tests.support.shares.share_broker import ShareBroker, Worker, acquired
 from tests.support.shares.share_brokers import id_of, share_brokers
 from tests.support.storage.disk import batch, marker, replicated
-from tests.unit.broker.replication.replication_support import TOPIC_ID, lead, make_logs, replicate
 
 RETRY = ErrorCode.REPLICA_NOT_AVAILABLE
 EARLIEST, MAX_TIMESTAMP, EARLIEST_LOCAL, LATEST_TIERED, EARLIEST_PENDING = -2, -3, -4, -5, -6

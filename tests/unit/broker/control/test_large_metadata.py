@@ -35,10 +35,10 @@ from tests.support.broker.large_metadata import (
     heap_of_a_node,
     partitions,
 )
+from tests.support.broker.partitions import TOPIC_ID
 from tests.support.broker.replica_manager import lead, running
 from tests.support.in_loop import in_loop
 from tests.support.waiting import async_wait_until
-from tests.unit.broker.replication.replication_support import TOPIC_ID
 
 
 def state_of(*records: Record) -> ClusterState:

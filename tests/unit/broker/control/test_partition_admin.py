@@ -4,48 +4,24 @@ import asyncio
 
 import pytest
 
-from broker.control.commands import CommandOutcome
-from broker.control.metadata_cache import MetadataCache
 from broker.control.partition_admin import PartitionAdmin
-from controller.decisions.commands import apply
-from controller.generated import control_pb2
-from controller.generated import metadata_pb2 as pb
 from ottla.core.errors import ErrorCode, ProtocolError
+from tests.support.broker.deciding_controller import DecidingController
 from tests.support.controller.cluster_states import Cluster
 
 
-class Controller:
-    """Decides commands, and tells the cache. With `repeat` each command is decided twice, as when
-    the first answer was lost."""
+class Controller(DecidingController):
+    """Four brokers and a topic. Every command must wait for the brokers."""
 
     def __init__(self, *, repeat: bool) -> None:
-        self.cluster = Cluster(4)
-        self.cluster.topic("t", [1, 2, 3], [2, 3, 1])
-        self.cache = MetadataCache()
+        cluster = Cluster(4)
+        cluster.topic("t", [1, 2, 3], [2, 3, 1])
+        super().__init__(cluster)
         self.repeat = repeat
-        self.tell()
 
-    def tell(self) -> None:
-        self.cache.install(self.cluster.state, self.cluster.index, 1)
-
-    async def execute(
-        self,
-        command: pb.Command,
-        timeout_ms: int,
-        *,
-        wait_for_brokers: bool,
-        done_if: ErrorCode | None,
-    ) -> CommandOutcome:
-        assert wait_for_brokers
-        command.controller_epoch = 1
-        for _ in range(2 if self.repeat else 1):
-            self.cluster.index += 1
-            result = apply(self.cluster.state, self.cluster.index, command).result
-        self.tell()
-        if result.error_code and not (self.repeat and result.error_code == done_if):
-            raise ProtocolError(ErrorCode(result.error_code), result.message)
-        response = control_pb2.ExecuteResponse(offset=self.cluster.index, result=result)
-        return CommandOutcome(response, self.repeat)
+    async def execute(self, command, timeout_ms, **options):
+        assert options["wait_for_brokers"]
+        return await super().execute(command, timeout_ms, **options)
 
     @property
     def admin(self) -> PartitionAdmin:

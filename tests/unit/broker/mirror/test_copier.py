@@ -14,9 +14,9 @@ from controller.metadata.mirror_state import MirrorState
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.record.build import build_batch, empty_batch
 from ottla.record.compression import Compression
+from tests.support.broker.partitions import batch_of
 from tests.support.mirror.model_source import ModelLog, mirroring
 from tests.support.virtual_time import on_virtual_time
-from tests.unit.broker.replication.replication_support import batch_of
 
 COMPACTED = {"cleanup.policy": "compact"}
 DAY_MS = 86_400_000

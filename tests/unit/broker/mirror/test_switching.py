@@ -34,10 +34,10 @@ from ottla.core.mirror_switch import (
     SwitchReport,
     SwitchRequest,
 )
+from tests.support.broker.partitions import TOPIC_ID
 from tests.support.controller.cluster_states import Cluster
 from tests.support.mirror.model_source import SOURCE_ID, ModelLog, mirroring
 from tests.support.virtual_time import on_virtual_time
-from tests.unit.broker.replication.replication_support import TOPIC_ID
 
 
 class Killed(Exception):

@@ -6,21 +6,19 @@ import asyncio
 from dataclasses import replace
 from itertools import count
 
-from broker.replication.follower.follower_session import FollowerSession
-from broker.replication.settings import ReplicationSettings
 from broker.replication.state.progress import PartitionView
-from broker.replication.throttle import UNLIMITED, Throttle
 from controller.metadata.rules import RULES_FEATURE
 from ottla.record.batch import iter_headers, iter_records
 from storage.compaction.compactor import Compactor
-from tests.support.storage.compaction import keyed, records_of, runs_here
-from tests.unit.broker.replication.replication_support import (
+from tests.support.broker.partitions import (
     TOPIC_ID,
     Host,
-    Woken,
+    follower_session,
     leader_session,
     make_logs,
+    round_trip,
 )
+from tests.support.storage.compaction import keyed, records_of, runs_here
 
 NODES = (1, 2, 3)
 EXPIRY_MS, BOUND_MS = 1_000, 60_000
@@ -57,16 +55,7 @@ class Replicas:
             partition.apply(self.view)
 
     def connect(self, node):
-        session = FollowerSession(
-            self.view.leader_id,
-            broker_epoch=lambda: 10 * node,
-            settings=ReplicationSettings(node, "cluster"),
-            clock=self.hosts[node].clock,
-            wake=Woken(),
-            requests=self.numbers,
-            elsewhere=print,
-            throttle=Throttle(UNLIMITED),
-        )
+        session = follower_session(self.hosts[node], self.view.leader_id, requests=self.numbers)
         at_leader = leader_session(self.leader.host, self.leader, follower_id=node, message_bytes=1)
         self.streams[node] = (session, at_leader)
         session.follow(self.of[node])
@@ -96,13 +85,10 @@ class Replicas:
         self.pass_time(0)
         session.on_tick(self.hosts[node].clock.now_ms())
         at_leader.on_tick(self.leader.host.clock.now_ms())
-        if message := session.next_message():
-            at_leader.receive(b"".join(message))
-        if parts := at_leader.next_message():
-            session.receive(b"".join(parts))
+        has_sent = round_trip(session, at_leader)
         if (change := self.leader.machine.pending_change) and len(change.isr) > len(self.view.isr):
             self.change(isr=tuple(member for member, _ in change.isr))
-        return bool(message or parts)
+        return has_sent
 
     def talk(self, nodes=NODES):
         for _ in range(3):

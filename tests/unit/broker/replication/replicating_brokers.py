@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from itertools import count
-
-from broker.replication.follower.follower_session import FollowerSession
-from broker.replication.settings import ReplicationSettings
 from broker.replication.state.disk_delay import DiskDelay
 from broker.replication.state.progress import PartitionView
-from broker.replication.throttle import Throttle
-from tests.unit.broker.replication.replication_support import Host, Woken, leader_session
+from tests.support.broker.partitions import (
+    Host,
+    follower_session,
+    leader_session,
+    round_trip,
+)
 
 
 class Brokers:
@@ -27,16 +27,7 @@ class Brokers:
         self.proposals = self.hosts[1].proposals
         self.streams = {}
         for node in replicas[1:]:
-            session = FollowerSession(
-                1,
-                broker_epoch=lambda node=node: 10 * node,
-                settings=ReplicationSettings(node, "cluster"),
-                clock=self.hosts[node].clock,
-                wake=Woken(),
-                requests=count(1),
-                elsewhere=print,
-                throttle=Throttle(1 << 60),
-            )
+            session = follower_session(self.hosts[node])
             at_leader = leader_session(self.hosts[1], *self.all[1], follower_id=node, **credit)
             self.streams[node] = (session, at_leader)
             for partition in self.all[node]:
@@ -46,10 +37,7 @@ class Brokers:
     def talk(self) -> None:
         for _ in range(6):
             for session, at_leader in self.streams.values():
-                if (message := session.next_message()) is not None:
-                    at_leader.receive(b"".join(message))
-                if (parts := at_leader.next_message()) is not None:
-                    session.receive(b"".join(parts))
+                round_trip(session, at_leader)
 
     def measure(self, delay: DiskDelay, *nodes: int) -> None:
         for node in nodes:

@@ -9,8 +9,13 @@ from broker.replication.follower.follower_session import FollowerSession
 from broker.replication.leader.leader_session import LeaderSession
 from broker.replication.partition import Partition
 from broker.replication.settings import ReplicationSettings
-from broker.replication.throttle import UNLIMITED, Throttle
-from tests.unit.broker.replication.replication_support import Host, Woken, lead, leader_session
+from tests.support.broker.partitions import (
+    Host,
+    cross_messages,
+    follower_session,
+    lead,
+    leader_session,
+)
 
 SETTINGS = ReplicationSettings(2, "cluster")
 
@@ -32,26 +37,18 @@ class Pair:
         self.session = self.follower_session(lambda: 20)
 
     def follower_session(self, broker_epoch: Callable[[], int | None]) -> FollowerSession:
-        return FollowerSession(
-            1,
+        return follower_session(
+            self.host,
             broker_epoch=broker_epoch,
             settings=SETTINGS,
-            clock=self.host.clock,
-            wake=Woken(),
             requests=self.requests,
             elsewhere=self.sent_elsewhere.append,
-            throttle=Throttle(UNLIMITED),
         )
 
     def talk(self) -> None:
         for _ in range(50):
-            to_leader, to_follower = self.session.next_message(), self.at_leader.next_message()
-            if to_leader is None and to_follower is None:
+            if not cross_messages(self.session, self.at_leader):
                 return
-            if to_leader is not None:
-                self.at_leader.receive(b"".join(to_leader))
-            if to_follower is not None:
-                self.session.receive(b"".join(to_follower))
         raise AssertionError("no end of talk")
 
     def both_lead(self, leader_id: int, leader_epoch: int) -> None:

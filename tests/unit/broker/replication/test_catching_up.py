@@ -10,8 +10,7 @@ from broker.replication.stream import frames
 from broker.replication.stream.frames import Subscribe
 from ottla.core.errors import ErrorCode
 from storage.log.log import Log
-from tests.support.storage.page_cache import cold_at_first
-from tests.unit.broker.replication.replication_support import (
+from tests.support.broker.partitions import (
     TOPIC_ID,
     Host,
     Reads,
@@ -19,6 +18,7 @@ from tests.unit.broker.replication.replication_support import (
     lead,
     leader_session,
 )
+from tests.support.storage.page_cache import cold_at_first
 from tests.unit.broker.replication.two_streams import RECORD, Pair
 
 FAR, NEAR = 4_000, 1_000

@@ -3,8 +3,8 @@ from __future__ import annotations
 import pytest
 
 from ottla.core.errors import ProtocolError
+from tests.support.broker.partitions import Host, fill, lead
 from tests.support.in_loop import in_loop
-from tests.unit.broker.replication.replication_support import Host, fill, lead
 
 
 @in_loop

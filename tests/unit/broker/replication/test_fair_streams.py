@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from broker.replication.leader.send_queue import SHARED_MS
+from tests.support.broker.partitions import fill
 from tests.unit.broker.replication.replicating_brokers import Brokers
-from tests.unit.broker.replication.replication_support import fill
 
 LARGE = bytes(200_000)
 

@@ -4,7 +4,7 @@ from broker.replication.feed import next_offset_of
 from broker.replication.leader.subscription import Subscription
 from ottla.core.errors import ErrorCode
 from storage.segments.slices import LogSlice
-from tests.unit.broker.replication.replication_support import (
+from tests.support.broker.partitions import (
     Host,
     batch_of,
     fill,

@@ -8,8 +8,8 @@ from broker.replication.interfaces import TransactionMarker
 from broker.replication.replica import UNREAD_APPENDS_MAX
 from controller.metadata.rules import RULES_FEATURE
 from ottla.record.build import build_batch
+from tests.support.broker.partitions import Woken, fill, read_recent
 from tests.unit.broker.replication.replicating_brokers import Brokers
-from tests.unit.broker.replication.replication_support import Woken, fill, read_recent
 
 
 def with_reader(level: int = 29) -> tuple[Brokers, Woken]:

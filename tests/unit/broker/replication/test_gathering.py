@@ -15,7 +15,7 @@ from broker.replication.leader.send_queue import (
 from broker.replication.partition import Partition
 from broker.replication.stream import frames
 from broker.replication.stream.frames import Subscribe
-from tests.unit.broker.replication.replication_support import (
+from tests.support.broker.partitions import (
     TOPIC_ID,
     Host,
     Woken,

@@ -8,8 +8,8 @@ import pytest
 from broker.replication.group_commit import GroupCommit
 from broker.replication.partition import Partition
 from storage.runtime.work_counts import WorkCounts
+from tests.support.broker.partitions import Host, fill
 from tests.support.waiting import SECONDS_MAX
-from tests.unit.broker.replication.replication_support import Host, fill
 
 
 def test_appends_of_one_moment_share_a_sync() -> None:

@@ -2,7 +2,6 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Sequence
 
 import pytest
 
@@ -13,31 +12,15 @@ from broker.replication.partition import Partition
 from broker.replication.state.isr import IsrChange
 from controller.metadata.state import PartitionMetadata
 from ottla.core.errors import ErrorCode, ProtocolError
-from tests.unit.broker.replication.replication_support import (
+from tests.support.broker.partitions import (
     LAG_MS_MAX,
     TOPIC_ID,
     Host,
     fill,
 )
+from tests.support.broker.replica_manager import IsrController
 
 ACCEPTED = PartitionMetadata(TOPIC_ID, 0, (1, 2, 3), (1,), 1, 0, 1)
-
-
-class Controller:
-    """Answers as told, one answer a proposal."""
-
-    def __init__(self, answers: Sequence[ProtocolError | PartitionMetadata]) -> None:
-        self.answers = [*answers]
-        self.proposals: list[IsrProposal] = []
-        self.broker_epoch: int | None = 10
-        self.unfenced = asyncio.Event()
-
-    async def alter_partition(self, proposal: IsrProposal) -> PartitionMetadata:
-        self.proposals.append(proposal)
-        answer = self.answers.pop(0)
-        if isinstance(answer, ProtocolError):
-            raise answer
-        return answer
 
 
 @pytest.fixture(autouse=True)
@@ -56,13 +39,13 @@ def shrinking() -> tuple[Partition, IsrChange]:
     return partition, change
 
 
-def run(controller: Controller, partition: Partition, change: IsrChange) -> None:
+def run(controller: IsrController, partition: Partition, change: IsrChange) -> None:
     asyncio.run(settle(partition, change, controller, random.Random(1)))
 
 
 def test_an_answer_settles() -> None:
     partition, change = shrinking()
-    controller = Controller([ACCEPTED])
+    controller = IsrController([ACCEPTED])
     run(controller, partition, change)
     assert controller.proposals == [IsrProposal(TOPIC_ID, 0, 0, 0, ((1, 10),))]
     assert partition.isr == (1,)
@@ -72,7 +55,7 @@ def test_an_answer_settles() -> None:
 def test_a_time_out_settles_nothing_and_is_repeated() -> None:
     partition, change = shrinking()
     timed_out = ProtocolError(ErrorCode.REQUEST_TIMED_OUT)
-    controller = Controller([timed_out, timed_out, ACCEPTED])
+    controller = IsrController([timed_out, timed_out, ACCEPTED])
     run(controller, partition, change)
     assert len(controller.proposals) == 3
     assert len({*controller.proposals}) == 1
@@ -80,7 +63,7 @@ def test_a_time_out_settles_nothing_and_is_repeated() -> None:
 
 def test_a_refusal_rolls_back() -> None:
     partition, change = shrinking()
-    run(Controller([ProtocolError(ErrorCode.INELIGIBLE_REPLICA)]), partition, change)
+    run(IsrController([ProtocolError(ErrorCode.INELIGIBLE_REPLICA)]), partition, change)
     assert partition.machine.pending_change is None
     assert partition.isr == (1, 2, 3)
 
@@ -88,7 +71,7 @@ def test_a_refusal_rolls_back() -> None:
 def test_metadata_that_overtook_it_settles() -> None:
     partition, change = shrinking()
 
-    class Overtaken(Controller):
+    class Overtaken(IsrController):
         async def alter_partition(self, proposal: IsrProposal) -> PartitionMetadata:
             partition.apply(view_of(ACCEPTED))
             return await super().alter_partition(proposal)

@@ -21,11 +21,11 @@ from storage.log.log import Log
 from storage.manager.manager import LogManager
 from storage.manifest.standing import Standing
 from tests.support.broker.damaged_replica import DamagedBatchOf
+from tests.support.broker.partitions import lose_start
 from tests.support.in_loop import in_loop
 from tests.support.storage.disk import SMALL, TOPIC_ID, append, batch, read_all, replicated
 from tests.support.storage.memory_vfs import MemoryVfs, SimulatedCrash
 from tests.support.waiting import async_wait_until, attempts
-from tests.unit.broker.replication.replication_support import lose_start
 
 KEY = (TOPIC_ID, 0)
 ONE, TWO = "/one", "/two"

@@ -20,10 +20,10 @@ from controller.metadata.state import (
 )
 from ottla.core.errors import DecodeError, ProtocolError
 from storage.log.log import Log
+from tests.support.broker.partitions import TOPIC_ID, batch_of, settled
 from tests.support.broker.replica_manager import Node, partition, running, topic
 from tests.support.storage.memory_vfs import MemoryVfs
 from tests.support.waiting import SECONDS_MAX, async_wait_until
-from tests.unit.broker.replication.replication_support import TOPIC_ID, batch_of, settled
 
 
 def broker(broker_id: int) -> BrokerRegistration:

@@ -22,9 +22,9 @@ from controller.metadata.state import (
     TopicRemoved,
 )
 from ottla.core.errors import ErrorCode, ProtocolError
+from tests.support.broker.partitions import TOPIC_ID, batch_of
 from tests.support.broker.replica_manager import lead, led, partition, running, topic
 from tests.support.waiting import async_wait_until
-from tests.unit.broker.replication.replication_support import TOPIC_ID, batch_of
 
 COUNT = 260
 """More than one turn of the event loop updates."""

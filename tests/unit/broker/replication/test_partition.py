@@ -10,7 +10,7 @@ from broker.replication.state.partition_machine import PartitionMachine, Role
 from broker.replication.state.progress import PartitionView
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.record.build import build_batch
-from tests.unit.broker.replication.replication_support import (
+from tests.support.broker.partitions import (
     TOPIC_ID,
     Host,
     Woken,

@@ -11,10 +11,10 @@ from broker.replication.stream.truncation import SET_ASIDE, Diverging, decide_tr
 from ottla.core.errors import ProtocolError
 from storage.manifest.standing import Standing
 from tests.support.archive.tiered_broker import TieredBroker, write
+from tests.support.broker.partitions import fill, lose_start
 from tests.support.in_loop import in_loop
 from tests.support.storage.compaction import records_of
 from tests.unit.broker.replication.compacting_replicas import BOUND_MS, deleted_while_3_is_away
-from tests.unit.broker.replication.replication_support import fill, lose_start
 from tests.unit.broker.replication.session_pair import Pair
 
 

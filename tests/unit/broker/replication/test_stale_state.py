@@ -9,8 +9,8 @@ from broker.replication.replica import Replica
 from broker.replication.state.disk_delay import DiskDelay
 from broker.replication.state.partition_machine import PartitionMachine
 from ottla.core.errors import InvariantError
+from tests.support.broker.partitions import Host, fill, read_recent
 from tests.unit.broker.replication.replicating_brokers import Brokers
-from tests.unit.broker.replication.replication_support import Host, fill, read_recent
 
 
 def test_a_stale_minimum_of_the_isr_is_found(monkeypatch) -> None:

@@ -12,7 +12,7 @@ from broker.replication.throttle import (
     ThrottledReplicas,
     throttled_replicas,
 )
-from tests.unit.broker.replication.replication_support import fill
+from tests.support.broker.partitions import fill
 from tests.unit.broker.replication.two_streams import RECORD, Pair
 
 LEADER, FOLLOWER = (

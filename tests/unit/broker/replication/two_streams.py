@@ -5,17 +5,17 @@ from __future__ import annotations
 from itertools import count
 from typing import cast
 
-from broker.replication.follower.follower_session import FollowerSession, PartitionKey
+from broker.replication.follower.follower_session import PartitionKey
 from broker.replication.follower.follower_stream import FollowerStream, FollowerStreams
 from broker.replication.leader.leader_session import LeaderSession
 from broker.replication.partition import Partition
-from broker.replication.settings import ReplicationSettings
 from broker.replication.throttle import UNLIMITED, Throttle
-from tests.unit.broker.replication.replication_support import (
+from tests.support.broker.partitions import (
     Host,
     Reads,
-    Woken,
+    cross_messages,
     fill,
+    follower_session,
     leader_session,
 )
 
@@ -44,12 +44,8 @@ class Link:
             reader=pair.reads,
             throttle=pair.throttle_out,
         )
-        self.follower = FollowerSession(
-            1,
-            broker_epoch=lambda: 20,
-            settings=ReplicationSettings(2, "cluster"),
-            clock=pair.host.clock,
-            wake=Woken(),
+        self.follower = follower_session(
+            pair.host,
             requests=pair.requests,
             elsewhere=pair.streams.switch,
             throttle=pair.throttle_in,
@@ -72,13 +68,7 @@ class Link:
 
     def exchange(self) -> bool:
         """One message each way; whether there was any."""
-        to_leader = b"".join(self.follower.next_message() or ()) or None
-        to_follower = self.leader.next_message()
-        if to_leader is not None:
-            self.leader.receive(to_leader)
-        if to_follower is not None:
-            self.follower.receive(b"".join(to_follower))
-        return to_leader is not None or to_follower is not None
+        return cross_messages(self.follower, self.leader)
 
 
 class Pair:

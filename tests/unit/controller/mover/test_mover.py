@@ -10,8 +10,8 @@ import pytest
 from controller.generated import control_pb2
 from controller.generated import metadata_pb2 as pb
 from controller.mover import mover, rounds
+from tests.support.controller.service_harness import Harness, of_first_release, running_service
 from tests.support.virtual_time import on_virtual_time
-from tests.unit.controller.service_harness import Harness, of_first_release, running_service
 
 
 @pytest.fixture(autouse=True)

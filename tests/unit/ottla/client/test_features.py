@@ -14,16 +14,16 @@ from ottla.protocol.api import ApiKey
 from ottla.protocol.messages import api_versions_response as versions
 from ottla.protocol.messages import describe_configs_response as settings
 from ottla.protocol.messages.update_features_response import UpdateFeaturesResponse
-from tests.unit.ottla.client.fixed_response import OneAnswer
+from tests.support.client.scripted_cluster import ScriptedCluster
 
 VERSIONS = {1: "0.2.0", 2: None}
 
 
-class Brokers(OneAnswer):
+class Brokers(ScriptedCluster):
     """Broker 2 runs the first release. Broker 3 has stopped, which the cluster notices late."""
 
     def __init__(self) -> None:
-        super().__init__(None)
+        super().__init__()
         self.brokers: dict[int, object] = {}
         self.known = [{1, 2, 3}, {1, 2}]
 
@@ -94,7 +94,7 @@ def test_the_refusal_of_a_level_is_reported() -> None:
     refusal = UpdateFeaturesResponse(
         error_code=int(ErrorCode.INVALID_UPDATE_VERSION), error_message="nodes [2] are stopped"
     )
-    cluster = OneAnswer(refusal, losses=1)
+    cluster = ScriptedCluster(refusal, losses=1)
     with pytest.raises(ProtocolError, match=r"nodes \[2\] are stopped"):
         features.finalize_level(cast(Cluster, cluster), 26, 1_000, validate_only=True)
     for request in cluster.asked:

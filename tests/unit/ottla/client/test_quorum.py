@@ -12,10 +12,10 @@ from ottla.core.identifiers import NIL_UUID
 from ottla.protocol.messages import describe_quorum_response as answer
 from ottla.protocol.messages.add_raft_voter_response import AddRaftVoterResponse
 from ottla.protocol.messages.remove_raft_voter_response import RemoveRaftVoterResponse
-from tests.unit.ottla.client.fixed_response import OneAnswer
+from tests.support.client.scripted_cluster import ScriptedCluster
 
 
-def as_cluster(fake: OneAnswer) -> Cluster:
+def as_cluster(fake: ScriptedCluster) -> Cluster:
     return cast(Cluster, fake)
 
 
@@ -35,7 +35,7 @@ def test_the_quorum_is_described() -> None:
         topics=[answer.TopicData("__cluster_metadata", [partition])],
         nodes=[answer.Node(2, [answer.Listener("RAFT", "::1", 5)])],
     )
-    found = quorum.describe_quorum(as_cluster(OneAnswer(response)))
+    found = quorum.describe_quorum(as_cluster(ScriptedCluster(response)))
     assert (found.leader_id, found.leader_epoch, found.high_watermark) == (2, 7, 90)
     assert [(one.node_id, one.log_end_offset, one.lag) for one in found.voters] == [
         (1, None, None),
@@ -51,7 +51,7 @@ def test_the_quorum_is_described() -> None:
 def test_what_is_refused_is_raised() -> None:
     refused = AddRaftVoterResponse(error_code=ErrorCode.DUPLICATE_VOTER, error_message="is one")
     with pytest.raises(ProtocolError, match="node 4: is one") as error:
-        quorum.add_voter(as_cluster(OneAnswer(refused)), 4, b"d" * 16, ("h", 1), None, 9)
+        quorum.add_voter(as_cluster(ScriptedCluster(refused)), 4, b"d" * 16, ("h", 1), None, 9)
     assert error.value.code == ErrorCode.DUPLICATE_VOTER
 
 
@@ -62,20 +62,24 @@ def set_voter(monkeypatch: pytest.MonkeyPatch, node_id: int, directory_id: bytes
 
 def test_a_change_whose_response_was_lost_may_be_there_already(monkeypatch):
     set_voter(monkeypatch, 4, b"d" * 16)
-    added = OneAnswer(AddRaftVoterResponse(error_code=ErrorCode.DUPLICATE_VOTER), losses=1)
+    added = ScriptedCluster(AddRaftVoterResponse(error_code=ErrorCode.DUPLICATE_VOTER), losses=1)
     quorum.add_voter(as_cluster(added), 4, b"d" * 16, ("h", 1), ("i", 2), 9)
     assert [one.name for one in added.asked[0].listeners] == ["RAFT", "INTERNAL"]
     set_voter(monkeypatch, 1, b"a" * 16)
-    removed = OneAnswer(RemoveRaftVoterResponse(error_code=ErrorCode.VOTER_NOT_FOUND), losses=1)
+    removed = ScriptedCluster(
+        RemoveRaftVoterResponse(error_code=ErrorCode.VOTER_NOT_FOUND), losses=1
+    )
     quorum.remove_voter(as_cluster(removed), 4, None)
     assert removed.asked[0].voter_directory_id == NIL_UUID
 
 
 def test_a_lost_refusal_is_no_success(monkeypatch):
     set_voter(monkeypatch, 4, b"o" * 16)
-    added = OneAnswer(AddRaftVoterResponse(error_code=ErrorCode.DUPLICATE_VOTER), losses=1)
+    added = ScriptedCluster(AddRaftVoterResponse(error_code=ErrorCode.DUPLICATE_VOTER), losses=1)
     with pytest.raises(ProtocolError):
         quorum.add_voter(as_cluster(added), 4, b"d" * 16, ("h", 1), None, 9)
-    removed = OneAnswer(RemoveRaftVoterResponse(error_code=ErrorCode.VOTER_NOT_FOUND), losses=1)
+    removed = ScriptedCluster(
+        RemoveRaftVoterResponse(error_code=ErrorCode.VOTER_NOT_FOUND), losses=1
+    )
     with pytest.raises(ProtocolError):
         quorum.remove_voter(as_cluster(removed), 4, b"d" * 16)

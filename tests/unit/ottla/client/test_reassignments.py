@@ -21,39 +21,7 @@ from ottla.protocol.messages import (
     list_partition_reassignments_response as listed,
 )
 from ottla.protocol.messages.unregister_broker_response import UnregisterBrokerResponse
-
-
-class FakeCluster:
-    """Gives the prepared answers in turn, and asks again while an error may pass."""
-
-    def __init__(self, *answers: Any) -> None:
-        self.answers = [*answers]
-        self.asked: list[tuple[ApiKey, Any]] = []
-        self.brokers_asked: list[int] = []
-        self.timeouts: list[int | None] = []
-
-    def ask(self, key: ApiKey, request: Any, answer: type[Any]) -> Any:
-        self.asked.append((key, request))
-        return self.answers.pop(0)
-
-    def metadata(self, topics: list[str]) -> None:
-        pass
-
-    def connection(self, node_id: int) -> FakeCluster:
-        self.brokers_asked.append(node_id)
-        return self
-
-    def request(self, key: ApiKey, request: Any, answer: Any, *, timeout_ms: int | None) -> Any:
-        return self.ask(key, request, answer)
-
-    def retry(self, what: str, attempt: Any, timeout_ms: int | None = None) -> Any:
-        self.timeouts.append(timeout_ms)
-        while True:
-            try:
-                return attempt()
-            except ProtocolError as error:
-                if not error.retriable:
-                    raise
+from tests.support.client.scripted_cluster import ScriptedCluster
 
 
 def answer_of(*codes: int) -> altered.AlterPartitionReassignmentsResponse:
@@ -67,10 +35,11 @@ def answer_of(*codes: int) -> altered.AlterPartitionReassignmentsResponse:
 
 
 def test_targets_are_asked_for_by_topic() -> None:
-    cluster = FakeCluster(answer_of(0, 0))
+    cluster = ScriptedCluster(answer_of(0, 0))
     targets = {("t", 1): None, ("t", 0): (3, 1), ("s", 0): [2]}
     reassignments.alter_reassignments(cast(Any, cluster), targets, 700)
-    ((key, request),) = cluster.asked
+    (key,) = cluster.keys_asked
+    (request,) = cluster.asked
     assert (key, request.timeout_ms) == (ApiKey.ALTER_PARTITION_REASSIGNMENTS, 700)
     assert [
         (topic.name, [(p.partition_index, p.replicas) for p in topic.partitions])
@@ -87,7 +56,7 @@ def test_targets_are_asked_for_by_topic() -> None:
     ],
 )
 def test_a_refusal_is_raised_and_not_asked_again(code: ErrorCode) -> None:
-    cluster = FakeCluster(answer_of(0, code))
+    cluster = ScriptedCluster(answer_of(0, code))
     with pytest.raises(ProtocolError, match="partition 1 of topic 't': said of 1") as caught:
         reassignments.alter_reassignments(cast(Any, cluster), {("t", 1): (1,)}, 700)
     assert caught.value.code is code
@@ -95,7 +64,7 @@ def test_a_refusal_is_raised_and_not_asked_again(code: ErrorCode) -> None:
 
 
 def test_what_may_pass_is_asked_again() -> None:
-    cluster = FakeCluster(
+    cluster = ScriptedCluster(
         altered.AlterPartitionReassignmentsResponse(error_code=int(ErrorCode.NOT_CONTROLLER)),
         answer_of(ErrorCode.REQUEST_TIMED_OUT),
         answer_of(0),
@@ -115,9 +84,9 @@ def test_what_is_under_way() -> None:
             ],
         )
     ]
-    cluster = FakeCluster(m.ListPartitionReassignmentsResponse(topics=topics))
+    cluster = ScriptedCluster(m.ListPartitionReassignmentsResponse(topics=topics))
     found = reassignments.list_reassignments(cast(Any, cluster))
-    assert cluster.asked[0][1].topics is None
+    assert cluster.asked[0].topics is None
     assert found == [
         OngoingReassignment("t", 0, (1, 2, 3), (), (3,)),
         OngoingReassignment("t", 1, (4, 1, 2), (4,), (2,)),
@@ -141,7 +110,7 @@ def test_log_directories_are_asked_of_each_broker() -> None:
             m.DescribeLogDirsResult(int(ErrorCode.KAFKA_STORAGE_ERROR), "/b", [], -1, -1),
         ]
     )
-    cluster = FakeCluster(first, m.DescribeLogDirsResponse(results=[]))
+    cluster = ScriptedCluster(first, m.DescribeLogDirsResponse(results=[]))
     found = reassignments.describe_log_directories(cast(Any, cluster), [2, 5], 900)
     assert cluster.brokers_asked == [2, 5]
     assert cluster.timeouts == [900, 900]
@@ -163,7 +132,7 @@ def test_elections() -> None:
             ],
         )
     ]
-    cluster = FakeCluster(*[m.ElectLeadersResponse(replica_election_results=results)] * 2)
+    cluster = ScriptedCluster(*[m.ElectLeadersResponse(replica_election_results=results)] * 2)
     found = reassignments.elect_leaders(
         cast(Any, cluster), [("t", 1), ("t", 0)], unclean=True, timeout_ms=700
     )
@@ -171,20 +140,20 @@ def test_elections() -> None:
     error = found["t", 1]
     assert error is not None
     assert error.code is ErrorCode.ELECTION_NOT_NEEDED
-    request = cluster.asked[0][1]
+    request = cluster.asked[0]
     assert (request.election_type, request.timeout_ms) == (1, 700)
     assert [(t.topic, t.partitions) for t in request.topic_partitions] == [("t", [0, 1])]
     reassignments.elect_leaders(cast(Any, cluster), None, unclean=False, timeout_ms=700)
-    assert cluster.asked[1][1].topic_partitions is None
-    assert cluster.asked[1][1].election_type == 0
+    assert cluster.asked[1].topic_partitions is None
+    assert cluster.asked[1].election_type == 0
 
 
 def test_a_broker_is_forgotten_or_the_refusal_raised() -> None:
-    cluster = FakeCluster(UnregisterBrokerResponse())
+    cluster = ScriptedCluster(UnregisterBrokerResponse())
     reassignments.unregister_broker(cast(Any, cluster), 3)
-    assert cluster.asked[0][1].broker_id == 3
+    assert cluster.asked[0].broker_id == 3
     refusal = UnregisterBrokerResponse(
         error_code=int(ErrorCode.BROKER_ID_NOT_REGISTERED), error_message="no such broker"
     )
     with pytest.raises(ProtocolError, match="broker 3: no such broker"):
-        reassignments.unregister_broker(cast(Any, FakeCluster(refusal)), 3)
+        reassignments.unregister_broker(cast(Any, ScriptedCluster(refusal)), 3)

@@ -19,9 +19,9 @@ from ottla.protocol.messages.delete_records_request import (
 from ottla.protocol.messages.delete_records_response import DeleteRecordsResponse
 from storage.config import LogConfig
 from tests.support.broker.fake_broker import FakeBroker
+from tests.support.broker.partitions import Host, fill, lead, settled
 from tests.support.virtual_time import run_on_virtual_time
 from tests.support.waiting import SECONDS_MAX
-from tests.unit.broker.replication.replication_support import Host, fill, lead, settled
 
 
 def led(fake_broker: FakeBroker, index: int = 0, **options: Any) -> Partition:

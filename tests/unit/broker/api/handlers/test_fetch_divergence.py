@@ -13,7 +13,7 @@ from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.fetch_request import FetchPartition, FetchRequest, FetchTopic
 from ottla.protocol.messages.fetch_response import FetchResponse, PartitionData
 from tests.support.broker.fake_broker import FakeBroker
-from tests.unit.broker.replication.replication_support import Host, fill, lead
+from tests.support.broker.partitions import Host, fill, lead
 
 
 def call(fake_broker: FakeBroker, *asked: FetchPartition, **fields: Any) -> FetchResponse:

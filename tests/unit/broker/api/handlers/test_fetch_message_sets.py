@@ -22,7 +22,7 @@ from ottla.record.compression import Compression
 from ottla.record.control import ControlRecordType, control_record_key, end_transaction_value
 from storage.config import LogConfig, TimestampType
 from tests.support.broker.fake_broker import FakeBroker
-from tests.unit.broker.replication.replication_support import Host
+from tests.support.broker.partitions import Host
 
 TIME_MS = 1_700_000_000_000
 

@@ -30,9 +30,9 @@ from ottla.record.batch import iter_records, read_header
 from ottla.record.build import build_batch
 from ottla.record.compression import Compression
 from storage.runtime import threads
+from tests.support.broker.partitions import lead
 from tests.support.turns.measuring import exchange, frame_of, serving
 from tests.support.turns.record_cases import TIME_MS, broker
-from tests.unit.broker.replication.replication_support import lead
 
 LARGE = bytes(2 * threads.UNPACKED_BYTES_MAX)
 

@@ -18,9 +18,9 @@ from ottla.protocol.messages.produce_request import (
     ProduceRequest,
     TopicProduceData,
 )
+from tests.support.broker.partitions import TOPIC_ID, batch_of
 from tests.support.broker.replica_manager import partition, running, topic
 from tests.support.turns.record_cases import broker
-from tests.unit.broker.replication.replication_support import TOPIC_ID, batch_of
 
 
 @contextlib.asynccontextmanager

@@ -21,7 +21,7 @@ from ottla.protocol.messages.fetch_request import FetchRequest
 from storage.log.log import Log
 from storage.segments.slices import FRESH_MS
 from tests.support.broker.fetching import WAIT_MS, Broker, Consumer, id_of, on_still_time, settle
-from tests.unit.broker.replication.replication_support import batch_of, fill
+from tests.support.broker.partitions import batch_of, fill
 
 BUSY = ("busy", 0)
 

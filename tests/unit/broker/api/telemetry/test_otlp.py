@@ -9,7 +9,7 @@ from broker.api.telemetry import otlp
 from broker.api.telemetry.otlp import Point, Reading, read
 from ottla.core.errors import DecodeError
 from ottla.record.compression import Compression, TooLarge, compress
-from tests.unit.broker.api.telemetry.payloads import DELTA, gauge, payload, total
+from tests.support.broker.telemetry_payloads import DELTA, gauge, payload, total
 
 MEGABYTE = 1 << 20
 

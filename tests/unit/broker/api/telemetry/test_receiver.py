@@ -23,7 +23,7 @@ from ottla.protocol.messages.get_telemetry_subscriptions_response import (
 )
 from ottla.protocol.messages.push_telemetry_request import PushTelemetryRequest
 from ottla.record.compression import Compression, compress
-from tests.unit.broker.api.telemetry.payloads import gauge, payload
+from tests.support.broker.telemetry_payloads import gauge, payload
 
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices

@@ -21,12 +21,12 @@ from broker.coordinators.transactions.service import TransactionService
 from broker.replication.interfaces import TransactionMarker
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.record.build import build_batch
+from tests.support.broker.partitions import Host
 from tests.support.steps import Steps
 from tests.unit.broker.coordinators.transactions.coordinator_with_leaders import (
     CoordinatorWithLeaders,
     with_coordinator,
 )
-from tests.unit.broker.replication.replication_support import Host
 
 TRIP_SECONDS = 0.002
 

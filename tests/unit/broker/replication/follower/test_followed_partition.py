@@ -6,7 +6,7 @@ from broker.replication.follower.followed_partition import Diverged, FollowedPar
 from broker.replication.partition import Partition
 from broker.replication.stream.truncation import Diverging
 from ottla.core.backoff import Backoff
-from tests.unit.broker.replication.replication_support import (
+from tests.support.broker.partitions import (
     Host,
     batch_of,
     fill,

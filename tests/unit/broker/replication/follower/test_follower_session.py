@@ -6,7 +6,7 @@ from broker.replication.follower.follower_session import RETRY_MS_MAX, STORAGE_R
 from broker.replication.state.progress import PartitionView
 from broker.replication.stream import frames
 from ottla.core.errors import DecodeError
-from tests.unit.broker.replication.replication_support import TOPIC_ID, batch_of, fill, lead
+from tests.support.broker.partitions import TOPIC_ID, batch_of, fill, lead
 from tests.unit.broker.replication.session_pair import SETTINGS, Pair
 
 

@@ -20,8 +20,7 @@ from broker.replication.settings import ReplicationSettings
 from broker.replication.stream import frames
 from broker.replication.stream.transport import PROTOCOL_VERSION, ReplicaStream
 from broker.replication.throttle import UNLIMITED, Throttle
-from tests.support.waiting import SECONDS_MAX
-from tests.unit.broker.replication.replication_support import (
+from tests.support.broker.partitions import (
     TOPIC_ID,
     Host,
     MemoryStream,
@@ -29,6 +28,7 @@ from tests.unit.broker.replication.replication_support import (
     settled,
     stream_pair,
 )
+from tests.support.waiting import SECONDS_MAX
 
 SETTINGS = ReplicationSettings(2, "cluster", reconnect_ms_min=1, reconnect_ms_max=2)
 

@@ -5,7 +5,7 @@ from typing import cast
 from broker.replication.follower.follower_session import PartitionKey
 from broker.replication.follower.follower_stream import FollowerStream, FollowerStreams
 from broker.replication.partition import Partition
-from tests.unit.broker.replication.replication_support import TOPIC_ID, Host, lead
+from tests.support.broker.partitions import TOPIC_ID, Host, lead
 
 KEY = (TOPIC_ID, 0)
 

@@ -16,7 +16,7 @@ from broker.replication.state.progress import BrokerView
 from controller.metadata.rules import RULES_FEATURE
 from controller.metadata.state import BrokerRegistration
 from ottla.core.health.problems import ProblemKind
-from tests.unit.broker.replication.replication_support import BROKERS, TOPIC_ID, Host, fill
+from tests.support.broker.partitions import BROKERS, TOPIC_ID, Host, fill
 
 SETTINGS = ReplicationSettings(1, "cluster")
 SILENCE_MS = SETTINGS.silence_ms_max

@@ -6,9 +6,9 @@ import pytest
 
 from broker.replication.health.periodic_checks import PeriodicChecks
 from ottla.core.errors import InvariantError
+from tests.support.broker.partitions import fill
 from tests.support.virtual_time import on_virtual_time
 from tests.unit.broker.replication.replicating_brokers import Brokers
-from tests.unit.broker.replication.replication_support import fill
 
 
 class Checked(Brokers):

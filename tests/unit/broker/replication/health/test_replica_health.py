@@ -16,7 +16,7 @@ from broker.replication.state.partition_machine import Role
 from ottla.core.errors import DecodeError, ProtocolError
 from storage.log.log import Log
 from storage.vfs import OpenMode
-from tests.unit.broker.replication.replication_support import TOPIC_ID, Host, batch_of, fill
+from tests.support.broker.partitions import TOPIC_ID, Host, batch_of, fill
 
 
 class Streams:

@@ -10,8 +10,8 @@ from broker.replication.leader.copied_batches import (
 from ottla.core.errors import ProtocolError
 from ottla.record.build import build_batch
 from storage.config import LogConfig
+from tests.support.broker.partitions import TOPIC_ID, Host, make_logs
 from tests.unit.broker.replication.replicating_brokers import Brokers
-from tests.unit.broker.replication.replication_support import TOPIC_ID, Host, make_logs
 
 
 def copy(partition, value=b"a", **fields):

@@ -10,7 +10,7 @@ from broker.replication.state.progress import PartitionView
 from broker.replication.stream import frames
 from broker.replication.stream.frames import Subscribe
 from ottla.core.errors import DecodeError, ErrorCode
-from tests.unit.broker.replication.replication_support import (
+from tests.support.broker.partitions import (
     TOPIC_ID,
     Host,
     Woken,

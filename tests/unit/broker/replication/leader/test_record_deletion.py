@@ -10,8 +10,8 @@ from broker.replication.leader.record_deletion import HIGH_WATERMARK, delete_bef
 from broker.replication.partition import Partition
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.record.build import build_batch
+from tests.support.broker.partitions import Host, fill, lead
 from tests.support.waiting import SECONDS_MAX
-from tests.unit.broker.replication.replication_support import Host, fill, lead
 from tests.unit.broker.replication.session_pair import Pair
 
 

@@ -20,8 +20,7 @@ from broker.replication.stream.transport import PROTOCOL_VERSION
 from broker.replication.throttle import ThrottledReplicas
 from controller.callers import PlaintextCaller
 from ottla.core.identifiers import Uuid
-from tests.support.waiting import SECONDS_MAX
-from tests.unit.broker.replication.replication_support import (
+from tests.support.broker.partitions import (
     TOPIC_ID,
     Host,
     MemoryStream,
@@ -29,6 +28,7 @@ from tests.unit.broker.replication.replication_support import (
     settled,
     stream_pair,
 )
+from tests.support.waiting import SECONDS_MAX
 
 IN_SYNC: tuple[int, int] = (2, STREAM_KIND_IN_SYNC)
 CATCH_UP: tuple[int, int] = (2, STREAM_KIND_CATCH_UP)

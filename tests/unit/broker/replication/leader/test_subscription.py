@@ -7,7 +7,7 @@ from broker.replication.partition import Partition
 from broker.replication.stream.frames import Subscribe
 from broker.replication.stream.truncation import Diverging, Matched
 from ottla.core.errors import ProtocolError
-from tests.unit.broker.replication.replication_support import (
+from tests.support.broker.partitions import (
     TOPIC_ID,
     Host,
     fill,

@@ -22,7 +22,7 @@ from ottla.core.extensions.deleted_topics import deleted_name
 from ottla.core.health.problems import ProblemKind
 from storage.directories.directory import StopState
 from storage.log.log import Log
-from tests.support.broker.replica_manager import Controller
+from tests.support.broker.replica_manager import IsrController
 from tests.support.controller.cluster_states import Cluster
 from tests.support.in_loop import in_loop
 from tests.support.storage.disk import Disk, fill, read_all
@@ -41,7 +41,7 @@ class Broker:
 
     node: StoredNode
     metadata: MetadataCache
-    controller: Controller
+    controller: IsrController
     replicas: ReplicaManager
 
     def learn(self) -> None:
@@ -82,7 +82,7 @@ class StoredNode:
 
     @asynccontextmanager
     async def running(self, *, is_unfenced: bool = True) -> AsyncIterator[Broker]:
-        logs, metadata, controller = self.disk.start(), MetadataCache(), Controller()
+        logs, metadata, controller = self.disk.start(), MetadataCache(), IsrController()
         settings = ReplicationSettings(1, "cluster")
         replicas = ReplicaManager(
             logs, metadata, controller, settings, self.disk.clock, dial=refused

@@ -19,10 +19,10 @@ from storage.checkpoints.cache import MemoryStore
 from storage.config import LogConfig
 from storage.log.log import Log
 from storage.manifest.standing import Standing
+from tests.support.broker.partitions import TOPIC_ID, make_logs, settled
 from tests.support.storage.disk import fill
 from tests.support.storage.memory_vfs import MemoryVfs
 from tests.support.waiting import async_wait_until
-from tests.unit.broker.replication.replication_support import TOPIC_ID, make_logs, settled
 
 KEY = (TOPIC_ID, 0)
 INTERNAL_ID = b"internal topic 1"

@@ -16,10 +16,10 @@ from broker.replication.state.disk_delay import (
     DiskDelay,
 )
 from ottla.core.errors import ProtocolError
+from tests.support.broker.partitions import batch_of, fill, lead
 from tests.support.broker.replication_harness import wait_written
 from tests.support.storage.disk import hold_writes, write
 from tests.unit.broker.replication.replicating_brokers import Brokers
-from tests.unit.broker.replication.replication_support import batch_of, fill, lead
 
 SLOW = DiskDelay(400, 400)
 FAST = DiskDelay()

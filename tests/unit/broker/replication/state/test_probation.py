@@ -22,7 +22,7 @@ from controller.metadata.state import (
 )
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.directories.directory import StopState
-from tests.unit.broker.replication.replication_support import TOPIC_ID, Host, fill, leader_session
+from tests.support.broker.partitions import TOPIC_ID, Host, fill, leader_session
 
 END = 3
 

@@ -11,11 +11,11 @@ from broker.replication.state.progress import PartitionView
 from controller.metadata.rules import RULES_FEATURE
 from storage.runtime.lookups import LOADS_MAX
 from storage.segments.placeholders import given_up
+from tests.support.broker.partitions import Reads, leader_session, make_logs
 from tests.support.storage.compaction import keyed
 from tests.support.storage.disk import replicated
 from tests.support.storage.page_cache import cold_at_first
 from tests.unit.broker.replication.compacting_replicas import EXPIRY_MS, Replicas
-from tests.unit.broker.replication.replication_support import Reads, leader_session, make_logs
 from tests.unit.broker.replication.session_pair import Pair
 
 

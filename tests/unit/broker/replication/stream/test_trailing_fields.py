@@ -11,7 +11,7 @@ from broker.replication.state.disk_delay import DiskDelay
 from broker.replication.stream import frames
 from broker.replication.stream.layout import Layout
 from ottla.core.errors import DecodeError
-from tests.unit.broker.replication.replication_support import batch_of, fill
+from tests.support.broker.partitions import batch_of, fill
 from tests.unit.broker.replication.session_pair import Pair
 
 LAYOUTS = {name: one for name, one in vars(frames).items() if isinstance(one, Layout)}

@@ -8,9 +8,9 @@ from broker.shares.delivery import loaded, partition
 from broker.shares.delivery.acknowledgements import AcknowledgeType
 from broker.shares.delivery.machine import Counts
 from broker.shares.state.interfaces import DeadLetterCause, DeliveryState
+from tests.support.broker.partitions import lead
 from tests.support.in_loop import in_loop, turns
 from tests.support.shares.share_broker import ShareBroker, Worker, acquired, errors, partitions_of
-from tests.unit.broker.replication.replication_support import lead
 
 GAP, ACCEPT, RELEASE, REJECT, RENEW = AcknowledgeType
 

@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from itertools import count
 from types import SimpleNamespace
+from typing import Any
 
 from broker.common.internal.stream import StreamClosed
 from broker.control.metadata_cache import MetadataCache
@@ -24,7 +25,7 @@ from broker.replication.state.partition_machine import PartitionMachine
 from broker.replication.state.progress import BrokerView, PartitionView
 from broker.replication.stream import frames
 from broker.replication.stream.transport import ReplicaStream
-from broker.replication.throttle import Throttle
+from broker.replication.throttle import UNLIMITED, Throttle
 from broker.replication.without_archive import NoRemoteTier
 from controller.metadata.rules import rules_of
 from ottla.core.backoff import Backoff
@@ -282,6 +283,42 @@ def leader_session(
     )
 
 
+def follower_session(host: Host, leader_id: int = 1, **changed: Any) -> FollowerSession:
+    """The session in which `host` follows. `changed` has arguments of `FollowerSession`."""
+    usual = {
+        "broker_epoch": lambda: host.node_id * 10,
+        "settings": ReplicationSettings(host.node_id, "cluster"),
+        "clock": host.clock,
+        "wake": Woken(),
+        "requests": count(1),
+        "elsewhere": lambda partition: None,
+        "throttle": Throttle(UNLIMITED),
+    }
+    return FollowerSession(leader_id, **(usual | changed))
+
+
+def round_trip(follower: FollowerSession, leader: LeaderSession) -> bool:
+    """Deliver the follower's next message, and then the leader's. False if neither has one."""
+    to_leader = follower.next_message()
+    if to_leader is not None:
+        leader.receive(b"".join(to_leader))
+    to_follower = leader.next_message()
+    if to_follower is not None:
+        follower.receive(b"".join(to_follower))
+    return to_leader is not None or to_follower is not None
+
+
+def cross_messages(follower: FollowerSession, leader: LeaderSession) -> bool:
+    """Like `round_trip`, but both sides send before either receives."""
+    to_leader = follower.next_message()
+    to_follower = leader.next_message()
+    if to_leader is not None:
+        leader.receive(b"".join(to_leader))
+    if to_follower is not None:
+        follower.receive(b"".join(to_follower))
+    return to_leader is not None or to_follower is not None
+
+
 class MemoryStream(ReplicaStream):
     """One end of a stream in memory."""
 
@@ -335,16 +372,7 @@ def replicate(
     deleted_below: int,
 ) -> None:
     """Pass one DATA frame to a follower, which needs no leader for that."""
-    session = FollowerSession(
-        1,
-        broker_epoch=lambda: None,
-        settings=ReplicationSettings(partition.machine.node_id, "cluster"),
-        clock=partition.host.clock,
-        wake=lambda: None,
-        requests=count(1),
-        elsewhere=lambda _: None,
-        throttle=Throttle(1 << 60),
-    )
+    session = follower_session(partition.host, broker_epoch=lambda: None)
     followed = FollowedPartition(partition, Backoff(0, 0))
     followed.subscription = 1
     session._followed[partition.topic_id, partition.index] = session._streaming[1] = followed
