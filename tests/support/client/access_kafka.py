@@ -22,7 +22,7 @@ from ottla.protocol.messages import (
     describe_acls_response,
     describe_user_scram_credentials_response,
 )
-from tests.support.client.fake_kafka import SERVED, FakeKafka
+from tests.support.client.fake_kafka import BROKER_RESOURCE, SERVED, FakeKafka
 
 
 class AccessKafka(FakeKafka):
@@ -44,7 +44,10 @@ class AccessKafka(FakeKafka):
     def _describe_configs(self, request: Any, node_id: int) -> Message:
         response: Any = super()._describe_configs(request, node_id)
         for result in response.results:
-            if result.resource_type == 4 and not (result.resource_name or "0").isdecimal():
+            if (
+                result.resource_type == BROKER_RESOURCE
+                and not (result.resource_name or "0").isdecimal()
+            ):
                 result.error_code, result.configs = ErrorCode.INVALID_REQUEST, []
         return response
 

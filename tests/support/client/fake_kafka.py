@@ -97,6 +97,10 @@ SERVED = (
     ApiKey.CREATE_PARTITIONS,
     ApiKey.DESCRIBE_CLUSTER,
 )
+# Kafka's numbers, independent of the client under test.
+READ_COMMITTED = 1
+TOPIC_RESOURCE, BROKER_RESOURCE = 2, 4
+DELETE_OPERATION = 1
 
 
 @dataclass
@@ -437,7 +441,7 @@ class FakeKafka(FakeTransactions):
                 if partition is not None and not code:
                     data.high_watermark = partition.end_offset
                     data.last_stable_offset = stable = partition.last_stable_offset()
-                    committed_only = request.isolation_level == 1
+                    committed_only = request.isolation_level == READ_COMMITTED
                     data.log_start_offset = partition.start_offset
                     if not partition.start_offset <= asked.fetch_offset <= partition.end_offset:
                         data.error_code = ErrorCode.OFFSET_OUT_OF_RANGE
@@ -474,7 +478,7 @@ class FakeKafka(FakeTransactions):
                     if asked.timestamp == -1:
                         answer.offset = (
                             partition.last_stable_offset()
-                            if request.isolation_level == 1
+                            if request.isolation_level == READ_COMMITTED
                             else partition.end_offset
                         )
                     elif asked.timestamp == -2:
@@ -566,7 +570,10 @@ class FakeKafka(FakeTransactions):
             result = m.DescribeConfigsResult(
                 resource_type=resource.resource_type, resource_name=resource.resource_name
             )
-            if resource.resource_type == 2 and resource.resource_name not in self.topics:
+            if (
+                resource.resource_type == TOPIC_RESOURCE
+                and resource.resource_name not in self.topics
+            ):
                 result.error_code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
             else:
                 configs = self.topic_configs.get(resource.resource_name, {})
@@ -585,12 +592,15 @@ class FakeKafka(FakeTransactions):
         results = []
         for resource in request.resources:
             code = self._error(ApiKey.INCREMENTAL_ALTER_CONFIGS)
-            if resource.resource_type == 2 and resource.resource_name not in self.topics:
+            if (
+                resource.resource_type == TOPIC_RESOURCE
+                and resource.resource_name not in self.topics
+            ):
                 code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
             elif not code and not request.validate_only:
                 configs = self.topic_configs.setdefault(resource.resource_name, {})
                 for config in resource.configs:
-                    if config.config_operation == 1:
+                    if config.config_operation == DELETE_OPERATION:
                         configs.pop(config.name, None)
                     else:
                         configs[config.name] = config.value

@@ -119,7 +119,7 @@ def test_the_session_keeps_the_software_of_the_client(fake_broker: FakeBroker) -
 
 def test_an_unsupported_version_gets_a_response_in_version_0_with_the_range() -> None:
     response = ApiVersionsResponse.decode(refuse(memoryview(b""), 99), 0)
-    assert response.error_code == 35
+    assert response.error_code == ErrorCode.UNSUPPORTED_VERSION
     assert [(k.api_key, k.min_version, k.max_version) for k in response.api_keys] == [(18, 0, 5)]
 
 

@@ -29,12 +29,16 @@ from ottla.protocol.messages.describe_configs_response import (
 from tests.support.broker.fake_broker import FakeBroker
 from tests.support.broker.node_settings import changed, node_settings
 
-TOPIC, BROKER, CLIENT_METRICS, GROUP = 2, 4, 16, 32
+TOPIC, BROKER, LOGGER, CLIENT_METRICS, GROUP = 2, 4, 8, 16, 32
 THROTTLES = (
     "leader.replication.throttled.rate",
     "follower.replication.throttled.rate",
     "replica.alter.log.dirs.io.max.bytes.per.second",
 )
+# Kafka's numbers for the source and the type of a setting.
+OF_TOPIC, OF_BROKER, OF_CLUSTER, OF_FILE, DEFAULT = 1, 2, 3, 4, 5
+OF_LOGGER, OF_SUBSCRIPTION, OF_GROUP = 6, 7, 8
+BOOLEAN, LONG, LIST = 1, 5, 7
 
 
 @pytest.fixture(autouse=True)
@@ -79,12 +83,12 @@ def test_a_topic_has_all_settings_with_their_defaults(
     retention = next(c for c in result.configs if c.name == "retention.ms")
     assert (retention.value, retention.config_source, retention.read_only) == (
         "604800000",
-        5,
+        DEFAULT,
         False,
     )
-    assert synonyms(retention) == [("log.retention.ms", "604800000", 5)]
+    assert synonyms(retention) == [("log.retention.ms", "604800000", DEFAULT)]
     if version >= 3:
-        assert retention.config_type == 5
+        assert retention.config_type == LONG
         assert retention.documentation == TOPIC_CONFIGS["retention.ms"].documentation
 
 
@@ -100,17 +104,17 @@ def test_a_topics_own_setting_comes_before_the_brokers_and_the_default(
     )
     (config,) = call(fake_broker, TOPIC, "t", ["cleanup.policy"]).configs
     assert synonyms(config) == [
-        ("log.cleanup.policy", "compact", 4), ("log.cleanup.policy", "delete", 5)
+        ("log.cleanup.policy", "compact", OF_FILE), ("log.cleanup.policy", "delete", DEFAULT)
     ]  # fmt: skip
     (config,) = call(fake_broker, TOPIC, "t", ["min.insync.replicas"]).configs
-    assert (config.value, config.config_source) == ("2", 4)
+    assert (config.value, config.config_source) == ("2", OF_FILE)
     fake_broker.state.configs["topic", "t"] = {"min.insync.replicas": "3"}
     (config,) = call(fake_broker, TOPIC, "t", ["min.insync.replicas", "no.such"]).configs
-    assert (config.value, config.config_source) == ("3", 1)
+    assert (config.value, config.config_source) == ("3", OF_TOPIC)
     assert synonyms(config) == [
-        ("min.insync.replicas", "3", 1),
-        ("min.insync.replicas", "2", 4),
-        ("min.insync.replicas", "1", 5),
+        ("min.insync.replicas", "3", OF_TOPIC),
+        ("min.insync.replicas", "2", OF_FILE),
+        ("min.insync.replicas", "1", DEFAULT),
     ]
 
 
@@ -120,7 +124,10 @@ def test_synonyms_and_documentation_only_on_demand(fake_broker: FakeBroker) -> N
     assert all(c.synonyms == [] and c.documentation is None for c in result.configs)
 
 
-@pytest.mark.parametrize(("name", "code"), [("nothing", 3), ("a/b", 17)])
+@pytest.mark.parametrize(
+    ("name", "code"),
+    [("nothing", ErrorCode.UNKNOWN_TOPIC_OR_PARTITION), ("a/b", ErrorCode.INVALID_TOPIC_EXCEPTION)],
+)
 def test_a_topic_that_is_not_there(fake_broker: FakeBroker, name: str, code: int) -> None:
     result = call(fake_broker, TOPIC, name)
     assert (result.error_code, result.configs) == (code, [])
@@ -130,13 +137,13 @@ def test_a_topic_that_is_not_there(fake_broker: FakeBroker, name: str, code: int
 def test_a_broker_tells_its_settings_and_no_secret(fake_broker: FakeBroker) -> None:
     configs = {c.name: c for c in call(fake_broker, BROKER, "1").configs}
     assert configs["node.id"].value == "1"
-    assert configs["node.id"].config_source == 4
+    assert configs["node.id"].config_source == OF_FILE
     assert configs["message.max.bytes"].value == "1048588"
-    assert configs["message.max.bytes"].config_source == 5
+    assert configs["message.max.bytes"].config_source == DEFAULT
     assert configs["auto.create.topics.enable"].value == "true"
-    assert configs["auto.create.topics.enable"].config_type == 1
-    assert configs["listeners"].config_type == 7
-    assert configs["log.cleanup.policy"].config_type == 7
+    assert configs["auto.create.topics.enable"].config_type == BOOLEAN
+    assert configs["listeners"].config_type == LIST
+    assert configs["log.cleanup.policy"].config_type == LIST
     assert configs["log.retention.ms"].value == "604800000"
     for name in ("ssl.key.password", "delegation.token.secret.key"):
         secret = configs[name]
@@ -150,7 +157,12 @@ def test_a_broker_tells_its_settings_and_no_secret(fake_broker: FakeBroker) -> N
 
 @pytest.mark.parametrize(
     ("retention_ms", "hours", "source"),
-    [(None, "168", 5), ("86400000", "24", 4), ("-1", "-1", 4), (str(2**62), str(2**31 - 1), 4)],
+    [
+        (None, "168", DEFAULT),
+        ("86400000", "24", OF_FILE),
+        ("-1", "-1", OF_FILE),
+        (str(2**62), str(2**31 - 1), OF_FILE),
+    ],
 )
 def test_the_retention_in_hours_follows_the_value_that_applies(
     fake_broker: FakeBroker, retention_ms: str | None, hours: str, source: int
@@ -198,24 +210,24 @@ def test_what_was_changed_at_run_time_goes_before_the_file(
     fake_broker.services.settings = changed(settings, max_connections=50, log_retention_ms=4)
     fake_broker.state.configs["broker", ""] = {"max.connections": "60", "log.retention.ms": "3"}
     (config,) = call(fake_broker, BROKER, "1", ["max.connections"]).configs
-    assert (config.value, config.config_source, config.read_only) == ("60", 3, False)
+    assert (config.value, config.config_source, config.read_only) == ("60", OF_CLUSTER, False)
     fake_broker.state.configs["broker", "1"] = {"max.connections": "70", "log.retention.ms": "2"}
     fake_broker.state.configs["broker", "2"] = {"max.connections": "80"}
     (config,) = call(fake_broker, BROKER, "1", ["max.connections"]).configs
     assert synonyms(config) == [
-        ("max.connections", "70", 2),
-        ("max.connections", "60", 3),
-        ("max.connections", "50", 4),
-        ("max.connections", "10000", 5),
+        ("max.connections", "70", OF_BROKER),
+        ("max.connections", "60", OF_CLUSTER),
+        ("max.connections", "50", OF_FILE),
+        ("max.connections", "10000", DEFAULT),
     ]
     fake_broker.state.configs["topic", "t"] = {"retention.ms": "1"}
     (config,) = call(fake_broker, TOPIC, "t", ["retention.ms"]).configs
     assert synonyms(config) == [
-        ("retention.ms", "1", 1),
-        ("log.retention.ms", "2", 2),
-        ("log.retention.ms", "3", 3),
-        ("log.retention.ms", "4", 4),
-        ("log.retention.ms", "604800000", 5),
+        ("retention.ms", "1", OF_TOPIC),
+        ("log.retention.ms", "2", OF_BROKER),
+        ("log.retention.ms", "3", OF_CLUSTER),
+        ("log.retention.ms", "4", OF_FILE),
+        ("log.retention.ms", "604800000", DEFAULT),
     ]
 
 
@@ -223,8 +235,8 @@ def test_the_default_of_all_brokers_is_what_was_set_and_no_more(fake_broker: Fak
     fake_broker.state.configs["broker", ""] = {"max.connections": "60", "log.retention.ms": "3"}
     configs = call(fake_broker, BROKER, "").configs
     assert [(c.name, c.value, c.config_source) for c in configs] == [
-        ("log.retention.ms", "3", 3),
-        ("max.connections", "60", 3),
+        ("log.retention.ms", "3", OF_CLUSTER),
+        ("max.connections", "60", OF_CLUSTER),
     ]
     assert [c.name for c in call(fake_broker, BROKER, "", ["max.connections", "x"]).configs] == [
         "max.connections"
@@ -235,8 +247,8 @@ def test_elections_go_by_the_controllers_file(fake_broker: FakeBroker) -> None:
     fake_broker.state.default_unclean_election = True
     (config,) = call(fake_broker, BROKER, "1", ["unclean.leader.election.enable"]).configs
     assert synonyms(config) == [
-        ("unclean.leader.election.enable", "true", 4),
-        ("unclean.leader.election.enable", "false", 5),
+        ("unclean.leader.election.enable", "true", OF_FILE),
+        ("unclean.leader.election.enable", "false", DEFAULT),
     ]
 
 
@@ -249,10 +261,10 @@ def test_a_group_has_settings_before_it_has_members(
     heartbeat = configs["consumer.heartbeat.interval.ms"]
     session = configs["consumer.session.timeout.ms"]
     assert synonyms(heartbeat) == [
-        ("consumer.heartbeat.interval.ms", "6000", 8),
-        ("group.consumer.heartbeat.interval.ms", "5000", 5),
+        ("consumer.heartbeat.interval.ms", "6000", OF_GROUP),
+        ("group.consumer.heartbeat.interval.ms", "5000", DEFAULT),
     ]
-    assert (session.value, session.config_source) == ("50000", 4)
+    assert (session.value, session.config_source) == ("50000", OF_FILE)
     assert call(fake_broker, GROUP, "").error_code == ErrorCode.INVALID_REQUEST
 
 
@@ -267,7 +279,10 @@ def test_a_setting_of_kafkas_is_reported_once_it_was_set(fake_broker: FakeBroker
     assert call(fake_broker, BROKER, "1", ["num.io.threads"]).configs == []
     fake_broker.state.configs["broker", ""] = {"num.io.threads": "8"}
     (threads,) = call(fake_broker, BROKER, "1", ["num.io.threads"]).configs
-    assert synonyms(threads) == [("num.io.threads", "8", 3), ("num.io.threads", "8", 5)]
+    assert synonyms(threads) == [
+        ("num.io.threads", "8", OF_CLUSTER),
+        ("num.io.threads", "8", DEFAULT),
+    ]
     assert not threads.read_only
 
 
@@ -295,7 +310,7 @@ def test_stored_values_are_reported_in_canonical_form(fake_broker: FakeBroker) -
 @pytest.mark.parametrize("name", THROTTLES)
 def test_a_throttle_is_listed_only_while_it_is_set(fake_broker: FakeBroker, name: str) -> None:
     assert name not in [c.name for c in call(fake_broker, BROKER, "1").configs]
-    assert [c.config_source for c in call(fake_broker, BROKER, "1", [name]).configs] == [5]
+    assert [c.config_source for c in call(fake_broker, BROKER, "1", [name]).configs] == [DEFAULT]
     fake_broker.state.configs["broker", "1"] = {name: "123"}
     assert (name, "123") in [(c.name, c.value) for c in call(fake_broker, BROKER, "1").configs]
 
@@ -303,16 +318,20 @@ def test_a_throttle_is_listed_only_while_it_is_set(fake_broker: FakeBroker, name
 def test_a_subscription_to_client_metrics(fake_broker: FakeBroker) -> None:
     fake_broker.state.configs["client-metrics", "s"] = {"metrics": "org.apache.kafka.producer."}
     interval, match, metrics = call(fake_broker, CLIENT_METRICS, "s").configs
-    assert synonyms(metrics) == [("metrics", "org.apache.kafka.producer.", 7)]
-    assert (interval.name, interval.value, interval.config_source) == ("interval.ms", "300000", 5)
-    assert (match.name, match.config_type) == ("match", 7)
+    assert synonyms(metrics) == [("metrics", "org.apache.kafka.producer.", OF_SUBSCRIPTION)]
+    assert (interval.name, interval.value, interval.config_source) == (
+        "interval.ms",
+        "300000",
+        DEFAULT,
+    )
+    assert (match.name, match.config_type) == ("match", LIST)
     assert call(fake_broker, CLIENT_METRICS, "").error_code == ErrorCode.INVALID_REQUEST
 
 
 def test_a_logger_reports_its_level_without_synonyms(fake_broker: FakeBroker) -> None:
-    (config,) = call(fake_broker, 8, "1", ["kafka.cluster.Replica", "no.such"]).configs
+    (config,) = call(fake_broker, LOGGER, "1", ["kafka.cluster.Replica", "no.such"]).configs
     assert config.value in LEVELS
-    assert (config.config_source, config.read_only, config.synonyms) == (6, False, [])
+    assert (config.config_source, config.read_only, config.synonyms) == (OF_LOGGER, False, [])
 
 
 @pytest.mark.parametrize("resource_type", [0, 99])
@@ -335,7 +354,7 @@ def test_the_cluster_has_min_insync_replicas_as_a_default_of_all_brokers(
     fake_broker.state.features["metadata.version"] = 27
     fake_broker.add_topic("t")
     (config,) = call(fake_broker, TOPIC, "t", ["min.insync.replicas"]).configs
-    assert config.config_source == 3  # DYNAMIC_DEFAULT_BROKER_CONFIG
+    assert config.config_source == OF_CLUSTER
     assert [c.name for c in call(fake_broker, BROKER, "").configs] == ["min.insync.replicas"]
 
 

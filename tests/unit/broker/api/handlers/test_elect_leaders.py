@@ -77,7 +77,7 @@ def test_an_error_of_all_is_told_of_each(
     request = ElectLeadersRequest(topic_partitions=[TopicPartitions("t", [0, 1])])
     response = call(fake_broker, request, version)
     assert results(response) == [("t", 0, 7), ("t", 1, 7)]
-    assert response.error_code == (7 if version else 0)
+    assert response.error_code == (ErrorCode.REQUEST_TIMED_OUT if version else ErrorCode.NONE)
 
 
 def test_an_unknown_kind_of_election(fake_broker: FakeBroker, controller: Elections) -> None:

@@ -211,7 +211,7 @@ def test_the_new_leader_is_named_only_with_its_address(
     partition.error = ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
     response = FetchResponse.decode(call(fake_broker, request(0), version).encode(version), version)
     (data,) = response.responses[0].partitions
-    assert data.error_code == 6
+    assert data.error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
     hint = data.current_leader and (data.current_leader.leader_id, data.current_leader.leader_epoch)
     assert hint == ((2, 5) if version >= 16 else None)
     nodes = [(n.node_id, n.host, n.port, n.rack) for n in response.node_endpoints]
@@ -417,7 +417,10 @@ def test_an_unknown_session_is_refused(
 
 def test_a_failure_as_a_whole() -> None:
     assert codes(fetch.fail(request(0, 0), 4, ErrorCode.UNKNOWN_SERVER_ERROR, None)) == [-1, -1]
-    assert fetch.fail(request(0), 7, ErrorCode.UNKNOWN_SERVER_ERROR, None).error_code == -1
+    assert (
+        fetch.fail(request(0), 7, ErrorCode.UNKNOWN_SERVER_ERROR, None).error_code
+        == ErrorCode.UNKNOWN_SERVER_ERROR
+    )
     for version in range(19):
         fetch.fail(request(0), version, ErrorCode.UNKNOWN_SERVER_ERROR, None).encode(version)
 

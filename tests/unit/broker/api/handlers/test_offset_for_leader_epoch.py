@@ -49,5 +49,5 @@ def test_errors_are_per_partition(fake_broker: FakeBroker) -> None:
 
 def test_a_failure_as_a_whole() -> None:
     response = offset_for_leader_epoch.fail(request(-1, 3), 4, ErrorCode.UNKNOWN_SERVER_ERROR, None)
-    assert response.topics[0].partitions[0].error_code == -1
+    assert response.topics[0].partitions[0].error_code == ErrorCode.UNKNOWN_SERVER_ERROR
     response.encode(4)

@@ -261,7 +261,7 @@ def test_a_broker_that_does_not_lead_names_who_does(fake_broker: FakeBroker, ver
         call(fake_broker, request(0, acks=1), version).encode(version), version
     )
     result = response.responses[0].partition_responses[0]
-    assert result.error_code == 6
+    assert result.error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
     if version < 10:
         assert response.node_endpoints == []
         return

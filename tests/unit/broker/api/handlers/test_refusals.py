@@ -348,12 +348,15 @@ def test_groups_are_visible_as_far_as_the_client_may_describe_them() -> None:
             request = OffsetFetchRequest(groups=[named])
             (group,) = (await call(cluster, offset_fetch, 8, request, refused=("t",))).groups
             (partition,) = group.topics[0].partitions
-            assert (partition.committed_offset, partition.error_code) == (-1, 29)
+            assert partition.committed_offset == -1
+            assert partition.error_code == ErrorCode.TOPIC_AUTHORIZATION_FAILED
             delete = OffsetDeleteRequest(
                 "g", [OffsetDeleteRequestTopic("t", [OffsetDeleteRequestPartition(0)])]
             )
             deleted = await call(cluster, offset_delete, 0, delete, refused=("t",))
-            assert deleted.topics[0].partitions[0].error_code == 29
+            assert (
+                deleted.topics[0].partitions[0].error_code == ErrorCode.TOPIC_AUTHORIZATION_FAILED
+            )
             (group,) = (await call(cluster, offset_fetch, 8, everything)).groups
             assert group.topics[0].partitions[0].committed_offset == 5
 

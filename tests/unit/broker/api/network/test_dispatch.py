@@ -255,7 +255,7 @@ def test_a_response_that_cannot_be_encoded_becomes_an_error_and_leaves_no_trace(
     assert dispatcher.encode(serve(dispatcher, heartbeat()), out) is None
     assert out[:6] == b"before"
     assert struct.unpack_from(">i", out, 6) == (len(out) - 10,)
-    assert HeartbeatResponse.decode(out, 4, 15).error_code == -1
+    assert HeartbeatResponse.decode(out, 4, 15).error_code == ErrorCode.UNKNOWN_SERVER_ERROR
     assert dispatcher.unexpected_errors == 1
 
 
@@ -267,7 +267,7 @@ def test_an_unsupported_version_of_api_versions_gets_a_response_in_version_0() -
     assert struct.unpack_from(">ii", out) == (len(out) - 4, 77)
     response, end = ApiVersionsResponse.decode_from(out, 8, 0)
     assert end == len(out)
-    assert response.error_code == 35
+    assert response.error_code == ErrorCode.UNSUPPORTED_VERSION
     assert [(k.api_key, k.min_version, k.max_version) for k in response.api_keys] == [(18, 0, 5)]
 
 
