@@ -218,7 +218,8 @@ class ProblemLog:
             del self._logged_ms[kind]
             logger.info("the problem %s has ended", kind.value)
         recent = {kind for kind, at_ms in self._logged_ms.items() if now_ms - at_ms < REPEAT_MS}
-        before, self._counts = self._counts, Counter(problem.kind for problem in problems)
+        before = self._counts
+        self._counts = Counter(problem.kind for problem in problems)
         recent -= set(self._counts - before)  # a further problem of a kind is news
         for problem in problems:
             if problem.kind not in recent:

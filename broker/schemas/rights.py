@@ -35,9 +35,9 @@ def actions_of(records: Iterable[tuple[bytes | None, bytes | None]]) -> list[Act
 
 
 def _is_deletion(change: Change) -> bool:
-    return change.keytype == "DELETE_SUBJECT" or (
-        change.keytype == "SCHEMA" and (change.value is None or bool(change.value.get("deleted")))
-    )
+    if change.keytype == "SCHEMA":
+        return change.value is None or bool(change.value.get("deleted"))
+    return change.keytype == "DELETE_SUBJECT"
 
 
 def _action_of(change: Change) -> Action:

@@ -46,6 +46,7 @@ _TIMEOUT_MS: Final = 5_000
 Call = Callable[[int, SchemasRequest], Awaitable[SchemasResponse]]
 """Makes another broker run `SchemaStore.serve`."""
 Pair = tuple[bytes | None, bytes | None]
+_REPLICAS_WANTED: Final = 3
 
 
 class SchemaStore:
@@ -210,7 +211,8 @@ class SchemaStore:
         return await self._call_other(broker_id, request)
 
     async def _create_topic(self) -> None:
-        count = max(self._replica_count_min, min(3, len(self._metadata.state.brokers)))
+        possible = min(_REPLICAS_WANTED, len(self._metadata.state.brokers))
+        count = max(self._replica_count_min, possible)
         new = NewTopic(self.topic, partition_count=1, replication_factor=count, configs=CONFIGS)
         [result] = await self._controller.create_topics([new], timeout_ms=_TIMEOUT_MS)
         if result.code not in (ErrorCode.NONE, ErrorCode.TOPIC_ALREADY_EXISTS):

@@ -31,6 +31,7 @@ from storage.runtime.threads import unpacked
 
 _ACCEPTED_MAX: Final = 20_000
 """How many accepted ids a broker remembers. With one more it forgets all."""
+_CHARACTERS_PER_STEP: Final = 32
 
 
 class Registry(Protocol):
@@ -218,7 +219,8 @@ class SchemaValidator:
         found = state.with_id(named) if isinstance(named, int) else state.with_guid(named)
         if found:  # an alias may lead to the same schema in another context
             same = (one for one in state.with_content(found[0].content) if one.id == named)
-            found = [*{(one.subject, one.version): one for one in (*found, *same)}.values()]
+            distinct = {(one.subject, one.version): one for one in (*found, *same)}
+            found = list(distinct.values())
         pace.step(1 + len(found))
         return found
 
@@ -249,7 +251,7 @@ def _is_subject(name: str, content: Content, topic: str, rule: SchemaRule, pace:
     prefix = f"{topic}-" if rule.strategy == "TopicRecordNameStrategy" else ""
     if not name.startswith(prefix):
         return False
-    pace.step(len(content.text) // 32)
+    pace.step(len(content.text) // _CHARACTERS_PER_STEP)
     return _has_type(content, name.removeprefix(prefix))
 
 
@@ -269,7 +271,8 @@ def _has_type(content: Content, name: str) -> bool:
         return bool(name == top)  # a primitive type of Avro
     if content.kind == "JSON":
         return name == top.get("title")
-    own, namespace = str(top.get("name", top.get("type"))), top.get("namespace")
+    own = str(top.get("name", top.get("type")))
+    namespace = top.get("namespace")
     return name == (f"{namespace}.{own}" if namespace and "." not in own else own)
 
 

@@ -50,7 +50,8 @@ class RotatedFile:
                 if size and size + len(lines[0]) > self._bytes_max:
                     self._rotate()
                     continue
-                count, end = 1, size + len(lines[0])
+                count = 1
+                end = size + len(lines[0])
                 while count < len(lines) and end + len(lines[count]) <= self._bytes_max:
                     end += len(lines[count])
                     count += 1

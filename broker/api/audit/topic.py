@@ -83,8 +83,10 @@ class AuditTopic:
         """
         leader = self._led() or await self._find_leader()
         size = count = 0
-        while count < len(lines) and (not count or size + len(lines[count]) <= BATCH_BYTES_MAX):
-            size += len(lines[count])
+        for line in lines:
+            size += len(line)
+            if count and size > BATCH_BYTES_MAX:
+                break
             count += 1
         now_ms = self._clock.timestamp_ms()
         batch = build_batch((None, line.rstrip(b"\n"), (), now_ms) for line in lines[:count])

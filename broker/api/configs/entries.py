@@ -217,7 +217,8 @@ class ConfigView:
             synonyms.pop()
         value, source = synonyms[0].value, synonyms[0].source
         if setting.secret:
-            value, synonyms = None, [dataclasses.replace(s, value=None) for s in synonyms]
+            value = None
+            synonyms = [dataclasses.replace(s, value=None) for s in synonyms]
         return DescribeConfigsResourceResult(
             name=setting.name,
             value=value,

@@ -79,7 +79,8 @@ class GroupBounds:
     def _check_value(self, name: str, value: int) -> None:
         """The message begins as Kafka's does, because programs match it."""
         lowest, highest = _BOUNDS[name]
-        low, high = 0 if lowest is None else self._values[lowest], self._values[highest]
+        low = 0 if lowest is None else self._values[lowest]
+        high = self._values[highest]
         if not low <= value <= high:
             rule = (
                 f"greater than or equal to {lowest}"

@@ -77,17 +77,18 @@ class PeerCheck:
         state = self._metadata.state
         dead = self._departures.dead(state, now_ms)
         requested = set(broker_ids)
-        due = [
-            broker_id
-            for broker_id in sorted(requested - dead)
-            if broker_id != self._node_id
-            and now_ms - self._checked_ms.get(broker_id, -FRESH_MS) >= FRESH_MS
-            and (broker := state.brokers.get(broker_id)) is not None
-            and not broker.fenced
-        ]
+        due = [one for one in sorted(requested - dead) if self._is_due(one, now_ms)]
         if due or self._wait_ms(requested & dead):
             return self._check(requested, due)
         return None
+
+    def _is_due(self, broker_id: int, now_ms: int) -> bool:
+        if broker_id == self._node_id:
+            return False
+        if now_ms - self._checked_ms.get(broker_id, -FRESH_MS) < FRESH_MS:
+            return False
+        broker = self._metadata.state.brokers.get(broker_id)
+        return broker is not None and not broker.fenced
 
     async def _check(self, requested: set[int], due: list[int]) -> None:
         async with asyncio.TaskGroup() as group:

@@ -157,18 +157,15 @@ def describe(
     session = context.session
     describes = Permission(services.authorizer, session, _DESCRIBE)
     describes_of = Permission(services.authorizer, session, _DESCRIBE_OF_USER)
-    return DescribeDelegationTokenResponse(
-        tokens=[
-            _description(token, tokens.hmac_of(token.token_id), context.api_version)
-            for token in paced([*services.metadata.state.delegation_tokens.values()])
-            if (wanted is None or not wanted.isdisjoint(token.principals))
-            and (
-                session.principal in token.principals
-                or describes.covers(token.token_id)
-                or describes_of.covers(token.owner)
-            )
-        ]
-    )
+    described = []
+    for token in paced(list(services.metadata.state.delegation_tokens.values())):
+        if wanted is not None and wanted.isdisjoint(token.principals):
+            continue
+        is_own = session.principal in token.principals
+        if is_own or describes.covers(token.token_id) or describes_of.covers(token.owner):
+            hmac = tokens.hmac_of(token.token_id)
+            described.append(_description(token, hmac, context.api_version))
+    return DescribeDelegationTokenResponse(tokens=described)
 
 
 def _lifetime_ms(session: Session, wanted_ms: int, clock: Clock) -> int:

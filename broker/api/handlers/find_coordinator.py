@@ -56,6 +56,8 @@ _ACCESS: Final = {
     _TRANSACTION: _DESCRIBE_TRANSACTION,
     _SHARE: _CLUSTER_ACTION,
 }
+_CHARACTERS_PER_STEP: Final = 64
+"""A long key counts as several steps, since it is hashed character by character."""
 
 
 def handle(
@@ -102,7 +104,7 @@ def _find(
 ) -> FindCoordinatorResponse:
     found = []
     for key in _keys(request, context.api_version):
-        pause(1 + len(key) // 64)  # its hash is computed character by character
+        pause(1 + len(key) // _CHARACTERS_PER_STEP)
         try:
             found.append(_coordinator(services, context, request, key))
         except ProtocolError as error:

@@ -383,7 +383,8 @@ def partition_entry(
         code = ErrorCode.LISTENER_NOT_FOUND if version >= 6 else ErrorCode.LEADER_NOT_AVAILABLE
     replicas, isr = list(partition.replicas), list(partition.isr)
     if version == 0 and not live >= set(replicas):  # such clients look up each replica's address
-        replicas, isr = [r for r in replicas if r in live], [r for r in isr if r in live]
+        replicas = [r for r in replicas if r in live]
+        isr = [r for r in isr if r in live]
         code = code or ErrorCode.REPLICA_NOT_AVAILABLE
     return MetadataResponsePartition(
         int(code),

@@ -86,7 +86,8 @@ class AddressLimits:
                 )
         else:
             if name in self._by_name:
-                self._addresses[name] = [_canonical(str(one[4][0])) or "" for one in found]
+                hosts = [str(socket_address[0]) for *_, socket_address in found]
+                self._addresses[name] = [_canonical(host) or "" for host in hosts]
 
 
 def _canonical(host: str) -> str | None:

@@ -17,7 +17,9 @@ _PER_LOG: Final = 2
 
 def reserve(limit: int, log_count: int) -> int:
     """How many of `limit` descriptors connections leave free: at most half of what logs leave."""
-    return max(RESERVE_MIN, min(limit // 8 + _PER_LOG * log_count, (limit - log_count) // 2))
+    wanted = limit // 8 + _PER_LOG * log_count
+    left_by_logs = limit - log_count
+    return max(RESERVE_MIN, min(wanted, left_by_logs // 2))
 
 
 class Descriptors:

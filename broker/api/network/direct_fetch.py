@@ -223,7 +223,8 @@ class DirectFetch(Exchange):
         return fetched.response(self._codec, encoded)
 
     def throttled_body(self) -> bytes:
-        return self.throttle_ms.to_bytes(4) + cast(bytes, self.reply)[4:]
+        throttle = self.throttle_ms.to_bytes(4)
+        return throttle + cast(bytes, self.reply)[len(throttle) :]
 
     def _pass_to_handler(self) -> None:
         shared, fetched = self._shared, self._fetched

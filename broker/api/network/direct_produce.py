@@ -115,8 +115,10 @@ class DirectProduce(Exchange):
 
     def throttled_body(self) -> bytes:
         body = cast(bytes, self.reply)
-        end = len(body) - (self.route.version >= _FIRST_FLEXIBLE)
-        return body[: end - 4] + self.throttle_ms.to_bytes(4) + body[end:]
+        throttle = self.throttle_ms.to_bytes(4)
+        tagged_fields_bytes = 1 if self.route.version >= _FIRST_FLEXIBLE else 0
+        end = len(body) - tagged_fields_bytes
+        return body[: end - len(throttle)] + throttle + body[end:]
 
     def cancel(self) -> None:
         produce, self._produce = self._produce, None

@@ -45,6 +45,7 @@ from broker.api.network.client_times import client_times
 from broker.api.network.direct_fetch import DirectFetch, DirectRequests
 from broker.api.network.direct_produce import DirectProduce
 from broker.api.network.exchange import Exchange, Route, Row
+from broker.api.network.framing import SIZE_BYTES
 from broker.api.network.refusals import with_refusals
 from broker.api.network.transfer import Part, read_cached
 from broker.api.quotas.client_quotas import ClientQuotas
@@ -452,16 +453,16 @@ class Dispatcher:
         start = len(out)
         out += exchange.route.response_head.pack(0, exchange.correlation_id)
         if response.__class__ is EncodedResponse:
-            _SIZE.pack_into(out, start, len(out) - start - 4 + response.size)
+            _SIZE.pack_into(out, start, len(out) - start - SIZE_BYTES + response.size)
             if response.rest or response.size > _COPIED_BYTES_MAX:
                 return [out, response.body, *response.rest]
             out += response.body
             return None
         if not row.spec.sends_parts:
             response.encode_into(out, version)
-            _SIZE.pack_into(out, start, len(out) - start - 4)
+            _SIZE.pack_into(out, start, len(out) - start - SIZE_BYTES)
             return None
-        head = len(out) - start - 4
+        head = len(out) - start - SIZE_BYTES
         rest, size = _append_parts(out, response.encode_parts(version))
         _SIZE.pack_into(out, start, head + size)
         return [out, *rest] if rest else None
@@ -535,7 +536,12 @@ class _SlicedRequest:
         if isinstance(held[0], asyncio.Future):
             # A lost connection cancels this future, and with it that of the handler.
             response: asyncio.Future[Response] = held[0].get_loop().create_future()
-            response.add_done_callback(lambda _: held and response.cancelled() and held[0].cancel())
+
+            def pass_cancellation_on(_: object) -> None:
+                if held and response.cancelled():
+                    held[0].cancel()
+
+            response.add_done_callback(pass_cancellation_on)
             held[0].add_done_callback(lambda _: self._on_done(held, response))
             return response
         if isinstance(held[0], Awaitable):
@@ -668,13 +674,19 @@ def _row(spec: HandlerSpec) -> Row:
         spec,
         api.request_type,
         api.response_type,
-        tuple(v >= spec.min_version and request_header_version(key, v) >= 2 for v in versions),
-        tuple(v >= spec.min_version and response_header_version(key, v) >= 1 for v in versions),
-        has_error_code,
-        tuple(tuple(access_checks(spec.access, api.request_type, v)) for v in versions),
-        [0] * len(versions),
-        Durations(),
-        key in FORWARDED,
+        flexible_request=tuple(
+            v >= spec.min_version and request_header_version(key, v) >= 2 for v in versions
+        ),
+        flexible_response=tuple(
+            v >= spec.min_version and response_header_version(key, v) >= 1 for v in versions
+        ),
+        has_error_code=has_error_code,
+        access_checks=tuple(
+            tuple(access_checks(spec.access, api.request_type, v)) for v in versions
+        ),
+        requests=[0] * len(versions),
+        durations=Durations(),
+        is_forwarded=key in FORWARDED,
     )
 
 

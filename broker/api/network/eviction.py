@@ -10,6 +10,7 @@ T = TypeVar("T")
 
 GUESTS_ASSURED: Final = 32
 """So many clients can always authenticate, or a quarter of all connections if that is less."""
+_OWNED_PER_GUEST: Final = 3
 
 
 class EvictionPolicy(Generic[T]):
@@ -40,7 +41,8 @@ class EvictionPolicy(Generic[T]):
 
     def evict_for(self, address: str) -> T | None:
         """Remove and return the connection to close for a new one. None: refuse the new one."""
-        has_few_guests = len(self._guests) < min(GUESTS_ASSURED, len(self._owned) // 3)
+        assured = min(GUESTS_ASSURED, len(self._owned) // _OWNED_PER_GUEST)
+        has_few_guests = len(self._guests) < assured
         found = self._owned.displaced_by(address) if has_few_guests else None
         if found is None:
             found = next(iter(self._guests.of_largest_owner()), None)

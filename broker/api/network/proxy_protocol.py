@@ -36,7 +36,9 @@ _TEXT: Final = b"PROXY "
 _TEXT_BYTES_MAX: Final = 107
 _LINE: Final = re.compile(r"PROXY TCP([46]) ([^ %]+) ([^ %]+) (0|[1-9]\d*) (0|[1-9]\d*)\r\n")
 _BINARY: Final = b"\r\n\r\n\0\r\nQUIT\n"
+_COMMAND_AT, _FAMILY_AT, _LENGTH_AT = 12, 13, 14
 _FIXED_BYTES: Final = 16
+_PORT_BYTES: Final = 2
 _LOCAL, _PROXY = 0x20, 0x21
 _ADDRESS_BYTES: Final = {0x11: 4, 0x21: 16}
 """Of TCP over IPv4 and IPv6."""
@@ -120,7 +122,7 @@ def missing_bytes(begun: bytes) -> int:
             f"its address is in {TRUSTED_PROXIES}, but it sent no PROXY header; turn the PROXY "
             "protocol on in the load balancer"
         )
-    length = int.from_bytes(begun[14:16]) if len(begun) >= _FIXED_BYTES else 0
+    length = int.from_bytes(begun[_LENGTH_AT:_FIXED_BYTES]) if len(begun) >= _FIXED_BYTES else 0
     return _FIXED_BYTES + length - len(begun)
 
 
@@ -145,13 +147,17 @@ def _from_text(header: bytes) -> Address | None:
 
 
 def _from_binary(header: bytes) -> Address | None:
-    command, family, block = header[12], header[13], header[_FIXED_BYTES:]
+    command = header[_COMMAND_AT]
+    family = header[_FAMILY_AT]
+    block = header[_FIXED_BYTES:]
     if command == _LOCAL or (command == _PROXY and family in _WITHOUT_CLIENT):
         return None
     size = _ADDRESS_BYTES.get(family)
-    if command != _PROXY or size is None or len(block) < 2 * size + 4:
+    if command != _PROXY or size is None or len(block) < 2 * (size + _PORT_BYTES):
         raise ValueError
-    return Address(str(_address(block[:size])), int.from_bytes(block[2 * size : 2 * size + 2]))
+    source = _address(block[:size])
+    ports = block[2 * size :]
+    return Address(str(source), int.from_bytes(ports[:_PORT_BYTES]))
 
 
 def _address(host: str | bytes) -> ipaddress.IPv4Address | ipaddress.IPv6Address:

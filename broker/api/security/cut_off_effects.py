@@ -26,7 +26,8 @@ class CutOffEffects:
         """`connected` has the principal of each connection before the cut-off. `key` is
         `ClusterState.cut_off_key`."""
         in_console = [*self.end_sessions()]
-        connections, sessions = Counter(map(key, connected)), Counter(map(key, in_console))
+        connections = Counter(map(key, connected))
+        sessions = Counter(map(key, in_console))
         names = {one.removeprefix("User:"): key(one) for one in (*connected, *in_console)}
         # A restore or a snapshot can cut off thousands, and nobody asks about those.
         for principal in [*principals][:AT_ONCE_MAX]:

@@ -71,7 +71,8 @@ class DelegationTokens:
         )
 
     async def _derive(self, token_id: str, mechanism: ScramMechanism) -> ScramCredential:
-        password, salt = base64.b64encode(self.hmac_of(token_id)).decode(), new_salt()
+        password = base64.b64encode(self.hmac_of(token_id)).decode()
+        salt = new_salt()
         try:
             salted = await self._derivations.salted(mechanism, password, salt, ITERATIONS)
         except CannotCheck:

@@ -63,7 +63,9 @@ def subject_name(certificate: bytes) -> str:
     try:
         to_be_signed = next(_elements(next(_elements(certificate)).content))
         fields = list(_elements(to_be_signed.content))
-        subject = fields[5 if fields[0].tag == _VERSION_TAG else 4]
+        if fields[0].tag == _VERSION_TAG:
+            del fields[0]
+        _serial_number, _signature, _issuer, _validity, subject, *_ = fields
         parts = [
             "+".join(_attribute(one.content) for one in _elements(part.content))
             for part in _elements(subject.content)

@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from broker.api.handlers.spec import CloseConnection
 from broker.api.network.exchange import Exchange
+from broker.api.network.framing import SIZE_BYTES
 from broker.api.network.listener import Server
 from broker.api.network.pending import Failed
 from broker.api.network.transfer import Part
@@ -60,7 +61,7 @@ class Forwarding:
             raise ProtocolError(ErrorCode.NETWORK_EXCEPTION, str(error)) from error
         self._check_admitted(forward.principal)  # a fetch may have waited
         throttle_ms = max(exchange.throttle_ms, getattr(exchange.reply, "throttle_time_ms", 0))
-        return memoryview(response)[4:], throttle_ms
+        return memoryview(response)[SIZE_BYTES:], throttle_ms
 
     def _check_admitted(self, principal: str) -> None:
         """The broker that forwards the request may not know of a cut-off yet."""

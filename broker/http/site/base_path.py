@@ -3,4 +3,6 @@
 
 def without_base(path: str, base: str) -> str:
     """Some proxies remove the base path and others pass it on, so both forms are served."""
-    return path.removeprefix(base) or "/" if (path + "/").startswith(base + "/") else path
+    if path == base or path.startswith(base + "/"):
+        return path.removeprefix(base) or "/"
+    return path

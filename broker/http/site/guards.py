@@ -20,9 +20,8 @@ def check_host(host_header: str | None, allowed_hosts: Collection[str]) -> None:
         name = urlsplit(f"//{host_header or ''}").hostname or ""
     except ValueError:
         name = ""
-    if "@" in (host_header or "") or not (
-        is_loopback(name) or name in (one.lower() for one in allowed_hosts)
-    ):
+    is_allowed = is_loopback(name) or name in (one.lower() for one in allowed_hosts)
+    if "@" in (host_header or "") or not is_allowed:
         raise Problem(
             421,
             f"this broker does not respond as '{host_header or ''}'; use localhost or 127.0.0.1, "

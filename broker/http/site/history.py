@@ -82,7 +82,8 @@ class History:
         taken_seconds = time.monotonic()
         asked = await ask_all(self._gateway, self._gateway.pulse)
         pulses = {broker_id: one for broker_id, one in asked.items() if one is not None}
-        earlier, now = self._latest, await Work(partial(_snapshot, taken_seconds, pulses, [*asked]))
+        earlier = self._latest
+        now = await Work(partial(_snapshot, taken_seconds, pulses, [*asked]))
         if earlier is not None:
             lag = sum(sum(topics.values()) for topics in now.lags.values())
             seconds = now.taken_seconds - earlier.taken_seconds

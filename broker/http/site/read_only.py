@@ -30,7 +30,8 @@ def is_change(operation: Operation, resource: ResourceType) -> bool:
 
 def only_reads(frame: bytes) -> bool:
     """Whether a Kafka request, without its length, leaves the cluster as it is."""
-    key, version = int.from_bytes(frame[:2]), int.from_bytes(frame[2:4])
+    key = int.from_bytes(frame[:2])
+    version = int.from_bytes(frame[2:4])
     is_call = key == ApiKey.INCREMENTAL_ALTER_CONFIGS and MIRROR.encode() in frame
     if key != ApiKey.METADATA and not is_call:
         return key in _READING_APIS

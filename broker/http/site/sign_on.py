@@ -49,7 +49,8 @@ class SignOn:
         self, redirect_uri: str, query: Mapping[str, str], cookie: str, host: str
     ) -> Proof:
         """Find the user who has returned from the provider with `query`."""
-        attempt, state = Attempt(redirect_uri, cookie.partition(":")[0]), query.get("state", "")
+        attempt = Attempt(redirect_uri, cookie.partition(":")[0])
+        state = query.get("state", "")
         expected = attempt.value("state")
         if not attempt.secret or not hmac.compare_digest(expected.encode(), state.encode()):
             raise Problem(403, "this login has expired, or began in another browser; log in again")

@@ -31,7 +31,10 @@ def validate(settings: NodeSettings, *, tries_grpc: bool = False) -> list[str]:
     `tries_grpc` adds a check that a node makes when it starts. The process may not fork afterwards.
     """
     checks = _checks(settings, reads_files=True, tries_grpc=tries_grpc)
-    return [*settings.remarks, *(warning for check in checks for warning in check() or ())]
+    warnings = list(settings.remarks)
+    for check in checks:
+        warnings.extend(check() or ())
+    return warnings
 
 
 def all_faults(settings: NodeSettings) -> list[str]:

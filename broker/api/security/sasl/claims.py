@@ -76,8 +76,9 @@ def with_user_info(
     is_same_name = str(_claim(user_info, name_claim) or name).lower() == name
     for flag in (f"{name_claim}_verified", *_EMAIL_FLAGS):
         own, other = _claim(claims, flag), _claim(user_info, flag)
-        counts = other is not None and (not _is_true(other) or (own is None and is_same_name))
-        merged[flag] = other if counts else own
+        denies = other is not None and not _is_true(other)
+        completes = own is None and is_same_name
+        merged[flag] = other if denies or completes else own
     return merged
 
 
@@ -150,8 +151,10 @@ def _claim(claims: Mapping[str, Any], path: str) -> Any:
     name = path
     while name := name.rpartition(".")[0]:
         inner = claims.get(name)
-        if isinstance(inner, dict) and (found := _claim(inner, path[len(name) + 1 :])) is not None:
-            return found
+        if isinstance(inner, dict):
+            found = _claim(inner, path.removeprefix(f"{name}."))
+            if found is not None:
+                return found
     return None
 
 

@@ -88,12 +88,14 @@ def check_tokens(
             _check_expected(one, listener)
         if one.keys_source and reads_files:
             warnings += _check_keys(one.keys_source, one.keys_authority)
-    return warnings + [
-        f"the issuers {one.issuer} and {other.issuer} can name each other's users or groups; give "
-        f"each a different {' and '.join(shared)}, unless they have the same users"
-        for one, other in combinations(issuers, 2)
-        if one.keys_source != other.keys_source and (shared := _shared_prefixes(one, other))
-    ]
+    for one, other in combinations(issuers, 2):
+        if one.keys_source != other.keys_source and (shared := _shared_prefixes(one, other)):
+            warnings.append(
+                f"the issuers {one.issuer} and {other.issuer} can name each other's users or "
+                f"groups; give each a different {' and '.join(shared)}, unless they have the same "
+                "users"
+            )
+    return warnings
 
 
 def _shared_prefixes(one: OAuthSettings, other: OAuthSettings) -> list[str]:

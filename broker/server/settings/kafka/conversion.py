@@ -210,12 +210,15 @@ def _check_whole(draft: Draft) -> None:
 def _names(names: list[str]) -> str:
     printable = [name for name in names if _PRINTABLE_NAME.fullmatch(name)]
     hidden = len(names) - len(printable)
-    return ", ".join(printable + [f"{hidden} with an unusual name"] * bool(hidden))
+    if hidden:
+        printable.append(f"{hidden} with an unusual name")
+    return ", ".join(printable)
 
 
 def _lines(sentences: Iterable[str]) -> tuple[str, ...]:
     """Each sentence once, on one line, without secrets."""
-    return tuple(
-        "".join(one if one.isprintable() else ascii(one)[1:-1] for one in without_secrets(sentence))
-        for sentence in dict.fromkeys(sentences)
-    )
+    return tuple(_escaped(without_secrets(sentence)) for sentence in dict.fromkeys(sentences))
+
+
+def _escaped(text: str) -> str:
+    return "".join(one if one.isprintable() else ascii(one)[1:-1] for one in text)

@@ -102,7 +102,8 @@ def _text(listeners: list[ListenerAddress]) -> str:
 def _from_host_and_port(draft: Draft) -> None:
     """Apply Kafka's default listener, and the four settings that Kafka 3.0 removed."""
     values = draft.values
-    host, port = values.get("host.name", ""), values.get("port") or "9092"
+    host = values.get("host.name", "")
+    port = values.get("port") or "9092"
     if not values.get("listeners"):
         values["listeners"] = f"PLAINTEXT://{host}:{port}"
     public_host, public_port = values.get("advertised.host.name"), values.get("advertised.port")

@@ -194,7 +194,9 @@ def _jaas_users(draft: Draft, listener: ListenerAddress) -> dict[str, str]:
         with draft.collecting():
             module, options = jaas_options(entry)
             if module.endswith("PlainLoginModule"):
-                users |= {key[5:]: one for key, one in options.items() if key.startswith("user_")}
+                for key, password in options.items():
+                    if key.startswith("user_"):
+                        users[key.removeprefix("user_")] = password
     if any(not password or "${" in password for password in users.values()):
         draft.refuse(f"{name}: a password is empty or a placeholder; write the password itself")
     return users
