@@ -35,7 +35,7 @@ class Admission:
         self.is_paused = False
         self.is_halted = False
         """The app stops, or a handler has called `sys.exit`."""
-        self.breakers = [Breaker() for _ in listener.handlers]
+        self.breakers = [Breaker(is_queue=listener.queue) for _ in listener.handlers]
         """A `handler` is an index of this list, or None for a record that has no handler."""
         self.interrupt: Callable[[], None] = lambda: None
         """Ends the runs in progress after their current call. The workers set it."""

@@ -22,6 +22,8 @@ from ottla.core.backoff import Backoff
 
 PROBE_SECONDS_MAX: Final = 10
 _QUICK_PROBES_MIN: Final = 10
+_QUEUE_QUICK_PROBES_MIN: Final = 25
+"""A queue probes in the order of delivery, and cannot jump to its newest record."""
 _QUICK_PROBES_MAX: Final = 1_000
 _HANGING_PROBE_SECONDS: Final = 60.0
 """After this time, the next probe starts beside the one in progress."""
@@ -46,7 +48,8 @@ class Case:
 class Breaker:
     """It is open during an outage."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, is_queue: bool = False) -> None:
+        self._quick_probes_min = _QUEUE_QUICK_PROBES_MIN if is_queue else _QUICK_PROBES_MIN
         self.is_open = False
         self.opened_at = self._closed_at = self.probe_at = -math.inf
         self.probes = 0
@@ -136,7 +139,7 @@ class Breaker:
 
     def _open(self, now: float) -> None:
         wanted = 4 * self.probes if now < self._closed_at + PROBE_SECONDS_MAX else 0
-        self.quick_probes = min(max(wanted, _QUICK_PROBES_MIN), _QUICK_PROBES_MAX)
+        self.quick_probes = min(max(wanted, self._quick_probes_min), _QUICK_PROBES_MAX)
         self.is_open, self.opened_at, self.probe_at = True, now, now
         self.probes, self._suspect = 0, None
         self._backoff.reset()
