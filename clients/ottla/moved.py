@@ -268,14 +268,14 @@ class _OldModuleLoader(Loader):
 
 def _find_server(name: str) -> None:
     try:
-        server = import_module("ottla_server")
-    except ModuleNotFoundError:
+        add_to_path = import_module("ottla_server").add_to_path
+    except (ModuleNotFoundError, AttributeError):  # an uninstall can leave a folder with caches
         from ottla.core.system.installation import install_command
 
         raise ModuleNotFoundError(
             f"{name} is part of the server; install it with: {install_command('server')}", name=name
         ) from None
-    server.add_to_path()
+    add_to_path()
 
 
 # Released names that have no successor.

@@ -4,7 +4,6 @@ Each test installs only the client, and then runs the command that the error adv
 """
 
 import os
-import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -56,14 +55,16 @@ class Project:
         self.run("sh", "-c", advice)
         self.run(*up)
         self.run(ottla, "down")
-        self.run(ottla, "log", "verify", ".ottla/node-1/log")
         self.run(python, "-c", PROGRAM)
+        # This command starts no node. Like any program, it takes libraries from PYTHONPATH.
+        for name in ("grpc", "lmdb"):
+            (self.folder / f"{name}.py").unlink()
+        self.run(ottla, "log", "verify", ".ottla/node-1/log")
 
 
 @pytest.fixture
 def project(tmp_path):
-    yield Project(tmp_path / "project")
-    shutil.rmtree(tmp_path)
+    return Project(tmp_path / "project")
 
 
 @pytest.fixture

@@ -16,7 +16,6 @@ from collections.abc import Iterator
 from importlib.util import find_spec
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
-from urllib.parse import urlsplit
 
 from ottla.core.system.operating_system import IS_POSIX
 
@@ -111,6 +110,7 @@ def _libraries(client: Distribution | None, extra: str) -> Iterator[str]:
 
 def _from_source(client: Distribution | None, extra: str) -> list[str]:
     """The server requires the client. Both are named, or an installer might search an index."""
+    from urllib.parse import urlsplit
     from urllib.request import url2pathname
 
     origin = json.loads((client.read_text("direct_url.json") if client else None) or "{}")

@@ -174,7 +174,7 @@ def archive_fault(archive: Path, data: Iterable[Path]) -> str | None:
 def server_fault() -> str | None:
     if server_folder() is None:
         return f"the package ottla-server is missing; install it with: {install_command('server')}"
-    probe = [sys.executable, "-I", "-c", "import ottla_server"]
+    probe = [sys.executable, "-I", "-c", "from ottla_server import main"]
     if subprocess.run(probe, capture_output=True, check=False).returncode:
         return (
             "a service cannot use packages from pip's --user or from PYTHONPATH; install Ottla "

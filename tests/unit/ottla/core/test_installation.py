@@ -1,6 +1,7 @@
 """The folders that a node imports from, and the advice for a missing extra."""
 
 import json
+import re
 import shlex
 import sys
 
@@ -8,6 +9,7 @@ import pytest
 
 from ottla.core.system import installation
 from ottla.core.system.installation import install_command, library_folders, server_folder
+from tests.support.paths import matching
 
 METADATA = """Name: ottla
 Requires-Dist: rich
@@ -75,3 +77,10 @@ def test_wheels_are_advised_only_if_both_exist(record, tmp_path):
         assert advice[1] == "ottla-server @ git+URL_OF_OTTLAS_REPOSITORY"
         wheel.touch()
     assert server_advice(record, url=wheels[0].as_uri()) == list(map(str, wheels))
+
+
+def test_no_message_or_page_names_an_extra_without_its_source():
+    patterns = ("clients/ottla/**/*.py", "clients/*.md", "docs/**/*.md", "README.md")
+    files = [file for pattern in patterns for file in matching(pattern)]
+    bare = re.compile(r"ottla\[[^]]+\](?! @)")
+    assert [file for file in files if bare.search(file.read_text("utf-8"))] == []
