@@ -19,6 +19,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, NoReturn
 
+from broker.common.dataclass_cache import cached_dataclasses
 from broker.common.garbage_collection import tune_collector
 from broker.common.memory_use import limiting_cgroup
 from broker.common.settings.loading import Loaded
@@ -395,10 +396,15 @@ def _run(
 ) -> None:
     import uvloop
 
-    from broker.node.node import Node
+    with cached_dataclasses("node"):  # all of these before the freeze below
+        from broker.node.node import Node
 
-    if settings.archive.url is not None:
-        import broker.archive.service  # noqa: F401  (before the freeze below)
+        if settings.identity.is_broker:
+            import broker.node.roles.broker
+        if settings.identity.is_controller:
+            import broker.node.roles.controller
+        if settings.archive.url is not None:
+            import broker.archive.service  # noqa: F401
 
     log_uncaught_exceptions()
     if settings.process_log.is_json_output:

@@ -18,7 +18,7 @@ import socket
 from importlib import import_module
 from typing import Final
 
-from broker.api.handlers import load_all
+from broker.common.dataclass_cache import cached_dataclasses
 from broker.common.settings.declared import declared
 from broker.server.settings import NodeSettings
 from ottla.core.checks import check
@@ -38,32 +38,38 @@ _REQUEST_BYTES_MAX: Final = 64 * 1024
 
 def fork_nodes() -> list[str]:
     """Serve requests. Returns only in a forked node, with the arguments of that node."""
-    prepare_to_fork()
+    prepare_to_fork(rare_handlers=False)
     with contextlib.closing(_Launcher()) as launcher:
         return launcher.run()
 
 
-def prepare_to_fork() -> None:
-    _load_server()
+def prepare_to_fork(*, rare_handlers: bool = True) -> None:
+    _load_server(rare_handlers=rare_handlers)
     threads = thread_count()
     check(threads == 1, "a process with threads cannot fork", threads=threads)
 
 
-def _load_server() -> None:
+def _load_server(*, rare_handlers: bool = True) -> None:
     """Do once what each node would otherwise do."""
-    for name in _MODULES:
-        import_module(name)
+    with cached_dataclasses("node"):
+        for name in _MODULES:
+            import_module(name)
+        from broker.api.handlers import load_all
     for name in _LATE_MODULES:
         with contextlib.suppress(ImportError):
             import_module(name)
-    load_all()
     declared(NodeSettings)
+    if rare_handlers:
+        with cached_dataclasses("handlers"):
+            load_all()
 
 
 class _Launcher:
     def __init__(self) -> None:
         self._requests = socket.socket(fileno=os.dup(0))
         self._reports: dict[int, socket.socket] = {}  # by process id
+        self._has_forked = False
+        self._has_rare_handlers = False
         self._signals, self._wakeup = socket.socketpair()
         self._wakeup.setblocking(False)
         signal.set_wakeup_fd(self._wakeup.fileno())
@@ -102,6 +108,7 @@ class _Launcher:
             self._selector.unregister(self._requests)
             return None
         request = json.loads(packet)
+        self._prepare(is_alone=request.get("is_alone", False))
         standard_input, output, reports = descriptors
         try:
             if pid := os.fork():
@@ -112,6 +119,14 @@ class _Launcher:
         finally:
             for descriptor in descriptors:
                 os.close(descriptor)
+
+    def _prepare(self, *, is_alone: bool) -> None:
+        """Load the handlers of rare APIs only if several nodes share them. A single node loads
+        them itself after its start, as it does without a launcher."""
+        if not self._has_rare_handlers and (self._has_forked or not is_alone):
+            prepare_to_fork()
+            self._has_rare_handlers = True
+        self._has_forked = True
 
     def _report_started(self, pid: int, reports: socket.socket) -> None:
         self._reports[pid] = reports

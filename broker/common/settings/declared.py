@@ -7,7 +7,7 @@ hold another settings class, whose settings then belong to the whole.
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from functools import cache
 from typing import Any, Final, TypeGuard, get_origin, get_type_hints
 
@@ -93,7 +93,7 @@ def _of_sections(settings_type: type, holder: tuple[str, ...]) -> tuple[str, str
 def values(settings: Any) -> Mapping[str, Any]:
     """The value of each setting by name. Of the defaults of topics, only those that were set."""
     found: dict[str, Any] = {}
-    for holder, field, _ in _all_fields(type(settings)):
+    for holder, field, _ in _all_fields(settings.__class__):
         value = settings
         for name in (*holder, field.name):
             value = getattr(value, name)
@@ -142,15 +142,18 @@ def is_settings_class(hint: object) -> TypeGuard[type]:
     return isinstance(hint, type) and dataclasses.is_dataclass(hint)
 
 
+@cache
 def _all_fields(
-    settings_type: type, holder: tuple[str, ...] = ()
-) -> Iterator[tuple[tuple[str, ...], dataclasses.Field[Any], Any]]:
+    settings_type: Any, holder: tuple[str, ...] = ()
+) -> Sequence[tuple[tuple[str, ...], dataclasses.Field[Any], Any]]:
     """Those of the classes inside, too; `holder`: the fields that lead to the object with it."""
+    found: list[tuple[tuple[str, ...], dataclasses.Field[Any], Any]] = []
     for field, hint in typed_fields(settings_type):
         if is_settings_class(hint):
-            yield from _all_fields(hint, (*holder, field.name))
+            found += _all_fields(hint, (*holder, field.name))
         else:
-            yield holder, field, hint
+            found.append((holder, field, hint))
+    return found
 
 
 _TOPIC_DEFAULT_SPECS: Final = {

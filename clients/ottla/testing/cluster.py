@@ -29,9 +29,9 @@ from ottla.testing.waiting import CLOCK
 from ottla.tools.local.archive import URL_SETTING, archive_url, create_archive
 from ottla.tools.local.cluster import LocalCluster
 from ottla.tools.local.control import EXEMPT_CLIENT_ID, Control
-from ottla.tools.local.health import brokers_seen
 from ottla.tools.local.plan import PORTS_PER_NODE, ClusterPlan, SettingValue, plan_on_ports
 from ottla.tools.local.ports import free_ports
+from ottla.tools.local.probes import brokers_seen
 from ottla.tools.local.secure_files import CLIENTS
 
 if TYPE_CHECKING:

@@ -285,9 +285,13 @@ class LocalCluster:
             write_secure_files(self.directory, self.plan)
         try:
             for node in stopped:
-                start = start_node if launcher is None else launcher.start_node
                 prepared = self._prepare(node, arguments, tied=tied)
-                self._processes[node.node_id] = start(node.node_id, *prepared)
+                if launcher is None:
+                    process = start_node(node.node_id, *prepared)
+                else:
+                    is_alone = len(stopped) == 1
+                    process = launcher.start_node(node.node_id, *prepared, is_alone=is_alone)
+                self._processes[node.node_id] = process
         finally:
             self.save()
 

@@ -21,7 +21,6 @@ from ottla.client.inspection.group_progress import lags_of, positions_of_all
 from ottla.client.inspection.stalled_members import REMEDY, stalled_members
 from ottla.client.inspection.survey import MIN_ISR, hosts_other_topics, topic_settings
 from ottla.client.model import BrokerDescription, OffsetSpec, TopicDescription
-from ottla.client.options import ClientOptions
 from ottla.client.quotas import QuotaEntity
 from ottla.client.security import Security
 from ottla.core.errors import OttlaError, ProtocolError
@@ -43,6 +42,8 @@ from ottla.tools.local.doctor import (
     ReportedProblem,
 )
 from ottla.tools.local.plan import EVERYWHERE
+from ottla.tools.local.probes import brokers_seen as brokers_seen
+from ottla.tools.local.probes import cluster_at as cluster_at
 from ottla.tools.local.reachability import DialFailure
 from ottla.tools.local.readiness import problems_at, problems_of_broker, why_not_ready
 
@@ -52,32 +53,6 @@ QUORUM_ATTEMPTS_MAX = 2
 VOTER_SILENT_MS = 5_000
 GROUPS_MAX = 1_000
 """The doctor looks for stalled members in this many stable groups."""
-
-
-def brokers_seen(
-    address: str,
-    timeout_seconds: float = 1.0,
-    security: Security | None = None,
-    client_id: str = "ottla",
-) -> set[int]:
-    """The brokers that the broker at `address` reports to clients. Empty if it does not respond."""
-    try:
-        options = ClientOptions.make(timeout_seconds, security=security)
-        with Admin(address, options=replace(options, client_id=client_id)) as admin:
-            return {broker.broker_id for broker in admin.describe_cluster().brokers}
-    except OttlaError:
-        return set()
-
-
-def cluster_at(
-    address: str, timeout_seconds: float = 1.0, security: Security | None = None
-) -> str | None:
-    """The id of the cluster that responds at `address`. None: there is none."""
-    try:
-        with Admin(address, timeout_seconds=timeout_seconds, security=security) as admin:
-            return admin.describe_cluster().cluster_id
-    except OttlaError:
-        return None
 
 
 def active_controller(address: str, security: Security | None = None) -> int | None:

@@ -1,14 +1,14 @@
 """Starts nodes through a launcher: a process that imports the server once and forks each node.
 
 Importing is most of a node's start, and forked nodes share the imported code in memory. This
-process keeps its launcher, so the later clusters of a test run import nothing. The launcher ends
+process keeps its launcher, so the later clusters of a test run import little. The launcher ends
 with this process. Nodes do not depend on it.
 
 The launcher (broker/node/launcher.py) has a socket for packets as its standard input:
 
     launcher → here   READY, once
-    here → launcher   for each node, JSON {"name", "folder", "arguments"} and three descriptors:
-                      the node's standard input, its output, and a socket for reports
+    here → launcher   for each node, JSON {"name", "folder", "arguments", "is_alone"} and three
+                      descriptors: the node's standard input, its output, and a socket for reports
 
 The launcher sends two reports, as decimal numbers: the node's process id, and later its exit code.
 
@@ -125,13 +125,23 @@ class Launcher:
             return False
 
     def start_node(
-        self, node_id: int, settings_file: Path, output_file: Path, arguments: Sequence[str]
+        self,
+        node_id: int,
+        settings_file: Path,
+        output_file: Path,
+        arguments: Sequence[str],
+        *,
+        is_alone: bool = False,
     ) -> ForkedNode:
-        """Like `processes.start_node`. OttlaError: the launcher cannot fork."""
+        """Like `processes.start_node`. `is_alone`: no other node starts with this one.
+
+        OttlaError: the launcher cannot fork.
+        """
         request = {
             "name": f"ottla-node-{node_id}",
             "folder": str(settings_file.parent),
             "arguments": ["--config", str(settings_file), *arguments],
+            "is_alone": is_alone,
         }
         with contextlib.ExitStack() as undo:
             tie, standard_input = map(undo.enter_context, _socket_pair())

@@ -1,0 +1,36 @@
+"""Asks one broker what it knows. A start waits with this module, so it imports little."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from ottla.client.admin import Admin
+from ottla.client.options import ClientOptions
+from ottla.client.security import Security
+from ottla.core.errors import OttlaError
+
+
+def brokers_seen(
+    address: str,
+    timeout_seconds: float = 1.0,
+    security: Security | None = None,
+    client_id: str = "ottla",
+) -> set[int]:
+    """The brokers that the broker at `address` reports to clients. Empty if it does not respond."""
+    try:
+        options = ClientOptions.make(timeout_seconds, security=security)
+        with Admin(address, options=replace(options, client_id=client_id)) as admin:
+            return {broker.broker_id for broker in admin.describe_cluster().brokers}
+    except OttlaError:
+        return set()
+
+
+def cluster_at(
+    address: str, timeout_seconds: float = 1.0, security: Security | None = None
+) -> str | None:
+    """The id of the cluster that responds at `address`. None: there is none."""
+    try:
+        with Admin(address, timeout_seconds=timeout_seconds, security=security) as admin:
+            return admin.describe_cluster().cluster_id
+    except OttlaError:
+        return None
