@@ -25,6 +25,7 @@ import os
 import shutil
 import signal
 import socket
+import subprocess
 import tempfile
 import time
 from collections.abc import Callable, Iterable, Mapping
@@ -58,6 +59,17 @@ def folder_for_sockets() -> Path:
     return Path(tempfile.mkdtemp(prefix="ottla-control-", dir=None if is_short else "/tmp"))
 
 
+def _resume_when_this_process_dies(pid: int) -> subprocess.Popen[bytes]:
+    """A paused node cannot notice the end of its test, and would stay for ever."""
+    return subprocess.Popen(
+        ["/bin/sh", "-c", f"read line; kill -CONT {pid}"],
+        stdin=subprocess.PIPE,
+        stdout=subprocess.DEVNULL,
+        stderr=subprocess.DEVNULL,
+        start_new_session=True,
+    )
+
+
 class Control:
     """Starts the nodes of `cluster()` with a channel, and sends commands to them.
 
@@ -70,6 +82,7 @@ class Control:
         self._kept: dict[str, Mapping[str, Any]] = {}
         self._started: dict[int, ProcessIdentity | None] = {}
         self._paused: dict[int, ProcessIdentity | None] = {}
+        self._resumers: dict[int, subprocess.Popen[bytes]] = {}
 
     @property
     def folder(self) -> Path:
@@ -86,6 +99,8 @@ class Control:
 
     def close(self) -> None:
         """Remove the folder and forget the kept commands. The nodes must have ended."""
+        for node_id in list(self._resumers):
+            self._end_resumer(node_id)
         if self._folder is not None:
             shutil.rmtree(self._folder, ignore_errors=True)
         self._folder, self._kept = None, {}
@@ -103,12 +118,16 @@ class Control:
 
     def pause(self, node_id: int) -> None:
         self._cluster().signal(node_id, signal.SIGSTOP)
-        self._paused[node_id] = self._identity(node_id)
+        identity = self._paused[node_id] = self._identity(node_id)
+        self._end_resumer(node_id)
+        if identity is not None:
+            self._resumers[node_id] = _resume_when_this_process_dies(identity.pid)
 
     def resume(self, node_id: int) -> None:
         """Let a node continue, and wait until it has applied the kept commands."""
         self._cluster().signal(node_id, signal.SIGCONT)
         self._paused.pop(node_id, None)
+        self._end_resumer(node_id)
         if self._kept:
             self._exchange([node_id], {})
 
@@ -145,6 +164,11 @@ class Control:
         except OttlaError:
             self._write_kept(before)  # else every later command and start would fail too
             raise
+
+    def _end_resumer(self, node_id: int) -> None:
+        if (resumer := self._resumers.pop(node_id, None)) is not None:
+            with resumer:
+                resumer.kill()
 
     def _flag(self) -> list[str]:
         return ["--test-control", str(self.folder)]
