@@ -108,6 +108,15 @@ class Access(Admin):
         offset = delivery.offset or 0
         return ConsumerRecord(topic, delivery.partition, offset, timestamp_ms, key, value, headers)
 
+    def fence(self, transactional_id: str) -> None:
+        """Abort the open transaction of this id, and end its producer."""
+        from ottla.client.transactional_producer import TransactionalProducer
+
+        with TransactionalProducer(
+            self._bootstrap, transactional_id=transactional_id, options=self._options
+        ) as successor:
+            successor.init_transactions()
+
     def decode(self, records: Iterable[ConsumerRecord]) -> list[Record]:
         """Each partition keeps its order. Between partitions, the timestamps decide."""
         by_partition = defaultdict(list)

@@ -166,6 +166,16 @@ class Faults:
         """Undo every `fail`, `delay`, `partition`, `slow_disk` and `fill_disk`."""
         self.__end(list(self.__active))
 
+    def _describe_faults(self) -> list[str]:
+        lines = []
+        for command, fields, counter in list(self.__active.values()):
+            if command != "request_faults":
+                lines.append(f"A fault is in force: {command.replace('_', ' ')}")
+            elif counter.hits() != fields["times"]:
+                effect = ErrorCode(fields["error"]).name if "error" in fields else "a delay"
+                lines.append(f"A fault is in force: {effect} for {ApiKey(fields['api']).name}")
+        return lines
+
     def _forget_faults(self) -> None:
         """The nodes have ended."""
         while self.__active:

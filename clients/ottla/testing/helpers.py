@@ -166,6 +166,11 @@ class Helpers(ABC):
         if found := self.__wait(attempt, max(seconds, TIMEOUT_SECONDS), topic):
             title = f"expected no record{search.expected} in topic {topic!r}, but found:"
             raise AssertionError("\n".join([title, *list_records(found)]))
+        if not self.__received_by(topic).has_existed:
+            warnings.warn(
+                f"topic {topic!r} does not exist; correct its name, or add it to ottla_topics",
+                stacklevel=2,
+            )
 
     def records(self, topic: str) -> list[Record]:
         """All records that the topic has received in this test so far."""
@@ -257,7 +262,7 @@ class Helpers(ABC):
                 lines.append(f"The last warnings of node {node.node_id}:")
                 lines += [f"  {line}" for line in logged]
         with self._admin(_ATTEMPT_SECONDS) as access:
-            return "\n".join([*lines, *activity(access, self.__began)])
+            return "\n".join([*lines, *self.__disturbances(), *activity(access, self.__began)])
 
     @property
     @abstractmethod
@@ -274,8 +279,21 @@ class Helpers(ABC):
     @abstractmethod
     def _registry_client(self) -> RegistryClient: ...
 
+    @abstractmethod
+    def _describe_faults(self) -> list[str]: ...
+
     def _forget_records(self) -> None:
         self.__received = {}
+
+    def __disturbances(self) -> list[str]:
+        absent = {node.node_id for node in self._cluster.plan.nodes} - set(self._control.awake())
+        nodes = [f"Node {node_id} is stopped or paused." for node_id in sorted(absent)]
+        return nodes + self._describe_faults()
+
+    def __attempt(self, attempt: Callable[[Access], T], access: Access) -> T:
+        if not self._control.awake():
+            raise NotYet("no node of the test cluster runs")
+        return attempt(access)
 
     def __received_by(self, topic: str) -> Received:
         return self.__received.setdefault(_name(topic), Received(topic, self.__began))
@@ -289,12 +307,13 @@ class Helpers(ABC):
         self._control.call_all("wait_replicated")
         with self._admin(_ATTEMPT_SECONDS) as access:
             try:
-                return wait(partial(attempt, access), timeout)
+                return wait(partial(self.__attempt, attempt, access), timeout)
             except NotYet as missing:
                 lines = [f"after {timeout:g} s, {missing}"]
             if blocks_event_loop():
                 lines.append(_USE_AIO)
             if not is_cancelled():
+                lines += self.__disturbances()
                 lines += activity(access, self.__began, topic)
         raise WaitTimeoutError("\n".join(lines))
 

@@ -79,6 +79,7 @@ class Cleaner:
             if (latest := began.written(control)) == written:
                 break
             written = latest
+            _end_transactions(access, written)
             for group in active_groups(access):
                 is_affected = not assigned(group).isdisjoint(written)
                 if is_affected and not self._wait_finished(access, group, began):
@@ -104,6 +105,24 @@ class Cleaner:
         return True
 
 
+def _end_transactions(access: Access, written: Mapping[TopicPartition, range]) -> None:
+    """A transaction that stays open would hide the records of later tests."""
+
+    def check() -> None:
+        access.partitions({topic for topic, _ in written})
+        if any(end < written[key].stop for key, end in access.stable_ends(written).items()):
+            raise NotYet("a transaction is open")
+
+    try:
+        wait(check, COMMIT_SECONDS_MAX)
+    except NotYet:
+        for listed in access.list_transactions(["Ongoing"]):
+            name = listed.transactional_id
+            if written.keys() & access.describe_transaction(name).partitions:
+                access.fence(name)
+                warnings.warn(f"aborted transaction {name!r} of an earlier test", stacklevel=1)
+
+
 def _skip_in_idle_groups(access: Access, written: Mapping[TopicPartition, range]) -> None:
     for listed in access.list_groups():
         if listed.state not in IDLE_GROUP_STATES:
@@ -119,7 +138,6 @@ def _skip_in_idle_groups(access: Access, written: Mapping[TopicPartition, range]
 
 def _delete(access: Access, written: Mapping[TopicPartition, range]) -> None:
     """A log loses records only from its start, so one with records of a fixture keeps all."""
-    access.partitions({topic for topic, _ in written})
     starts = access.list_offsets(dict.fromkeys(written, OffsetSpec.EARLIEST))
     for partition, offsets in written.items():
         if (starts[partition].offset or 0) >= offsets.start:

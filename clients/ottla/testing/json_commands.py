@@ -11,6 +11,7 @@ directions.
 from __future__ import annotations
 
 import base64
+import contextlib
 import dataclasses
 import inspect
 import itertools
@@ -151,6 +152,9 @@ class JsonCommands:
 def _maybe_bytes(fields: dict[str, Any]) -> object:
     if list(fields) == ["base64"] and isinstance(fields["base64"], str):
         return base64.b64decode(fields["base64"], validate=True)
+    if list(fields) == ["type", "data"] and fields["type"] == "Buffer":  # of Node.js
+        with contextlib.suppress(TypeError, ValueError):
+            return bytes(list(fields["data"]))
     return fields
 
 

@@ -27,6 +27,7 @@ class Received:
         self.returned: set[int] = set()
         """Indexes into `records`."""
         self.topic = topic
+        self.has_existed = False
         self._boundary = boundary
         self._positions: dict[tuple[str, int], int] = {}
         self._bytes = 0
@@ -40,6 +41,7 @@ class Received:
         ends = access.stable_ends(access.partitions([self.topic]))
         if not ends:
             return
+        self.has_existed = True
         topic_id = uuid_text(access.cluster.topics[self.topic].topic_id)
         ranges = {}
         for (topic, index), end in ends.items():

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 import json
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
@@ -51,6 +52,10 @@ class Expected:
                 f"expected a function that receives a record, not {_short(given)}; "
                 "to compare a part of the record, pass key=, value= or headers="
             )
+        if inspect.iscoroutinefunction(given):
+            raise ConfigError("the condition must be a plain function, not an async one")
+        if any(map(inspect.isroutine, (key, value, headers))):
+            raise ConfigError("pass a function as where=; it receives the whole record")
         self._where = where
         self._key = key
         self._value = value

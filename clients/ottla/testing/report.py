@@ -16,7 +16,7 @@ from ottla.testing.access import Access
 from ottla.testing.groups import backlog, describe_group
 from ottla.testing.isolation import Boundary
 from ottla.testing.records import list_records
-from ottla.testing.waiting import NotYet
+from ottla.testing.waiting import NotYet, reason
 
 TOPICS_MAX: Final = 10
 GROUPS_MAX: Final = 50
@@ -30,11 +30,13 @@ _WARNING: Final = re.compile(r'\S+ (WARNING|ERROR|CRITICAL) |.*"level": ?"(WARN|
 
 def activity(access: Access, began: Boundary, first_topic: str | None = None) -> Iterator[str]:
     """Lines with the last records of each topic, and with the lag of each group."""
+    if not access.control.awake():
+        return
     try:
         yield from _records(access, began.written(access.control), first_topic)
         yield from _groups(access, began.offsets(access.control))
     except (OttlaError, NotYet) as error:
-        yield f"The cluster cannot report more: {error}"
+        yield f"The cluster cannot report more: {reason(error)}"
 
 
 def log_size(file: Path) -> int:

@@ -7,6 +7,7 @@ import sys
 import threading
 from collections.abc import Callable, Coroutine
 from contextvars import ContextVar
+from functools import wraps
 from typing import Any, Final, ParamSpec, TypeVar
 
 from ottla.client.errors import ConnectionLostError, DeadlineError, NoClusterError, sentence
@@ -61,7 +62,13 @@ def wait(attempt: Callable[[], T], seconds: float) -> T:
             if isinstance(error, ProtocolError) and not error.retriable:
                 raise
             if is_last or cancelled.wait(POLL_SECONDS):
-                raise NotYet(sentence(error)) from None
+                raise NotYet(reason(error)) from None
+
+
+def reason(error: Exception) -> str:
+    """The client's advice to run `ottla up` does not apply to a test."""
+    is_silent = isinstance(error, NoClusterError) or isinstance(error.__cause__, NoClusterError)
+    return "no broker of the test cluster responds" if is_silent else sentence(error)
 
 
 def is_cancelled() -> bool:
@@ -72,6 +79,7 @@ def is_cancelled() -> bool:
 def in_thread(function: Callable[P, T]) -> Callable[P, Coroutine[Any, Any, T]]:
     """An async form of `function`. Cancelling it ends the `wait` in its thread."""
 
+    @wraps(function)
     async def call(*arguments: P.args, **options: P.kwargs) -> T:
         import asyncio
 

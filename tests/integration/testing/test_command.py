@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shutil
 import subprocess
 import sys
 from datetime import UTC, datetime
@@ -57,7 +58,8 @@ def test_it_serves_commands_survives_wrong_ones_and_ends_with_its_input() -> Non
         call("begin_test")
         call("send", topic="orders", value={"id": 1, "a": 2}, key={"base64": "/w=="}, partition=2)
         assert "but found" in exchange(b'{"command":"assert_no_record","topic":"orders"}')["error"]
-        record = call("wait_for_record", topic="orders", value={"id": 1})
+        buffer = {"type": "Buffer", "data": [255]}
+        record = call("wait_for_record", topic="orders", value={"id": 1}, key=buffer)
         assert (record["key"], record["value"]) == ({"base64": "/w=="}, {"id": 1, "a": 2})
         call("begin_test")
         assert call("records", topic="orders") == []
@@ -67,6 +69,17 @@ def test_it_serves_commands_survives_wrong_ones_and_ends_with_its_input() -> Non
         assert call("directory") == ready["directory"]
     assert process.returncode == 0
     assert is_gone(ready)
+
+
+def test_a_paused_node_ends_when_the_command_is_killed() -> None:
+    with subprocess.Popen(COMMAND, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
+        ready = json.loads(process.stdout.readline())
+        process.stdin.write(b'{"command": "pause", "node_id": 1}\n')
+        process.stdin.flush()
+        assert json.loads(process.stdout.readline()) == {"result": None}
+        process.kill()
+    wait_until(lambda: port_is_free(int(ready["bootstrap"].rpartition(":")[2])))
+    shutil.rmtree(Path(ready["directory"]).parent, ignore_errors=True)
 
 
 def test_it_ends_when_its_parent_is_killed_although_its_input_stays_open() -> None:

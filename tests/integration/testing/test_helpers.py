@@ -106,6 +106,36 @@ def test_a_wait_returns_each_record_once_and_keeps_the_others(cluster):
         cluster.wait_for_record("orders", {"id": 1})
 
 
+def test_a_mistake_does_not_let_an_assertion_pass_silently(cluster):
+    with pytest.raises(ConfigError, match="where="):
+        cluster.assert_no_record("orders", value=lambda value: True)
+    with pytest.raises(ConfigError, match="plain function"):
+        cluster.wait_for_record("orders", asyncio.sleep)
+    with pytest.warns(UserWarning, match="'ordres' does not exist"):
+        cluster.assert_no_record("ordres", seconds=0)
+
+
+def test_a_time_out_names_faults_and_paused_nodes(cluster):
+    cluster.fail("Produce", "NOT_ENOUGH_REPLICAS")
+    cluster.pause(1)
+    with pytest.raises(TimeoutError, match=r"Node 1 is stopped or paused.\n.*NOT_ENOUGH_REPLICAS"):
+        cluster.wait_for_record("orders", timeout=0)
+
+
+def test_an_open_transaction_does_not_hide_the_records_of_the_next_test(cluster, monkeypatch):
+    monkeypatch.setattr(isolation, "COMMIT_SECONDS_MAX", 0.1)
+    producer = confluent_kafka.Producer(cluster.client_config | {"transactional.id": "shop"})
+    producer.init_transactions()
+    producer.begin_transaction()
+    producer.produce("invoices", "earlier")
+    producer.flush()
+    with pytest.warns(UserWarning, match="aborted transaction 'shop'"):
+        cluster.end_test(clean_up=True)
+    cluster.begin_test()
+    cluster.send("invoices", "present")
+    assert values(cluster.records("invoices")) == ["present"]
+
+
 def test_a_record_that_arrives_later_fails_the_assertion(cluster):
     sender = threading.Timer(0.2, cluster.send, ["new", "late"])
     sender.start()
