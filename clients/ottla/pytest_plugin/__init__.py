@@ -10,6 +10,7 @@ test uses a fixture, or the settings name a variable or a port.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, Final
 
@@ -92,6 +93,7 @@ def ottla_topic(request: pytest.FixtureRequest) -> str:
 
 
 def _prepare(config: pytest.Config) -> None:
+    _check_spelling(config)
     early = ("ottla_env", "ottla_port", "ottla_http_port", "ottla_shared")
     try:
         is_needed = any(config.getini(name) for name in early)
@@ -99,6 +101,13 @@ def _prepare(config: pytest.Config) -> None:
         raise pytest.UsageError(f"Ottla's settings: {error}") from None
     if is_needed:
         _clusters(config).prepare()
+
+
+def _check_spelling(config: pytest.Config) -> None:
+    """pytest only warns about an unknown setting, after the tests have used a real cluster."""
+    for name in getattr(config, "_get_unknown_ini_keys", list)():
+        if re.fullmatch(r"ot+la[-_.]?(env|port).*", name, re.IGNORECASE):
+            raise pytest.UsageError(f"there is no setting {name}; use ottla_env or ottla_port")
 
 
 def _clusters(config: pytest.Config) -> Clusters:

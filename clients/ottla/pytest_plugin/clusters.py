@@ -18,7 +18,7 @@ from typing import Any
 
 import pytest
 
-from ottla.core.errors import ConfigError, OttlaError
+from ottla.core.errors import OttlaError
 from ottla.pytest_plugin import settings, sharing
 from ottla.testing import Cluster
 from ottla.testing.redirection import redirect_apps
@@ -42,7 +42,6 @@ class Clusters:
         self._second: Cluster | None = None
         """For `ottla_clean_cluster`, because tests may rely on what others left in the main one."""
         self._variables: dict[str, str] = {}
-        self._overwritten: list[str] = []
         self._item: pytest.Item | None = None
         self._has_begun = False
         self._needs_reset = False
@@ -54,9 +53,10 @@ class Clusters:
         if self._main is not None or not self._is_announced:
             return
         try:
-            settings.variable_templates(self._config)  # a mistake needs no cluster
+            if settings.variable_templates(self._config):
+                settings.check_early_plugins(self._config)
             self._run.enter_context(redirect_apps(self.main()))
-            self._variables = self._set_variables(self.main(), self._environment)
+            self._set_variables(self.main(), self._environment)
         except OttlaError as error:
             self._run.close()
             raise pytest.UsageError(str(error)) from None
@@ -98,15 +98,10 @@ class Clusters:
                 "ottla_shared = true, or pass the address with ottla_env instead"
             )
 
-    def pytest_collection_finish(self) -> None:
-        self._overwritten = [
-            name for name, value in self._variables.items() if os.environ.get(name) != value
-        ]
-
     def pytest_runtest_setup(self, item: pytest.Item) -> None:
         self._item, self._has_begun = item, False
+        self._check_variables()
         try:
-            self._check_variables()
             self._end_previous_test()
             self._prepare_test(item)
             self._redirect_apps(self._cluster_of_test())
@@ -120,7 +115,12 @@ class Clusters:
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_call(self) -> None:
+        self._check_variables_in_test()
         self._begin_test()
+
+    @pytest.hookimpl(trylast=True, specname="pytest_runtest_call")
+    def pytest_runtest_call_has_passed(self) -> None:
+        self._check_variables_in_test()
 
     @pytest.hookimpl(hookwrapper=True, tryfirst=True)
     def pytest_runtest_makereport(self, item: pytest.Item) -> Generator[None, Any, None]:
@@ -183,18 +183,25 @@ class Clusters:
         return [one for one in (self._main, self._second) if one and one._local is not None]
 
     def _check_variables(self) -> None:
-        if self._overwritten:
-            raise ConfigError(
-                f"{', '.join(self._overwritten)} of ottla_env has been overwritten, so this test "
-                "could reach a real cluster; look for load_dotenv(override=True), an assignment "
-                "in conftest.py, or the settings of pytest-env"
+        changed = [name for name, ours in self._variables.items() if os.environ.get(name) != ours]
+        if changed:
+            pytest.fail(
+                f"{', '.join(changed)} of ottla_env has been overwritten, so this test could reach "
+                "a real cluster; look for load_dotenv(override=True), an assignment, or the "
+                "settings of pytest-env. To change it for one test, use the fixture monkeypatch",
+                pytrace=False,
             )
+
+    def _check_variables_in_test(self) -> None:
+        """A fixture or the test itself may be the first to import the project."""
+        if "monkeypatch" not in self._fixture_names:
+            self._check_variables()
 
     def _end_previous_test(self) -> None:
         if self._main is None or self._main not in self._open_clusters():
             return
         if self._needs_reset and not self._wants_clean_cluster:
-            self._main.reset()  # the previous test may have left faults
+            self._reset(self._main)  # the previous test may have left faults
             self._needs_reset = False
         if self._needs_reset or not self._config.getini("ottla_clean_up"):
             self._main.end_test(clean_up=False)
@@ -216,7 +223,8 @@ class Clusters:
             self.main().configure(marked)
 
     def _reset(self, cluster: Cluster) -> None:
-        cluster.reset()
+        # The serializers that the project has created at import remember their schemas' ids.
+        cluster.reset(keep_topics=["_schemas"] if cluster is self._main else [])
         cluster.end_test(clean_up=False)
         self._needs_reset = cluster is self._main
 
@@ -228,12 +236,14 @@ class Clusters:
             if cluster is self._main or self._wants_clean_cluster:
                 cluster.begin_test()
 
-    def _set_variables(self, cluster: Cluster, environment: pytest.MonkeyPatch) -> dict[str, str]:
+    def _set_variables(self, cluster: Cluster, environment: pytest.MonkeyPatch) -> None:
         templates = settings.variable_templates(self._config)
         values = {name: settings.fill_in(text, cluster) for name, text in templates.items()}
         for name, value in values.items():
             environment.setenv(name, value)
-        return values
+        # `redirect_apps` sets Ottla's own variables for each test.
+        watched = {name: value for name, value in values.items() if not name.startswith("OTTLA_")}
+        environment.setattr(self, "_variables", watched)
 
 
 def _describe_kept(cluster: Cluster, item: pytest.Item) -> str:

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import re
+import sys
 from collections.abc import Callable, Mapping
+from pathlib import Path
 from typing import Final
 
 import pytest
@@ -53,6 +55,18 @@ def variable_templates(config: pytest.Config) -> dict[str, str]:
             known = ", ".join(f"{{{one}}}" for one in _PLACEHOLDERS)
             raise ConfigError(f"ottla_env: there is no {{{unknown}}} for {name}; use {known}")
     return templates
+
+
+def check_early_plugins(config: pytest.Config) -> None:
+    """pytest imports the modules of `-p` before any plugin can set a variable."""
+    for name in config.known_args_namespace.plugins:
+        file = Path(getattr(sys.modules.get(name), "__file__", None) or "")
+        is_of_project = file.is_relative_to(config.rootpath) and "site-packages" not in file.parts
+        if is_of_project and name.partition(".")[0] != "ottla":
+            raise ConfigError(
+                f"'-p {name}' imports your code before ottla_env is set, so it could reach a real "
+                f'cluster; write pytest_plugins = ["{name}"] in conftest.py instead'
+            )
 
 
 def fill_in(template: str, cluster: Cluster) -> str:

@@ -56,12 +56,19 @@ def test_variables_and_a_port_are_ready_before_conftest_is_imported(run, pyteste
         """
     )
     tests = f"""
+        import os
+        from ottla.schemas.client import RegistryClient
+
+        registry = RegistryClient(os.environ["REGISTRY"])
+        registry.call("POST", "subjects", "names", "versions", body=dict(schema='"string"'))
+
         def test_breaks_it(ottla_clean_cluster):
             assert ottla_clean_cluster.bootstrap.endswith(":{port}")
             ottla_clean_cluster.kill(1)
 
         def test_finds_it_healthy(ottla_cluster):
             assert ottla_cluster.running == [1]
+            assert registry.version("names").id == 1
     """
     run("", tests).assert_outcomes(passed=2)
     assert port_is_free(port)
@@ -73,6 +80,8 @@ def test_variables_and_a_port_are_ready_before_conftest_is_imported(run, pyteste
         ("ottla_env = BROKERS", "such as KAFKA_BOOTSTRAP_SERVERS={bootstrap}"),
         ("ottla_env = BROKERS={servers}", "there is no {servers}"),
         ("ottla_env = A={host} B={port}", "separate lines"),
+        ("ottla_envs = BROKERS={bootstrap}", "there is no setting ottla_envs"),
+        (f"{ENV}\naddopts = -p test_it", "before ottla_env is set"),
         ("ottla_port = localhost:9092", "ottla_port must be a whole number"),
         (f"{ENV}\nottla_settings = num.partitons=1", "num.partitions"),
     ],
@@ -83,10 +92,29 @@ def test_a_mistake_in_the_settings_ends_the_run(run, settings, message):
     assert message in result.stderr.str()
 
 
-def test_no_test_runs_after_the_project_has_overwritten_a_variable(run):
-    result = run(ENV, "import os\nos.environ['BROKERS'] = 'production.invalid'\ndef test(): pass")
-    result.assert_outcomes(errors=1)
+@pytest.mark.parametrize("fixture", ["imported", "late"])
+def test_tests_fail_when_the_project_overwrites_a_variable(run, pytester, fixture):
+    pytester.makepyfile(service="import os; os.environ['BROKERS'] = 'production.invalid'")
+    tests = f"""
+        import pathlib, pytest
+
+        imported = pytest.fixture(lambda: __import__("service"), name="imported")
+        late = pytest.fixture(lambda: None, name="late")
+
+        def test_changes_it_on_purpose(monkeypatch):
+            monkeypatch.setenv("BROKERS", "other.invalid")
+
+        def test_imports({fixture}):
+            import service
+            pathlib.Path("has_run").touch()
+
+        def test_comes_later():
+            pass
+    """
+    result = run(ENV, tests)
+    result.assert_outcomes(passed=1, failed=1, errors=1)
     assert "BROKERS of ottla_env has been overwritten" in result.stdout.str()
+    assert (pytester.path / "has_run").exists() == (fixture == "late")
 
 
 @pytest.mark.parametrize("fixture", ["ottla_cluster", "ottla_clean_cluster"])
