@@ -100,7 +100,8 @@ class Partition:
 
 @pytest.fixture(scope="module")
 def cluster():
-    with Cluster(7) as running:
+    # The periodic return to the preferred leader would hide which replica was elected.
+    with Cluster(7, settings={"auto.leader.rebalance.enable": False}) as running:
         yield running
 
 
