@@ -233,6 +233,30 @@ def test_a_running_service_finishes_one_test_before_the_next_begins(cluster):
         assert values(cluster.records("invoices")) == ["present"]
 
 
+@pytest.mark.xfail(strict=True, raises=AssertionError, reason="Only a commit shows the progress.")
+def test_a_service_that_commits_before_it_handles_a_record_has_not_caught_up(cluster):
+    gate = threading.Event()
+    early = {"enable.auto.commit": True, "auto.commit.interval.ms": 50}
+    with service(cluster, settings=early, gate=gate) as handled:
+        cluster.wait_for_assignment("billing")
+        cluster.send("orders", "book")
+        try:
+            with contextlib.suppress(TimeoutError):
+                cluster.wait_caught_up("billing")
+                assert handled == [b"book"]
+        finally:
+            gate.set()
+
+
+@pytest.mark.xfail(strict=True, raises=AssertionError, reason="A test's records begin by offset.")
+def test_a_record_that_an_earlier_test_did_not_flush_is_hidden(cluster):
+    producer = confluent_kafka.Producer(cluster.client_config | {"linger.ms": 100_000})
+    producer.produce("orders", "earlier")
+    cluster.begin_test()
+    producer.flush()
+    assert cluster.records("orders") == []
+
+
 def test_a_group_that_never_commits_delays_only_one_test(cluster, monkeypatch, recwarn):
     monkeypatch.setattr(isolation, "COMMIT_SECONDS_MAX", 0.1)
     with service(cluster, "silent", commits=False):
