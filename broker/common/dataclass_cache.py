@@ -1,7 +1,7 @@
 """Keeps the compiled methods of dataclasses in `__pycache__`, as Python keeps compiled modules.
 
 `dataclasses` writes the source of `__init__`, `__eq__` and the others, and compiles it at every
-import. That is a quarter of the CPU time of a node's imports (tests/benchmark/start.py).
+import. That is a quarter of the CPU time of a node's imports.
 
 The key of an entry is that source, so an entry is never outdated. Only a user who can replace the
 server's compiled modules can write the file. Without a usable file, the start is merely slower.
