@@ -442,6 +442,12 @@ class ClusterMachine(RuleBasedStateMachine):
                 assert after == before
                 continue
             lost = state in (pb.REPLICA_STATE_OFFLINE, pb.REPLICA_STATE_DAMAGED)
+            if broker not in after.replicas:  # the report caused an election, which ended a move
+                assert broker in before.removing_replicas
+                assert after.leader_id not in (None, before.leader_id)
+                assert broker not in (*after.isr, *after.elr)
+                assert broker not in (*after.offline_replicas, *after.full_replicas)
+                continue
             assert (broker in after.offline_replicas) == lost
             assert (broker in after.full_replicas) == (state == pb.REPLICA_STATE_FULL)
             if lost:
