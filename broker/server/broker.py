@@ -429,7 +429,7 @@ class Broker:
         self.link_services += (LinkService("Mirror", node_id, cluster_id, mirror.serve),)
         return mirror
 
-    def close_share_state(self) -> None:
+    def close_writers_and_links(self) -> None:
         """Cancel the writes of share state and dead letters, and close all links."""
         for archive_part in self._archive_parts:
             archive_part.close()
@@ -440,7 +440,7 @@ class Broker:
             part.close()
 
     def _apply_settings(self, settings: NodeSettings) -> None:
-        """What was changed at run time and is not a default of topics."""
+        """Apply the settings that can change at run time, except the defaults of topics."""
         healing_rate = settings.controller.healing_rate
         self.replicas.set_throttled_rates(
             rate_out=self._move_rates.rate_out(

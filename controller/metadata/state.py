@@ -98,7 +98,7 @@ class BrokerRegistration:
     in_controlled_shutdown: bool
     directory_ids: tuple[Uuid, ...]
     marked_epoch: int = 0
-    """The marks of these directories have at least this broker epoch. 0 below level 27."""
+    """The mark file of each directory stores at least this broker epoch. 0 below level 27."""
     awaits_fill: bool = False
     """The broker joined a cluster with topics, or healing replaced its replicas."""
 
@@ -192,7 +192,8 @@ class PartitionMetadata(_Numerous):
     move_rate: int | None = None
     """Bytes per second with which brokers copy the added replicas. From level 29 on."""
     given_up_replicas: tuple[int, ...] = ()
-    """Former replicas that have left without a proof. Their brokers set their logs aside."""
+    """Replicas that were removed without proof that another replica has their committed records.
+    Their brokers set their logs aside."""
 
     @property
     def without_directory(self) -> frozenset[int]:
@@ -765,16 +766,16 @@ class ClusterState:
 
     def min_insync_replicas(self, topic_name: str) -> int:
         """The value of the topic, else of all brokers, else of the active controller."""
-        value = self._own_or_of_all(topic_name, MIN_INSYNC_REPLICAS)
+        value = self._topic_or_cluster_setting(topic_name, MIN_INSYNC_REPLICAS)
         return self.default_min_insync_replicas if value is None else int(value)
 
     def unclean_election_allowed(self, topic_name: str) -> bool:
-        value = self._own_or_of_all(topic_name, UNCLEAN_LEADER_ELECTION)
+        value = self._topic_or_cluster_setting(topic_name, UNCLEAN_LEADER_ELECTION)
         if value is None:
             return self.default_unclean_election
         return value.strip().lower() == "true"
 
-    def _own_or_of_all(self, topic_name: str, name: str) -> str | None:
+    def _topic_or_cluster_setting(self, topic_name: str, name: str) -> str | None:
         own = self.configs.get((TOPIC, topic_name), {})
         return own.get(name, self.configs.get((BROKER, ALL_BROKERS), {}).get(name))
 

@@ -36,11 +36,12 @@ class Listed(NamedTuple):
 
 
 class Store(Protocol):
-    """Objects by key. Every call ends within a bound, holds no event loop, and may raise
+    """Objects by key. Every call has a time limit, does not block the event loop, and may raise
     StoreError."""
 
     object_bytes_max: int
-    """For packing, unless one extent is larger. An object is stored with one request."""
+    """The size limit of an object that combines extents; a single extent may exceed it. An object
+    is stored with one request."""
 
     @property
     def url(self) -> str:
@@ -55,7 +56,10 @@ class Store(Protocol):
         ...
 
     async def get(self, key: str, position: int = 0, size: int | None = None) -> bytes:
-        """Return the object or a range, with fewer bytes if it ends before. MissingObject."""
+        """Return the object or a range. The result is shorter if the object ends early.
+
+        Raises MissingObject if the key does not exist.
+        """
         ...
 
     async def delete(self, keys: Sequence[str]) -> None:

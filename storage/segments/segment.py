@@ -708,7 +708,7 @@ class Segment:
             unindexed_bytes += header.size
         self.next_offset = next_offset
         self._check_last_entries(last, time_index.last())
-        self._indexes.grow_on(offset_index, time_index)
+        self._indexes.resume_appends(offset_index, time_index)
         self._unindexed_bytes = unindexed_bytes
         self._adopt_max_timestamp(time_index.last())
 
@@ -734,7 +734,7 @@ class Segment:
                     break
             if self.next_offset != index_point:
                 raise DecodeError(f"the offset index of {self.path}.log points elsewhere")
-            self._indexes.grow_on(offset_index, time_index)
+            self._indexes.resume_appends(offset_index, time_index)
             self._indexes.cut(self.size, index_point)
             self._check_last_entries(offset_index.last(), time_index.last())
             self._unindexed_bytes = self.size - start

@@ -26,7 +26,11 @@ from storage.vfs import OpenMode, Vfs, VfsFile
 
 
 class SparseIndexes:
-    """The two indexes of a segment. A file's path is `path`, the suffix, and `ending`."""
+    """The offset index and the time index of a segment.
+
+    A file's path is `path`, the extension of the index, and `ending`. The ending marks a temporary
+    file, and is otherwise empty.
+    """
 
     __slots__ = (
         "_base_offset",
@@ -105,9 +109,9 @@ class SparseIndexes:
         offsets, times = self._offsets, self._times
         if offsets is None or times is None:
             return True
-        return (offsets.count + 1) * OFFSET_ENTRY_SIZE > bytes_max or (
-            times.count + 2
-        ) * TIME_ENTRY_SIZE > bytes_max
+        offset_bytes = (offsets.count + 1) * OFFSET_ENTRY_SIZE
+        time_bytes = (times.count + 2) * TIME_ENTRY_SIZE  # `finish` adds a last entry
+        return offset_bytes > bytes_max or time_bytes > bytes_max
 
     def cut(self, size: int, next_offset: int) -> None:
         """Drop the entries of batches at or beyond `size` bytes, and keep the indexes in memory.
@@ -175,7 +179,7 @@ class SparseIndexes:
             ):
                 raise DecodeError(f"{path} has changed on the disk")
 
-    def grow_on(self, offsets: OffsetIndex, times: TimeIndex) -> None:
+    def resume_appends(self, offsets: OffsetIndex, times: TimeIndex) -> None:
         """Keep the indexes that `load` returned in memory, so that they can grow."""
         self._offsets, self._times = offsets, times
         self._saved_offsets, self._saved_times = offsets.count, times.count

@@ -1,8 +1,8 @@
 """The session of a connection whose client knows no sessions, such as librdkafka.
 
 Such a client lists all of its partitions in each request, in rotating order, and expects all in the
-response. For each partition, this session keeps the bytes of both. An idle one then costs a look-up
-of its bytes, which runs no Python code.
+response. For each partition, this session caches the encoded entries of the request and the
+response. An idle partition then costs a look-up of its bytes, which runs no Python code.
 """
 
 from __future__ import annotations
@@ -21,7 +21,8 @@ if TYPE_CHECKING:
     from broker.replication.interfaces import Offsets
 
 CHANGES_MAX: Final = 1_000
-"""For one request, which cannot pause. A larger session is complete after a few requests."""
+"""The most partitions that one request changes, because `update` blocks the event loop. A larger
+session is complete after a few requests."""
 _RESPONSE_BYTES: Final = attrgetter("response_bytes")
 
 
@@ -62,7 +63,8 @@ class ImplicitSession(FetchSession):
             gone = [one for one in self.partitions.values() if one not in distinct]
             for one in gone[:changes_left]:
                 self.forget(one.key)
-        return len(distinct) == len(named) == len(self.partitions)
+        has_duplicates = len(distinct) < len(named)
+        return not has_duplicates and len(distinct) == len(self.partitions)
 
     def _change(self, topic: TopicKey, request_bytes: bytes) -> FetchedPartition:
         """Add a partition, or change its position."""

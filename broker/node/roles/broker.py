@@ -106,7 +106,7 @@ class BrokerRole:
         self._gateway = Gateway(broker, tls)
         self._gateway.add_to_server(internal)
         undo.callback(self._gateway.close)
-        undo.callback(broker.close_share_state)
+        undo.callback(broker.close_writers_and_links)
         undo.push_async_callback(broker.channels.close)
         undo.callback(broker.channel.close)
         self._parts.readiness.add(

@@ -47,7 +47,8 @@ def as_granted(owned: Tasks | None, current: CurrentTasks) -> Tasks | None:
     """Count a reported standby copy as active if the member has missed its promotion."""
     if owned is None:
         return None
-    missed = {one for one in owned - current.assigned if one[0] in current.active_since}
+    unassigned = owned - current.assigned
+    missed = {(task, role) for task, role in unassigned if task in current.active_since}
     return (owned - missed) | {(task, ACTIVE) for task, _ in missed}
 
 
@@ -62,12 +63,14 @@ def _taken(group: StreamsGroup, member_id: str, wanted: Tasks) -> set[TaskCopy]:
     if not wanted:
         return taken
     process_id = group.members[member_id].process_id
-    active = {one for one in wanted if one[1] == ACTIVE}
-    any_role = wanted | {(task, not role) for task, role in wanted}
+    active = {(task, role) for task, role in wanted if role == ACTIVE}
+    any_role = {(task, role) for task, _ in wanted for role in (ACTIVE, STANDBY)}
     for other_id, other in group.members.items():
         if other_id != member_id:
             current = group.current(other_id)
             conflicts = any_role if other.process_id == process_id else active
-            for task, _ in conflicts & current.assigned | conflicts & current.pending_revocation:
+            assigned = conflicts & current.assigned
+            being_revoked = conflicts & current.pending_revocation
+            for task, _ in assigned | being_revoked:
                 taken |= {(task, ACTIVE), (task, STANDBY)}
     return taken

@@ -130,7 +130,7 @@ def exchange(security: Security) -> Exchange:
 
 
 def _plain(user: str, password: str) -> Exchange:
-    """RFC 4616: an empty authorization id, the user and the password, each after a zero byte."""
+    """RFC 4616: an empty authorization id, the user and the password, separated by zero bytes."""
     if "\0" in user + password:
         raise ConfigError("PLAIN allows no zero byte in a user or a password")
     yield f"\0{user}\0{password}".encode()
@@ -139,8 +139,8 @@ def _plain(user: str, password: str) -> Exchange:
 def _scram(mechanism: str, user: str, password: str) -> Exchange:
     """RFC 5802. The broker proves that it knows the user too: nobody else can pretend to be it.
 
-    The library scramp changes names and passwords by SASLprep. Kafka does not, so this function
-    replaces both in it.
+    The library scramp changes names and passwords by SASLprep. Kafka does not, so the client is
+    created with placeholders, and receives the real user and password afterwards.
     """
     from scramp import ScramClient, ScramException
 
@@ -150,8 +150,10 @@ def _scram(mechanism: str, user: str, password: str) -> Exchange:
     client.client_first_bare = client.client_first_bare.replace("n=user,", f"n={name},", 1)
     client.password = password.encode()
     try:
-        client.set_server_first(_text((yield f"{header}{client.client_first_bare}".encode())))
-        client.set_server_final(_text((yield client.get_client_final().encode())))
+        server_first = yield f"{header}{client.client_first_bare}".encode()
+        client.set_server_first(_text(server_first))
+        server_final = yield client.get_client_final().encode()
+        client.set_server_final(_text(server_final))
     except ScramException as error:
         raise SaslError(f"its proof is wrong ({error})") from None
 

@@ -243,10 +243,10 @@ def observe_for_doctor(
     waiting = list(known)
     while waiting:
         address = waiting.pop(0)
-        facts, found, described = _dial(address, security, with_topics=not partitions)
+        facts, brokers, reported_partitions = _dial(address, security, with_topics=not partitions)
         dialled[address] = facts
-        partitions = partitions or described
-        for broker in found:
+        partitions = partitions or reported_partitions
+        for broker in brokers:
             where = str(Address(broker.host, broker.port))
             advertised[where] = broker.broker_id
             places[broker.broker_id] = BrokerPlace(broker.host, broker.rack)
@@ -320,7 +320,9 @@ def _with_topics_and_quorum(facts: ClusterFacts, admin: Admin, *, has_quorum: bo
             quorum = admin.describe_quorum()
             for voter in quorum.voters:
                 addresses = [*quorum.listeners.get(voter.node_id, {}).values()]
-                hosts += [one.rpartition(":")[0].strip("[]") for one in addresses[:1]]
+                if addresses:
+                    host, _, _port = addresses[0].rpartition(":")
+                    hosts.append(host.strip("[]"))
     return replace(
         facts,
         partitions=[

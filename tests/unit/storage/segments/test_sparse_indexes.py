@@ -49,7 +49,7 @@ def test_loaded_they_grow_on() -> None:
     vfs = MemoryVfs(0)
     grown(vfs).save((5_004, 140), is_done=False)
     indexes = made(vfs)
-    indexes.grow_on(*indexes.load())
+    indexes.resume_appends(*indexes.load())
     indexes.append(150, 5_000, (6_000, 150))
     indexes.save(None, is_done=True)
     assert entries(vfs)[-2:] == [(140, 4_000), (150, 5_000)]
