@@ -7,7 +7,7 @@ import contextlib
 import shutil
 import time
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from ottla.client import network
@@ -103,17 +103,22 @@ class ClusterStatus:
     topics: tuple[TopicDescription, ...]
     records: Mapping[str, int]
     taken_at: float
+    end_offsets: Mapping[tuple[str, int], int] = field(default_factory=dict)
+    """By topic and partition, for the partitions that have a leader."""
 
     def rates(self, earlier: ClusterStatus | None) -> dict[str, float]:
-        """Records per second by topic since `earlier`."""
+        """Records per second by topic since `earlier`.
+
+        Only end offsets count, because retention and lost leaders change `records` too.
+        """
         if earlier is None or self.taken_at <= earlier.taken_at:
             return {}
         seconds = self.taken_at - earlier.taken_at
-        return {
-            topic: max(0.0, (count - earlier.records[topic]) / seconds)
-            for topic, count in self.records.items()
-            if topic in earlier.records
-        }
+        appended = {topic: 0 for topic in self.records if topic in earlier.records}
+        for (topic, index), end_offset in self.end_offsets.items():
+            if (topic, index) in earlier.end_offsets:
+                appended[topic] += max(0, end_offset - earlier.end_offsets[topic, index])
+        return {topic: count / seconds for topic, count in appended.items()}
 
 
 def observe(
@@ -158,14 +163,20 @@ def observe(
                 demoted=broker_id in demoted,
             )
         )
+    start_offsets = _offsets(admin, topics, OffsetSpec.EARLIEST)
+    end_offsets = _offsets(admin, topics, OffsetSpec.LATEST)
+    records = {topic.name: 0 for topic in topics}
+    for (name, index), end_offset in end_offsets.items():
+        records[name] += end_offset - start_offsets[name, index]
     return ClusterStatus(
         cluster_id=cluster.cluster_id,
         bootstrap=bootstrap,
         controller_id=controller_id,
         brokers=tuple(rows),
         topics=tuple(topics),
-        records=_record_counts(admin, topics),
+        records=records,
         taken_at=time.monotonic(),
+        end_offsets=end_offsets,
     )
 
 
@@ -200,7 +211,10 @@ def http_address_of(admin: Admin, broker_id: int, address: str) -> str | None:
     return f"{address.rpartition(':')[0]}:{port}" if host in EVERYWHERE else listener
 
 
-def _record_counts(admin: Admin, topics: Sequence[TopicDescription]) -> dict[str, int]:
+def _offsets(
+    admin: Admin, topics: Sequence[TopicDescription], spec: OffsetSpec
+) -> dict[tuple[str, int], int]:
+    """The offset of each partition that has a leader."""
     led = [
         (topic.name, partition.index)
         for topic in topics
@@ -208,14 +222,9 @@ def _record_counts(admin: Admin, topics: Sequence[TopicDescription]) -> dict[str
         if partition.leader_id is not None
     ]
     if not led:
-        return {topic.name: 0 for topic in topics}
-    latest = admin.list_offsets(dict.fromkeys(led, OffsetSpec.LATEST))
-    earliest = admin.list_offsets(dict.fromkeys(led, OffsetSpec.EARLIEST))
-    counts = {topic.name: 0 for topic in topics}
-    for name, index in led:
-        end, start = latest[name, index].offset, earliest[name, index].offset
-        counts[name] += (end or 0) - (start or 0)
-    return counts
+        return {}
+    listed = admin.list_offsets(dict.fromkeys(led, spec))
+    return {key: listed[key].offset or 0 for key in led}
 
 
 def observe_for_doctor(

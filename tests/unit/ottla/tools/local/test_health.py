@@ -3,16 +3,19 @@ from __future__ import annotations
 import errno
 import os
 import socket
+from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
 
+from ottla.client import Admin
 from ottla.client.network import reason_of
 from ottla.core.errors import OttlaError
 from ottla.tools.local import health
 from ottla.tools.local.health import failure_of, observe
 from ottla.tools.local.reachability import DialFailure
+from tests.support.client.fake_kafka import FakeKafka
 
 
 def os_error(number: int) -> OSError:
@@ -93,3 +96,23 @@ def test_where_brokers_tell_of_themselves_is_known_from_their_settings() -> None
         None,
         None,
     ]
+
+
+def test_a_rate_counts_appended_records_despite_retention_and_returning_leaders() -> None:
+    kafka = FakeKafka()
+    busy, idle = kafka.create("orders", partitions=2)
+    busy.end_offset = idle.end_offset = 1_000
+
+    def observed(at_second):
+        with Admin(kafka.bootstrap, options=kafka.options()) as admin:
+            return replace(observe(admin, kafka.bootstrap, None), taken_at=at_second)
+
+    idle.leader_id = -1
+    first = observed(0)
+    busy.start_offset, busy.end_offset = 500, 1_100
+    second = observed(10)
+    assert second.records == {"orders": 600}
+    assert second.rates(first) == {"orders": 10}
+
+    idle.leader_id = 2
+    assert observed(20).rates(second) == {"orders": 0}
