@@ -70,7 +70,8 @@ def check_data_is_known(
     broker_id = command.broker_id
     before = state.brokers.get(broker_id)
     known = set(() if before is None else before.directory_ids)
-    if known.isdisjoint(one.directory_id for one in command.directories) and not any(
+    knows_a_directory = any(one.directory_id in known for one in command.directories)
+    if not knows_a_directory and not any(
         topic_id in state.topics or topic_id in state.deleted_topics for topic_id in topic_ids
     ):
         raise ProtocolError(

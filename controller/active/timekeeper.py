@@ -50,7 +50,8 @@ class Timekeeper:
         if not agreed and before.has_majority and voter_count > 1:
             agreed = [one for one in clocks if abs(one - expected_ms) <= TOLERANCE_MS][:1]
         jump_ms = clocks[0] - expected_ms
-        wait_ms = before.wait_ms - (elapsed_ms if is_active else 0) if before.wait_ms else 0
+        waited_ms = elapsed_ms if is_active else 0
+        wait_ms = before.wait_ms - waited_ms if before.wait_ms else 0
         wait_ms = min(wait_ms + _wait_ms(jump_ms - before.jump_ms), _wait_ms(jump_ms))
         if agreed:
             self.time = ClusterTime(agreed[-1], has_majority=True)

@@ -104,8 +104,9 @@ def _deleted_topic(state: ClusterState, text: str) -> DeletedTopic | None:
     parsed = parse_deleted_name(text)
     if parsed is None:
         return None
-    deleted = state.deleted_topics.get(parsed[1])
-    return deleted if deleted is not None and deleted.name == parsed[0] else None
+    name, topic_id = parsed
+    deleted = state.deleted_topics.get(topic_id)
+    return deleted if deleted is not None and deleted.name == name else None
 
 
 def _existing_topic(state: ClusterState, wanted: pb.TopicName) -> TopicMetadata:

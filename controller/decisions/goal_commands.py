@@ -87,7 +87,8 @@ def _begin_moves(state: ClusterState, command: pb.PursueGoals) -> Decision:
             continue
         if paused and reason.is_of_healing:
             continue
-        if any(b in drained or not state.is_active(b) for b in {*target} - {*before.replicas}):
+        added = {*target} - {*before.replicas}
+        if any(b in drained or not state.is_active(b) for b in added):
             continue
         name = state.topics[move.topic_id].name
         rules = ElectionRules.of(state, name)

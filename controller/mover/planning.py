@@ -162,12 +162,11 @@ class Round:
         self, cleared: Set[int], limit: SpaceLimit, wishes: Wishes
     ) -> set[int]:
         """The brokers that would receive a replica if the `cleared` ones had only their logs."""
-        brokers = [
-            replace(one, free_bytes=self.disks.free_without_other_files(one.broker_id, limit))
-            if one.broker_id in cleared and one.broker_id not in self.history.retry_at_ms
-            else one
-            for one in self.brokers(limit)
-        ]
+        brokers = list(self.brokers(limit))
+        for index, broker in enumerate(brokers):
+            if broker.broker_id in cleared and broker.broker_id not in self.history.retry_at_ms:
+                free_bytes = self.disks.free_without_other_files(broker.broker_id, limit)
+                brokers[index] = replace(broker, free_bytes=free_bytes)
         changes = self.plan(self.is_steady, brokers, wishes)
         return {b for _, change in changes for b in change.added}
 

@@ -25,11 +25,11 @@ def demoted_brokers(state: ClusterState) -> frozenset[int]:
 
 
 def drained_brokers(state: ClusterState) -> frozenset[int]:
-    return frozenset(
-        b
-        for b in state.brokers
-        if state.configs.get((BROKER, str(b)), {}).get(DRAINED.name, "").strip().lower() == "true"
-    )
+    def is_drained(broker_id: int) -> bool:
+        settings = state.configs.get((BROKER, str(broker_id)), {})
+        return settings.get(DRAINED.name, "").strip().lower() == "true"
+
+    return frozenset(filter(is_drained, state.brokers))
 
 
 def with_drained(state: ClusterState, broker_id: int, *, is_drained: bool) -> ConfigsChanged:

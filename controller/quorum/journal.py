@@ -219,8 +219,11 @@ class Journal:
         match body[0]:
             case RecordKind.ENTRY:
                 entry = layout.parse_entry(body)
-                if self._entries and entry[1] != self._entries[-1][1] + 1:
-                    raise DecodeError(f"entry {entry[1]} follows entry {self._entries[-1][1]}")
+                if self._entries:
+                    _, index, _ = entry
+                    _, last_index, _ = self._entries[-1]
+                    if index != last_index + 1:
+                        raise DecodeError(f"entry {index} follows entry {last_index}")
                 self._entries.append(entry)
             case RecordKind.TRUNCATE:
                 first = self._entries[0][1] if self._entries else 0
