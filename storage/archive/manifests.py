@@ -67,7 +67,7 @@ async def cluster_ids(store: Store) -> list[str]:
 
 
 async def highest_head(store: Store, cluster_id: str) -> int:
-    """Its generation, or 0."""
+    """Return the generation of the newest head, or 0 if there is no head."""
     heads = await _newest_first(store, layout.heads_prefix(cluster_id))
     return heads[0][0] if heads else 0
 
@@ -82,12 +82,15 @@ async def latest_manifest(
     stored = [] if faults is None else await _newest_first(store, prefix)
     faults = [] if faults is None else faults
     heads = await _newest_first(store, layout.heads_prefix(cluster_id))
-    if heads and stored and stored[0][0] > heads[0][0] + _UNPUBLISHED_MAX:
-        cause = (
-            f"is missing: the heads end at generation {heads[0][0]} and the manifests at "
-            f"{stored[0][0]}, as in a copy that is not finished"
-        )
-        faults.append(DamagedObject(layout.head_key(cluster_id, stored[0][0] - 1), cause))
+    if heads and stored:
+        head_generation, _ = heads[0]
+        stored_generation, _ = stored[0]
+        if stored_generation > head_generation + _UNPUBLISHED_MAX:
+            cause = (
+                f"is missing: the heads end at generation {head_generation} and the manifests at "
+                f"{stored_generation}, as in a copy that is not finished"
+            )
+            faults.append(DamagedObject(layout.head_key(cluster_id, stored_generation - 1), cause))
     for _, head in heads:
         try:
             key = (await read_message(store, Head, head)).manifest_key

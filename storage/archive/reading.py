@@ -219,4 +219,7 @@ def _within(entries: Sequence[Extent], offset: int, end_offset: int | None) -> I
 
 def _rank(found: Found | None) -> tuple[int, int]:
     """A later timestamp wins, and then a lower offset. No timestamp ranks like no record."""
-    return (-1, 0) if found is None or found[0] < 0 else (found[0], -found[1])
+    if found is None:
+        return -1, 0
+    timestamp, offset, _ = found
+    return (-1, 0) if timestamp < 0 else (timestamp, -offset)

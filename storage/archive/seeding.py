@@ -123,9 +123,8 @@ class Seed:
     def abort_lost(self, extent: Extent) -> None:
         """Call it after `append`. A repair may have stretched the extent over a lost object."""
         log = self._log
-        if markers := lost_abort_markers(
-            log, extent, lambda _: log.last_epoch or 0, DERIVED_ID_MIN
-        ):
+        markers = lost_abort_markers(log, extent, lambda _: log.last_epoch or 0, DERIVED_ID_MIN)
+        if markers:
             log.append_as_follower(memoryview(markers))
 
     def extend_to(self, end_offset: int) -> None:

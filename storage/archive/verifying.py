@@ -217,13 +217,10 @@ class _ClusterCheck:
                 await self._check(len(self.points) - 1)
         faults = list(self._head_faults)
         for key, (message, runs) in sorted(self._affected.items()):
-            labels = [
-                label
-                for run in runs
-                for label in _labels(
-                    [p for p in self.points[run.start : run.stop] if _role(p) in kept]
-                )
-            ]
+            labels: list[str] = []
+            for run in runs:
+                points = [p for p in self.points[run.start : run.stop] if _role(p) in kept]
+                labels.extend(_labels(points))
             if labels:
                 faults.append(Fault(key, message, tuple(labels)))
         return faults

@@ -104,8 +104,9 @@ class LogCheckpoint:
             raise DecodeError(f"a log checkpoint of {len(data)} bytes")
         recovery_point, index_point, log_start_offset = _LOG.unpack_from(data)
         epochs = tuple(_EPOCH.iter_unpack(data[_LOG.size :]))
-        if any(a[0] >= b[0] or a[1] >= b[1] for a, b in pairwise(epochs)):
-            raise DecodeError("the leader epochs of a log checkpoint do not grow")
+        for (leader_epoch, start_offset), (next_epoch, next_offset) in pairwise(epochs):
+            if leader_epoch >= next_epoch or start_offset >= next_offset:
+                raise DecodeError("the leader epochs of a log checkpoint do not grow")
         return cls(recovery_point, index_point, log_start_offset, epochs)
 
 

@@ -311,17 +311,24 @@ class _Entries:
         """Whether the segment's entries in [`offset`, `end_offset`) are among them."""
         segment = self._segment
         wrong = [
-            entry[0]
-            for entry in segment.offset_index.between(offset, end_offset)
-            if self._offsets.floor(entry[0]) != entry
-        ] + [
-            entry[1]
-            for entry in segment.time_index.between(offset, end_offset)
-            if self._times.floor_offset(entry[1]) != entry
+            at
+            for at, position in segment.offset_index.between(offset, end_offset)
+            if self._offsets.floor(at) != (at, position)
         ]
-        return (self._times.last() or (-1,))[0] <= segment.max_timestamp and all(
-            any(one.base_offset <= at < one.end_offset for one in damage) for at in wrong
-        )
+        wrong += [
+            at
+            for timestamp, at in segment.time_index.between(offset, end_offset)
+            if self._times.floor_offset(at) != (timestamp, at)
+        ]
+        last_entry = self._times.last()
+        last_timestamp = last_entry[0] if last_entry else -1
+        if last_timestamp > segment.max_timestamp:
+            return False
+
+        def is_damaged(at: int) -> bool:
+            return any(one.base_offset <= at < one.end_offset for one in damage)
+
+        return all(map(is_damaged, wrong))
 
 
 WORK: Final = DamageWork(

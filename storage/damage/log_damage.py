@@ -306,13 +306,16 @@ class LogDamage:
     def _is_replay_due(self) -> bool:
         """Whether a part of an unreplayed range has been repaired, or has left the log."""
         log = self._log
-        return log is not None and not all(
-            any(
+        if log is None:
+            return False
+        for one in self.unreplayed:
+            is_still_damaged = any(
                 damage.base_offset <= one.base_offset and one.end_offset <= damage.end_offset
                 for damage in log.segment_at(one.base_offset).damage
             )
-            for one in self.unreplayed
-        )
+            if not is_still_damaged:
+                return True
+        return False
 
     def _save(self, record: Callable[[Edit], None]) -> None:
         offsets = tuple(one.base_offset for one in self.ranges[:REMEMBERED_MAX])

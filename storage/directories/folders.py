@@ -105,10 +105,12 @@ class Folders:
         """Yield (topic id, partition) of each folder that is in use or kept, if it has an id."""
         for name in self._vfs.listdir(directory.path):
             if (kept := names.parse_kept(name)) is not None:
-                yield kept[2], kept[1]
-            parsed = names.parse_folder(name)
-            if parsed is not None and (topic_id := self.topic_id(directory, *parsed)):
-                yield topic_id, parsed[1]
+                _, partition, kept_topic_id = kept
+                yield kept_topic_id, partition
+            if (parsed := names.parse_folder(name)) is not None:
+                topic, partition = parsed
+                if topic_id := self.topic_id(directory, topic, partition):
+                    yield topic_id, partition
 
     def others(
         self,

@@ -91,8 +91,13 @@ def _partitions(manifest: Manifest, name: str) -> list[tuple[str, int, Partition
         for topic in manifest.topics
         for index, partition in enumerate(topic.partitions)
     ]
-    found = [one for one in known if one[0] == name]
-    found = found or [one for one in known if f"{one[0]}-{one[1]}" == name]
+    found = [(topic, index, partition) for topic, index, partition in known if topic == name]
+    if not found:
+        found = [
+            (topic, index, partition)
+            for topic, index, partition in known
+            if f"{topic}-{index}" == name
+        ]
     if not found:
         raise ArchiveError(f"generation {manifest.generation} has no topic or partition '{name}'")
     return found

@@ -160,10 +160,8 @@ def _checkpoint_text(row: Row) -> str:
         for entry in row["leader_epochs"]
     ]
     for snapshot in row["producer_snapshots"]:
-        lines.append(
-            f"  producers below offset {snapshot['offset']}: "
-            + ("damaged" if snapshot["damaged"] else str(len(snapshot["producers"])))
-        )
+        summary = "damaged" if snapshot["damaged"] else str(len(snapshot["producers"]))
+        lines.append(f"  producers below offset {snapshot['offset']}: {summary}")
         for producer in snapshot["producers"]:
             line = (
                 f"    producer {producer['producer_id']} epoch {producer['producer_epoch']}, last "

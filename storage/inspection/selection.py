@@ -47,11 +47,12 @@ def select_logs(vfs: Vfs, paths: Sequence[str]) -> list[Selection]:
                     directory, False, (*known.logs, _log_folder(path))
                 )
         elif _is_directory(vfs, path, found):
-            logs = [
-                LogFolder(os.path.join(path, name), *parsed)
-                for name in found
-                if (parsed := names.parse_folder(name)) and vfs.is_dir(os.path.join(path, name))
-            ]
+            logs: list[LogFolder] = []
+            for name in found:
+                folder = os.path.join(path, name)
+                parsed = names.parse_folder(name)
+                if parsed and vfs.is_dir(folder):
+                    logs.append(LogFolder(folder, *parsed))
             selections[path] = Selection(path, True, tuple(logs))
         else:
             raise ConfigError(

@@ -105,11 +105,11 @@ def verdict_text(log: LogReport) -> str:
 
 def found_text(log: LogReport) -> str:
     """Summarize the findings of a log in a few words."""
-    parts = [
-        f"{count} {severity.value}{'s' if count > 1 and severity is not Severity.INFO else ''}"
-        for severity in Severity
-        if (count := log.findings.counts[severity])
-    ]
+    parts: list[str] = []
+    for severity in Severity:
+        if count := log.findings.counts[severity]:
+            ending = "s" if count > 1 and severity is not Severity.INFO else ""
+            parts.append(f"{count} {severity.value}{ending}")
     if log.compacted and not log.findings.errors:
         parts.append("compacted")
     return ", ".join(parts) or "sound"

@@ -349,7 +349,10 @@ class Housekeeping:
     async def _record_starts(self, logs: Sequence[Log], directory: LogDirectory) -> bool:
         """Commit the manifests of those of `logs` that are in `directory`."""
         own = [log for log in logs if log.directory is directory and log.record_start()]
-        return not own or all(await asyncio.to_thread(lambda: [*map(_try_writing, own)]))
+        if not own:
+            return True
+        written = await asyncio.to_thread(lambda: [_try_writing(log) for log in own])
+        return all(written)
 
     # A full disk
 

@@ -109,7 +109,10 @@ def _find(log: Log, base_offset: int, end_offset: int) -> tuple[Segment, Damage 
 
 
 def _epoch_at(epochs: Epochs, offset: int) -> int:
-    leader_epoch = epoch_span(epochs, max(offset, epochs[0][1]))[0] if epochs else None
+    if not epochs:
+        return -1
+    _, first_offset = epochs[0]
+    leader_epoch = epoch_span(epochs, max(offset, first_offset))[0]
     return -1 if leader_epoch is None else leader_epoch
 
 
@@ -442,7 +445,8 @@ def _with_markers(
         if read_header(batch).producer_id in producer_ids:
             continue
         is_free = wanted not in parts and any(wanted in gap for gap in gaps)
-        if (at := wanted if is_free else next(free, None)) is not None:
+        at = wanted if is_free else next(free, None)
+        if at is not None:
             patch_offset_and_epoch(batch, 0, base_offset=at, leader_epoch=_epoch_at(epochs, at))
             parts[at] = batch
     return b"".join(parts[offset] for offset in sorted(parts))

@@ -73,9 +73,8 @@ def _start_before(
             return _INDEX_ENTRY.unpack(index.pread(_INDEX_ENTRY.size, number * _INDEX_ENTRY.size))
 
         numbers = range(index.size() // _INDEX_ENTRY.size)
-        if earlier := bisect_left(
-            numbers, offset - base_offset, key=lambda number: entry(number)[0]
-        ):
+        earlier = bisect_left(numbers, offset - base_offset, key=lambda number: entry(number)[0])
+        if earlier:
             _, position = entry(earlier - 1)
             header = read_header(file.pread(HEADER_SIZE, position))
             if base_offset <= header.base_offset <= offset:

@@ -417,7 +417,8 @@ class Segment:
 
     def note_overwritten(self, damage: Damage, end: int, rest: Damage | None) -> None:
         """Intact batches up to the byte `end` have replaced `damage`, except for `rest`."""
-        self.damage = tuple(filter(None, (rest if one == damage else one for one in self.damage)))
+        replaced = (rest if one == damage else one for one in self.damage)
+        self.damage = tuple(filter(None, replaced))
         self.changes += 1
         if not damage.position:
             self.first_timestamp = self.limits = None
@@ -558,11 +559,15 @@ class Segment:
             raise self._wrong_index(0) from None
         if entry is None:
             return self.base_offset, self.base_offset
+        entry_timestamp, entry_offset = entry
         with contextlib.suppress(KnownDamage):
-            is_inside = self.base_offset <= entry[1] < self.next_offset
-            if not is_inside or self.locate(entry[1])[1].max_timestamp != entry[0]:
-                raise self._wrong_index(entry[1])
-        return max(self.base_offset, min(before[1] if before else 0, entry[1])), entry[1]
+            if not self.base_offset <= entry_offset < self.next_offset:
+                raise self._wrong_index(entry_offset)
+            _, header = self.locate(entry_offset)
+            if header.max_timestamp != entry_timestamp:
+                raise self._wrong_index(entry_offset)
+        previous_offset = before[1] if before else 0
+        return max(self.base_offset, min(previous_offset, entry_offset)), entry_offset
 
     def walk_from(self, offset: int, *, is_quick: bool = False) -> Walk:
         """Walk from a boundary at or below `offset`, and add the damage on the way. Blocks."""
@@ -790,12 +795,14 @@ class Segment:
     def _check_last_entries(
         self, last: tuple[int, int] | None, last_time: tuple[int, int] | None
     ) -> None:
-        if last is not None and not (
-            0 <= last[1] < self.size and self.base_offset <= last[0] < self.next_offset
-        ):
-            raise DecodeError(f"the offset index of {self.path}.log points beyond it")
-        if last_time is not None and not self.base_offset <= last_time[1] < self.next_offset:
-            raise DecodeError(f"the time index of {self.path}.log points beyond it")
+        if last is not None:
+            offset, position = last
+            if not (0 <= position < self.size and self.base_offset <= offset < self.next_offset):
+                raise DecodeError(f"the offset index of {self.path}.log points beyond it")
+        if last_time is not None:
+            _, offset = last_time
+            if not self.base_offset <= offset < self.next_offset:
+                raise DecodeError(f"the time index of {self.path}.log points beyond it")
 
     def max_timestamp_below(self, end_offset: int) -> tuple[int, int]:
         """Return (largest timestamp, last offset of its batch) of the batches below `end_offset`.

@@ -185,12 +185,12 @@ class TransactionIndex:
 
     def is_file_intact(self, reopen: Callable[[VfsFile], VfsFile]) -> bool:
         """Whether the file agrees with its checksum. Any thread."""
-        before = self._data, self._saved_count
+        old_data, old_count = self._data, self._saved_count
         if self.unsaved:
             return True
         data, _ = _read(self._vfs, self._path, self.checksum, reopen)
-        is_changed = self._data is not before[0] or self._saved_count != before[1] or self.unsaved
-        return is_changed or (data is not None and len(data) == before[1] * _ENTRY.size)
+        is_changed = self._data is not old_data or self._saved_count != old_count or self.unsaved
+        return is_changed or (data is not None and len(data) == old_count * _ENTRY.size)
 
     def save_again(self) -> bool:
         """Let `save` replace the file. False if the memory does not hold checked entries."""
