@@ -160,9 +160,9 @@ def _marked_topics(request: Any) -> Iterator[Any]:
 def _removes_members(request: Any) -> bool:
     """A member that leaves names only itself, by its id. Kafka's tools give their reason."""
     members = request.members
-    return len(members) > 1 or any(
-        not one.member_id or "by an admin" in (one.reason or "") for one in members
-    )
+    if len(members) > 1:
+        return True
+    return any(not one.member_id or "by an admin" in (one.reason or "") for one in members)
 
 
 def _quota_name(part: Any) -> str:

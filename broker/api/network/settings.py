@@ -191,12 +191,16 @@ class ClientTlsSettings:
 
     def _faults(self, hosts: Sequence[str]) -> list[str]:
         """Why clients would refuse the certificate, whoever has signed it."""
-        return [
-            f"ssl.certificate.location: clients connect to {host} and refuse {self.certificate}: "
-            f"{fault}; {_REMEDIES.get(fault, 'take a certificate that is valid for this name')}"
-            for host in dict.fromkeys(hosts)
-            if (fault := refusal(self._plain(), self._shown, host)) is not None
-        ]
+        faults: list[str] = []
+        for host in dict.fromkeys(hosts):
+            fault = refusal(self._plain(), self._shown, host)
+            if fault is not None:
+                remedy = _REMEDIES.get(fault, "take a certificate that is valid for this name")
+                faults.append(
+                    f"ssl.certificate.location: clients connect to {host} and refuse "
+                    f"{self.certificate}: {fault}; {remedy}"
+                )
+        return faults
 
     def _revocations(self, purpose: str) -> Revocations | None:
         if not self.revocation_list or not self._trusted or self.client_auth == "none":
