@@ -311,7 +311,7 @@ class Maintenance:
             cut, sources = await coordinator.take_cut(), await find_sources(store, state)
             if (head := state.archive_head) is not None:
                 own = sources.get(head.manifest_key, own)
-            if not is_trial:  # before the look at what they name
+            if not is_trial:  # pin the sources before reading which objects they name
                 await self._pin_only([*sources], new_id)
             tiered = [t for t in state.topics.values() if self._cluster.log_config(t).is_tiered]
             found = await inherit(store, state, tiered, cut, own, sources)
@@ -319,9 +319,11 @@ class Maintenance:
                 f"This cluster backs up as {'a new cluster' if is_trial else new_id}, and uploads "
                 "its brokers' records anew.",
                 "The restore points in the archive stay, until you retire their cluster.",
-                *(losses.of_take_over(one) for one in [*sources.values()][:1] if is_behind),
-                *found.sentences,
             ]
+            if is_behind and sources:
+                first_source = next(iter(sources.values()))
+                sentences.append(losses.of_take_over(first_source))
+            sentences.extend(found.sentences)
             if not is_trial:
                 await self._begin_history(new_id, found.topics)
                 logger.warning("%s", " ".join(sentences))

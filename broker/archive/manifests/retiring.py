@@ -103,7 +103,8 @@ def _policy(latest: Manifest) -> Policy:
     policy = expiry.policy_of(ArchiveSettings())
     times = [point.timestamp_ms for point in latest.points[-10:]]
     intervals = sorted(later - earlier for earlier, later in pairwise(times))
-    policy.lag_ms_max = min(2 * intervals[len(intervals) // 2], expiry.DAY_MS) if intervals else 0
+    median_ms = intervals[len(intervals) // 2] if intervals else 0
+    policy.lag_ms_max = min(2 * median_ms, expiry.DAY_MS)
     return policy
 
 

@@ -158,7 +158,8 @@ class Sweeper:
                     young.append(name)
 
         await for_each(sorted(listed.keys() - needed), judge)
-        if members := retired.intersection(await cluster_ids(self._store) if retired else ()):
+        archived_ids = await cluster_ids(self._store) if retired else ()
+        if members := retired.intersection(archived_ids):
             # First, so that no restore begins.
             await self._store.delete([*map(layout.member_key, sorted(members))])
         await self._delete(unneeded, REFUSALS_MAX)
