@@ -91,7 +91,10 @@ def limiting_cgroup(process: Path = _OWN) -> tuple[Cgroup, int] | None:
 def process_bytes(pid: int) -> int:
     """The resident memory of a process without mapped files. 0 if it has ended."""
     pages = _read(f"{_PROCESSES}/{pid}/statm").split()
-    return (int(pages[1]) - int(pages[2])) * mmap.PAGESIZE if pages else 0
+    if not pages:
+        return 0
+    resident_pages, shared_pages = int(pages[1]), int(pages[2])
+    return (resident_pages - shared_pages) * mmap.PAGESIZE
 
 
 def descendants(pid: int) -> list[int]:

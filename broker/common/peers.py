@@ -135,8 +135,11 @@ class CheckedContext(ssl.SSLContext):
 
     def check(self, tls: _CheckedObject) -> None:
         """Raise PeerRefused if the peer of a finished handshake is not accepted."""
-        if self.refused_suites and (suite := (tls.cipher() or ("",))[0]) in self.refused_suites:
-            raise PeerRefused(f"the client has chosen {suite}, which ssl.cipher.suites lacks")
+        if self.refused_suites:
+            cipher = tls.cipher()
+            suite = cipher[0] if cipher else ""
+            if suite in self.refused_suites:
+                raise PeerRefused(f"the client has chosen {suite}, which ssl.cipher.suites lacks")
         certificate = tls.getpeercert(binary_form=True)
         if certificate is None:
             return

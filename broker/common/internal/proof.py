@@ -56,8 +56,11 @@ class Proof:
         """None until the node has the metadata."""
         if self._node_name_required is not None:
             return self._node_name_required
-        known = next((state for get in self.states if (state := get()).cluster_id), None)
-        return None if known is None else NODE_NAMES_FEATURE in known.features
+        for get_state in self.states:
+            state = get_state()
+            if state.cluster_id:
+                return NODE_NAMES_FEATURE in state.features
+        return None
 
     def refusal(self, caller: Peer) -> tuple[grpc.StatusCode, str] | None:
         """Return why the caller may make no call at all; None if it may.

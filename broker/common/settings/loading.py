@@ -337,13 +337,11 @@ def remarks(environment: Mapping[str, str], names: Iterable[str]) -> tuple[str, 
         elif question := did_you_mean(variable, known, cutoff=_ALIKE_MIN):
             found.append(f"{variable} is ignored; {question}")
     found += [f"{', '.join(given)} without effect: {why}" for why, given in lacking.items()]
-    of_kafka = [
-        variable
-        for variable in sorted(environment)
-        if (ours := re.sub(r"^KAFKA_(CFG_)?", "OTTLA_", variable)) in known
-        and variable != ours
-        and ours not in environment
-    ]
+    of_kafka: list[str] = []
+    for variable in sorted(environment):
+        ours = re.sub(r"^KAFKA_(CFG_)?", "OTTLA_", variable)
+        if ours in known and variable != ours and ours not in environment:
+            of_kafka.append(variable)
     if of_kafka:
         found.append(
             f"{', '.join(of_kafka)}: variables that begin with KAFKA_ are ignored; those of Ottla "

@@ -50,10 +50,10 @@ def line_of(text: str, name: str) -> int:
         stripped = line.strip()
         if header := re.match(r"\[([^\[\]]+)\]", stripped):
             table = _bare(header[1]) + "."
-        elif (assignment := re.match(r"([^=#]+)=", stripped)) and table + _bare(
-            assignment[1]
-        ) == name:
-            return number
+        elif assignment := re.match(r"([^=#]+)=", stripped):
+            full_name = table + _bare(assignment[1])
+            if full_name == name:
+                return number
     return 1
 
 
