@@ -120,12 +120,14 @@ class TopicAdmin:
         self, names: Sequence[str | Uuid], timeout_ms: int
     ) -> list[TopicResult]:
         known = self._cache.state.topic_ids
-        wanted = [
-            _by_name(name)
-            if isinstance(name, str) and name not in known
-            else _by_id(known[name] if isinstance(name, str) else name)
-            for name in names
-        ]
+        wanted: list[pb.TopicName] = []
+        for name in names:
+            if not isinstance(name, str):
+                wanted.append(_by_id(name))
+            elif name in known:
+                wanted.append(_by_id(known[name]))
+            else:
+                wanted.append(_by_name(name))
         results = await self._delete(wanted, timeout_ms)
         outdated = [
             position

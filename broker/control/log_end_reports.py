@@ -104,7 +104,9 @@ class LogEndReports:
 
     def _holds_back(self, partition: PartitionMetadata) -> bool:
         """Whether an empty log of this partition must not be reported yet."""
-        return (partition.topic_id, partition.index) in self._maybe_missing and not any(
+        if (partition.topic_id, partition.index) not in self._maybe_missing:
+            return False
+        return not any(
             end.broker_id in partition.last_known_elr and end.broker_id != self._broker_id
             for end in partition.log_ends
         )
@@ -114,7 +116,9 @@ class LogEndReports:
         if self._broker_id not in partition.replicas or not awaits_log_ends(partition):
             return False
         us = self._cache.state.brokers.get(self._broker_id)
-        return us is not None and not any(
+        if us is None:
+            return False
+        return not any(
             end.broker_id == self._broker_id and end.broker_epoch == us.broker_epoch
             for end in partition.log_ends
         )
