@@ -41,7 +41,10 @@ def group_positions(
                     if one.topic_id in (NIL_UUID, topic.topic_id) and one.offset >= 0
                 }
                 count = len(topic.partitions)
-                if existing := [one for one in offsets.items() if 0 <= one[0] < count]:
+                existing = [
+                    (index, offset) for index, offset in offsets.items() if 0 <= index < count
+                ]
+                if existing:
                     yield group_id, name, existing
 
 

@@ -85,12 +85,13 @@ def _row(
 
     def partitions(role: bool) -> list[tuple[str, list[int]]]:
         # An input may have fewer partitions than its subtopology has tasks.
-        return [
-            (topic, indexes[:count])
-            for subtopology_id, indexes in by_subtopology(tasks, role)
-            for topic in topology.by_id[subtopology_id].inputs
-            if (count := bisect_left(indexes, configuration.partition_counts.get(topic, 0)))
-        ]
+        inputs: list[tuple[str, list[int]]] = []
+        for subtopology_id, indexes in by_subtopology(tasks, role):
+            for topic in topology.by_id[subtopology_id].inputs:
+                partition_count = configuration.partition_counts.get(topic, 0)
+                if count := bisect_left(indexes, partition_count):
+                    inputs.append((topic, indexes[:count]))
+        return inputs
 
     row = EndpointRow(endpoint, partitions(ACTIVE), partitions(STANDBY))
     return row, int.from_bytes(blake2b(repr(row).encode(), digest_size=8).digest())
