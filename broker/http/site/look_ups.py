@@ -97,8 +97,10 @@ def _with_same_text(state: RegistryState, subject: str, body: bytes) -> list[Ver
         texts = (text,) if kind == "PROTOBUF" else (text, encode(json.loads(text)))
     except (ValueError, LookupError, TypeError, AttributeError, RecursionError):
         return []
+    if fields:  # the body has more than a schema and its type
+        return []
     return [
         one
-        for one in ([] if fields else state.versions(subject))
+        for one in state.versions(subject)
         if one.content.kind == kind and not one.content.references and one.content.text in texts
     ]
