@@ -94,13 +94,12 @@ class Monitor:
             return found
         if unknown := names - {one.name for one in found.topics}:
             raise no_such_topic(wanted.name, min(unknown))
-        return replace(
-            found,
-            topics=tuple(one for one in found.topics if one.name in names),
-            differences=tuple(one for one in found.differences if status.concerns(one, names)),
-            clients=found.clients
-            and tuple(one for one in found.clients if not one.topics or names & {*one.topics}),
-        )
+        selected = tuple(one for one in found.topics if one.name in names)
+        differences = tuple(one for one in found.differences if status.concerns(one, names))
+        clients = found.clients
+        if clients:
+            clients = tuple(one for one in clients if not one.topics or names & {*one.topics})
+        return replace(found, topics=selected, differences=differences, clients=clients)
 
     async def _with_clients(self, name: str) -> LinkStatus:
         clients = await self._runners.of(name).clients()

@@ -197,12 +197,18 @@ class Verifier:
             theirs, ours, forbidden = await self._both_sides(link, source, keys)
         moving, differences = set(), {}
         for key in paced(filter(theirs.__contains__, unequal)):
-            (group_id, topic, index), here, there = key, ours.get(key), theirs[key]
+            group_id, topic, index = key
+            here, there = ours.get(key), theirs[key]
             if here in (first[key], there):
                 equal += 1
-            elif here is not None and (
-                here > there if topic in promoted else first[key] < there and here < there
-            ):
+                continue
+            if here is None:
+                is_moving = False
+            elif topic in promoted:
+                is_moving = here > there
+            else:
+                is_moving = first[key] < there and here < there
+            if is_moving:
                 moving.add(group_id)
             else:
                 differences[group_id, topic] = (

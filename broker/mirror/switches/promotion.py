@@ -187,7 +187,10 @@ class Promotion:
         context, link = self._context, self._link
         unfiltered = replace(link, topics=(), excluded_topics=(), syncs_schemas=True)
         names = {n for n, t in found.topics.found.items() if is_selected(context, unfiltered, t)}
-        if not self._request.topics and (names := names - chosen(context.state, link.name).keys()):
+        if self._request.topics:
+            return
+        names = names - chosen(context.state, link.name).keys()
+        if names:
             yield f"The link leaves out the source's {named('topic', sorted(names))}."
 
     async def _clients(self, first: Sample, latest: Sample) -> tuple[SourceClient, ...]:

@@ -349,8 +349,10 @@ class Reversal:
             if self._link.selects_topic(name) and not name.startswith(ASIDE_PREFIX)
         ]
         note = f"The other cluster lacks {named('topic', own)}. They do not become read-only."
-        notes, names = [note] if own else [], sorted(continued - diverged.keys())
-        if trimmed := {name: count for name in names if (count := self._trimmed.get(name))}:
+        notes = [note] if own else []
+        names = sorted(continued - diverged.keys())
+        trimmed = {name: count for name in names if (count := self._trimmed.get(name))}
+        if trimmed:
             notes.append(
                 f"The other cluster has deleted the oldest records of {named('topic', [*trimmed])}"
                 f". The reversal deletes them here too: up to {sum(trimmed.values()):,}."

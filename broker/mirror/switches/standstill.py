@@ -98,15 +98,19 @@ def has_read_all(group: SourceClient, found: Sample) -> bool:
 
 
 def consumers(group: SourceClient | None) -> str:
-    return "its consumers" + (f" ({listed([*group.members])})" if group and group.members else "")
+    if group and group.members:
+        return f"its consumers ({listed([*group.members])})"
+    return "its consumers"
 
 
 def _producers(clients: Sequence[SourceClient], topics: set[str]) -> str:
-    names = [
-        f"producer '{one.name}' (last write {time_text((one.idle_ms or 0) / 1000)} ago)"
-        if one.name
-        else "a producer that the source does not name"
-        for one in sorted(clients, key=lambda one: one.idle_ms or 0)
-        if one.kind == "producer" and not topics.isdisjoint(one.topics)
-    ]
+    names: list[str] = []
+    for client in sorted(clients, key=lambda one: one.idle_ms or 0):
+        if client.kind != "producer" or topics.isdisjoint(client.topics):
+            continue
+        if client.name:
+            idle = time_text((client.idle_ms or 0) / 1000)
+            names.append(f"producer '{client.name}' (last write {idle} ago)")
+        else:
+            names.append("a producer that the source does not name")
     return listed(names) or "the producers"

@@ -112,7 +112,8 @@ async def store(
 
     After a concurrent change the error is retriable, so that the client repeats its call.
     """
-    if not (changed := [*paced(topics)]) and link is None:
+    changed = [*paced(topics)]
+    if not changed and link is None:
         return
     try:
         await context.admin.change_topics(changed, leader_epoch_min, link=link, retained=retained)

@@ -97,11 +97,8 @@ class Tails:
                 topic = context.state.topic_named(name)
                 for index in range(1 if topic is None else len(topic.partitions)):
                     tail = tails.get((name, index))
-                    if (
-                        fault := fault_of(tail)
-                        if tail
-                        else "no leader responds; run 'ottla doctor'"
-                    ):
+                    fault = fault_of(tail) if tail else "no leader responds; run 'ottla doctor'"
+                    if fault:
                         faults[name, index] = fault
             if while_copying and any(_has_advanced(before.get(k), tails.get(k)) for k in faults):
                 deadline_ms = context.clock.now_ms() + wait_ms

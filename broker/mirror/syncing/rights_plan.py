@@ -214,7 +214,8 @@ class _Planner:
         needed = set()
         for denial in filter(_denies, removed):
             is_replaced = _prefix(denial) is None and covered(denial, self._scope.mirrored)
-            if any(_limits(denial, one) for one in (rights if is_replaced else rights + split)):
+            candidates = rights if is_replaced else rights + split
+            if any(_limits(denial, one) for one in candidates):
                 needed.add(denial)
         self._found.add(
             "The source lacks these denials. They stay, since they limit local rights: {}.",
@@ -334,10 +335,12 @@ def _selects(link: MirrorLink, acl: Acl) -> bool:
         return selects(acl.name)
     if any(one == f"{_head(one)}*" and prefix.startswith(_head(one)) for one in excluded):
         return False
-    return any(
-        _head(one).startswith(prefix) or (one != _head(one) and prefix.startswith(_head(one)))
-        for one in included or [WILDCARD]
-    )
+    for pattern in included or [WILDCARD]:
+        head = _head(pattern)
+        has_wildcard = pattern != head
+        if head.startswith(prefix) or (has_wildcard and prefix.startswith(head)):
+            return True
+    return False
 
 
 def _head(pattern: str) -> str:
@@ -348,11 +351,11 @@ def _within(denial: Acl, patterns: Collection[tuple[ResourceType, str | None]]) 
     """The parts of a denial that the patterns cover. Principals may overlap through groups."""
     own = _prefix(denial)
     name = denial.name if own is None else own
-    parts = [
-        replace(denial, pattern=PatternType.PREFIXED, name=prefix)
-        for resource, prefix in (() if own is None else patterns)
-        if resource is denial.resource and prefix and prefix.startswith(name)
-    ]
+    parts: list[Acl] = []
+    if own is not None:
+        for resource, prefix in patterns:
+            if resource is denial.resource and prefix and prefix.startswith(name):
+                parts.append(replace(denial, pattern=PatternType.PREFIXED, name=prefix))
     if any((denial.resource, name[:length]) in patterns for length in range(len(name) + 1)):
         parts.append(denial)
     return parts

@@ -182,11 +182,12 @@ def unreadable(cluster: Cluster, names: Sequence[str]) -> list[str]:
         allow_auto_topic_creation=False,
         include_topic_authorized_operations=True,
     )
-    return [
-        one.name or ""
-        for one in cluster.ask(ApiKey.METADATA, request, MetadataResponse).topics
-        if (rights := one.topic_authorized_operations) > 0 and not rights >> Operation.READ & 1
-    ]
+    denied: list[str] = []
+    for topic in cluster.ask(ApiKey.METADATA, request, MetadataResponse).topics:
+        rights = topic.topic_authorized_operations
+        if rights > 0 and not rights & (1 << Operation.READ):
+            denied.append(topic.name or "")
+    return denied
 
 
 def followed_settings(
