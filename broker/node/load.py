@@ -119,7 +119,10 @@ def _quota(cgroup: Cgroup) -> tuple[float, float] | None:
     if len(limit) != 2 or min(limit) <= 0:
         return None
     used = _numbers(cgroup.folder / usage)  # version 1 may mount cpuacct elsewhere
-    return limit[0] / limit[1], used[0] / unit if used else time.process_time()
+    quota_us, period_us = limit
+    cores = quota_us / period_us
+    used_seconds = used[0] / unit if used else time.process_time()
+    return cores, used_seconds
 
 
 def _numbers(file: Path) -> list[int]:

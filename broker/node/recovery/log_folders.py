@@ -30,6 +30,7 @@ def log_folders(vfs: Vfs, directory: str) -> list[LogFolder]:
     found = []
     for name in vfs.listdir(directory):
         stray = _ASIDE.fullmatch(name)
-        if (parsed := names.parse_folder(stray[1] if stray else name)) is not None:
+        original_name = stray[1] if stray else name
+        if (parsed := names.parse_folder(original_name)) is not None:
             found.append(LogFolder(os.path.join(directory, name), *parsed, stray is not None))
     return found

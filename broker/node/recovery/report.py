@@ -132,11 +132,11 @@ def _topic_risks(plan: Plan, topic: RecoveredTopic) -> Iterator[str]:
 
 
 def _replicas_on(plan: Plan, broker_id: int) -> str:
-    names = [
-        _partitions(topic.name, indexes)
-        for topic in plan.topics
-        if (indexes := [one.index for one in topic.partitions if broker_id in one.replicas])
-    ]
+    names: list[str] = []
+    for topic in plan.topics:
+        indexes = [one.index for one in topic.partitions if broker_id in one.replicas]
+        if indexes:
+            names.append(_partitions(topic.name, indexes))
     return ", ".join(names) or "none"
 
 
