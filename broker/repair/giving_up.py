@@ -46,13 +46,14 @@ class GivingUp:
                     f"{name} may have an intact copy: {failure}. Make that copy available, or "
                     "add --force if it is lost for good"
                 )
-        return [
-            Responses(base_offset, end_offset, part.copies)
-            for failure in failures
-            for part in failure.lacking
-            if (base_offset := max(part.base_offset, offsets.start))
-            < (end_offset := min(part.end_offset, offsets.stop))
-        ]
+        lost: list[Responses] = []
+        for failure in failures:
+            for part in failure.lacking:
+                base_offset = max(part.base_offset, offsets.start)
+                end_offset = min(part.end_offset, offsets.stop)
+                if base_offset < end_offset:
+                    lost.append(Responses(base_offset, end_offset, part.copies))
+        return lost
 
     async def run(self, replica: Replica, request: GiveUp, *, may_forward: bool) -> list[Responses]:
         """Return the parts that were given up. Raises ProtocolError."""
