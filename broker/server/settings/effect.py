@@ -71,7 +71,9 @@ def _is_void(spec: SettingSpec, value: Any, present: Mapping[str, Any]) -> bool:
 def _lacks(spec: SettingSpec, present: Mapping[str, Any]) -> str:
     if spec.needs in (TLS_LISTENER, SASL_LISTENER, OAUTH_LISTENER):
         return f"this needs {spec.needs}"
-    return f"{spec.needs} is {'false' if present[spec.needs or ''] is False else 'not set'}"
+    if present[spec.needs or ""] is False:
+        return f"{spec.needs} is false"
+    return f"{spec.needs} is not set"
 
 
 def _void_for_listeners(
