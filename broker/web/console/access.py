@@ -133,11 +133,8 @@ def _new_password(request: PageRequest) -> str:
 def show_rights(request: PageRequest) -> View:
     user, wanted = request.user, request.query.get("q", "").strip().lower()
     rules = user.node.call(DescribeAccess())
-    entries = [
-        one
-        for one in (() if rules.allows_all else user.admin.describe_acls())
-        if wanted in one.principal.lower() or wanted in one.name.lower()
-    ]
+    acls = () if rules.allows_all else user.admin.describe_acls()
+    entries = [one for one in acls if wanted in one.principal.lower() or wanted in one.name.lower()]
     page = request.slice_of(
         entries,
         sortable={

@@ -173,8 +173,9 @@ class Console:
             **view.values,
         }
         shown: Problem | None = values["problem"]
-        # With 401, the browser would ask for a password in a dialog of its own.
-        status = 200 if shown is None else 403 if shown.status == 401 else shown.status
+        status = 200 if shown is None else shown.status
+        if status == 401:  # the browser would ask for a password in a dialog of its own
+            status = 403
         return Response(self._renderer.render(view.template, values), "text/html", status)
 
     def _log_in(self, exchange: Exchange) -> Response:

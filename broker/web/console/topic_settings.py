@@ -78,7 +78,8 @@ def _refuse_removal(request: PageRequest, name: str, text: str | None) -> None:
     if text is not None:
         new = setting_value(name, text)
     else:
-        new = next((one[1] for one in entry.synonyms if one[2] != "topic"), None) or entry.value
+        inherited = (value for _, value, source in entry.synonyms if source != "topic")
+        new = next(inherited, None) or entry.value
     if name == "cleanup.policy":
         removes = any(word in new and word not in entry.value for word in ("compact", "delete"))
     else:

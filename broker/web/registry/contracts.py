@@ -54,13 +54,19 @@ def matches(given: Content, stored: Version, config: _Json) -> bool:
     """A part that is None matches every version, because a serializer sends neither part."""
     own = properties_of(stored.content.metadata).get(_VERSION)
     number = str(properties_of(given.metadata).get(_VERSION, 0))
-    return number in ("0", "-1", str(own), str(stored.version)) and all(
-        ours is None or _essence(theirs) in map(_essence, (ours, _configured(ours, config, part)))
-        for part, ours, theirs in (
-            ("Metadata", given.metadata, stored.content.metadata),
-            ("RuleSet", given.rule_set, stored.content.rule_set),
-        )
-    )
+    if number not in ("0", "-1", str(own), str(stored.version)):
+        return False
+    for part, ours, theirs in (
+        ("Metadata", given.metadata, stored.content.metadata),
+        ("RuleSet", given.rule_set, stored.content.rule_set),
+    ):
+        if ours is None:
+            continue
+        stored_essence = _essence(theirs)
+        accepted = (ours, _configured(ours, config, part))
+        if stored_essence not in map(_essence, accepted):
+            return False
+    return True
 
 
 def check_rules(rule_set: _Json | None) -> None:
