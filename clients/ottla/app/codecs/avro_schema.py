@@ -92,7 +92,12 @@ def _field(field: nodes.Field, named: dict[str, Any], owner: str) -> dict[str, A
     if field.default_factory in (list, set, dict) or default == ():
         default = {} if field.default_factory is dict else []
     for member in schema if isinstance(schema, list) else [schema]:
-        kind = member["type"] if isinstance(member, dict) else "enum" if member in named else member
+        if isinstance(member, dict):
+            kind = member["type"]
+        elif member in named:
+            kind = "enum"
+        else:
+            kind = member
         if kind in _DEFAULT_TYPES.get(type(default), ()):
             if isinstance(schema, list):  # the default of a union belongs to its first member
                 result["type"] = [member, *(one for one in schema if one is not member)]

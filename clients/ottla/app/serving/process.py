@@ -115,7 +115,9 @@ class _Stop(Host):
     def failure_code(self) -> int:
         """The exit code after a stop that did not finish."""
         code = None if self.exit is None else self.exit.code
-        return UNFINISHED if not code else code if isinstance(code, int) else 1
+        if not code:
+            return UNFINISHED
+        return code if isinstance(code, int) else 1
 
     def on_halted(self, error: SystemExit) -> None:
         pass
