@@ -73,7 +73,8 @@ def run(arguments: Sequence[str]) -> int:
         for number, argument in enumerate(arguments, start=1):
             if warning := invisible_warning(f"argument {number}", argument):
                 note(f"warning: {warning}.")
-        build_app(only=arguments[0] if arguments else "")(args=list(arguments), prog_name="ottla")
+        command_line = build_app(only=arguments[0] if arguments else "")
+        command_line(args=list(arguments), prog_name="ottla")
     except SystemExit as ended:
         return ended.code if isinstance(ended.code, int) else FAILED
     except OttlaError as error:

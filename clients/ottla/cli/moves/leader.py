@@ -154,22 +154,27 @@ def _dry_run(
     def preferred(one: PartitionDescription) -> int:
         return min(one.replicas, key=demoted.__contains__)
 
+    def needs_election(one: PartitionDescription) -> bool:
+        if unclean:
+            return one.leader_id is None
+        return one.leader_id != preferred(one)
+
     waiting = [
         (topic.name, one, preferred(one))
         for topic in found
         for one in topic.partitions
-        if (not indexes or one.index in indexes)
-        and (one.leader_id is None if unclean else one.leader_id != preferred(one))
+        if (not indexes or one.index in indexes) and needs_election(one)
     ]
     if unclean and waiting and not json_output:
         _show_loss(bootstrap, waiting)
     else:
         _show(waiting, json_output=json_output)
-    if failing := [
-        f"{topic}-{one.index}"
-        for topic, one, first in waiting
-        if set(live).isdisjoint(one.replicas if unclean else {first}.intersection(one.isr))
-    ]:
+    failing: list[str] = []
+    for name, partition, preferred_id in waiting:
+        candidates = set(partition.replicas) if unclean else {preferred_id} & set(partition.isr)
+        if candidates.isdisjoint(live):
+            failing.append(f"{name}-{partition.index}")
+    if failing:
         cause = "no replica is live" if unclean else "the preferred leader is not in sync"
         raise OttlaError(f"the election would fail for {named('partition', failing)}: {cause}")
 

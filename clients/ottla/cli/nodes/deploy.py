@@ -259,7 +259,11 @@ def resize(
         folder.write(plan)
     resized = [*map(plan.machine, names)]
     done = f"Updated {out}.{_brokers_and_ports(plan, resized)}"
-    if ended := [b for one in resized for b in before.machine(one.host).broker_ids[one.brokers :]]:
+    ended: list[int] = []
+    for machine in resized:
+        former_ids = before.machine(machine.host).broker_ids
+        ended.extend(former_ids[machine.brokers :])
+    if ended:
         done += (
             f"\nFor {_broker_names(ended)}, run 'ottla broker drain ID' before you install, and "
             "'ottla broker unregister ID' afterwards."

@@ -403,7 +403,10 @@ def delete(
 def _rate(text: str | None) -> int | None:
     if text is None:
         return None
-    if (rate := 0 if text == "0" else parse_rate(text)) is None:
+    if text == "0":
+        return 0
+    rate = parse_rate(text)
+    if rate is None:
         raise typer.BadParameter(
             f"expected bytes per second, as in 50MB/s, not '{text}'", param_hint="--throttle"
         )

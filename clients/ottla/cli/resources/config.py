@@ -210,7 +210,8 @@ def removals(entries: Sequence[ConfigEntry], changes: Sequence[ConfigChange]) ->
 
     for change in filter(_can_remove, changes):
         entry = next((one for one in entries if one.name == change.key), None)
-        old, new = entry.value if entry else None, change.value
+        old = entry.value if entry else None
+        new = change.value
         if change.operation is ConfigOperation.DELETE:
             others = entry.synonyms[1:] if entry else ()
             new = others[0][1] if others else None

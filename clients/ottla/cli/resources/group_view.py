@@ -135,10 +135,11 @@ def _print_rows(columns: list[str], cells: list[list[str]], rows: list[Row]) -> 
         "Cause": [row["cause"] or "" for row in rows],
     }
     more = {name: texts for name, texts in more.items() if any(texts)}
-    print_table(
-        [*columns, *more],
-        [[*some, *(texts[at] for texts in more.values())] for at, some in enumerate(cells)],
-    )
+    table: list[list[str]] = []
+    for index, first_cells in enumerate(cells):
+        more_cells = [texts[index] for texts in more.values()]
+        table.append(first_cells + more_cells)
+    print_table([*columns, *more], table)
 
 
 # ---- groups that commit offsets

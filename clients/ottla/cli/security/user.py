@@ -481,12 +481,14 @@ def _warn_if_unknown(admin: Admin, account: Account) -> None:
     if settings.get("http.oidc.issuer"):
         prefixes.add(settings.get("http.oidc.user.prefix", ""))
     used = sorted(filter(None, prefixes))
-    advice = (
-        f"Users of an identity provider have a prefix: {' or '.join(one + name for one in used)}."
-        if used and not name.startswith(tuple(used))
-        else "Check that it is exactly the name in the user's certificate or token, after the "
-        "prefix of its issuer, if any."
-    )
+    if used and not name.startswith(tuple(used)):
+        prefixed = " or ".join(prefix + name for prefix in used)
+        advice = f"Users of an identity provider have a prefix: {prefixed}."
+    else:
+        advice = (
+            "Check that it is exactly the name in the user's certificate or token, after the "
+            "prefix of its issuer, if any."
+        )
     note(f"warning: {name} has no password here. {advice}")
 
 
@@ -527,10 +529,12 @@ def _lockout(
         return not (account and account.is_cut_off) and bool(supers & {f"User:{name}", *groups})
 
     before = [one.name for one in admin.describe_users() if is_super(one.name)]
-    if not before or any(
-        name not in removed and is_super(name, left if name == leaver else ()) for name in before
-    ):
+    if not before:
         return []
+    for user in before:
+        lost_groups = left if user == leaver else ()
+        if user not in removed and is_super(user, lost_groups):
+            return []
     return [f"After this, no super user can log in with a password. Now: {', '.join(before)}."]
 
 

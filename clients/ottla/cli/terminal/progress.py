@@ -48,7 +48,12 @@ class ProgressLine:
 
     def end(self) -> None:
         """Leave the latest line, so that other text can follow."""
-        sys.stderr.write("\n" if self._width else f"{self._last}\n" if self._last else "")
+        ending = ""
+        if self._width:
+            ending = "\n"
+        elif self._last:
+            ending = f"{self._last}\n"
+        sys.stderr.write(ending)
         sys.stderr.flush()
         self._width, self._last = 0, ""
 

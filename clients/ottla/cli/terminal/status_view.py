@@ -146,7 +146,9 @@ def _topics_table(seen: ClusterStatus, rates: Mapping[str, float]) -> _Fitting:
             "[red]none[/red]" if n is None else str(n) for n in leaders[:_LEADERS_SHOWN]
         )
         rate = rates.get(topic.name)
-        shown_rate = [] if not rates else ["" if rate is None else f"{rate:,.0f}"]
+        shown_rate: list[str] = []
+        if rates:
+            shown_rate.append("" if rate is None else f"{rate:,.0f}")
         rows.append(
             (
                 escape(topic.name),
