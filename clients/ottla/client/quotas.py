@@ -33,12 +33,11 @@ class QuotaEntity:
     names: Mapping[str, str | None]
 
     def __str__(self) -> str:
-        return ", ".join(
-            f"any {_SHOWN.get(kind, kind)}"
-            if name is None
-            else f"{_SHOWN.get(kind, kind)} '{name}'"
-            for kind, name in self.names.items()
-        )
+        parts: list[str] = []
+        for kind, name in self.names.items():
+            noun = _SHOWN.get(kind, kind)
+            parts.append(f"any {noun}" if name is None else f"{noun} '{name}'")
+        return ", ".join(parts)
 
 
 def describe_quotas(

@@ -74,7 +74,12 @@ def parse_bootstrap(text: str) -> list[Address]:
             host, port = entry, ""
         else:
             host, _, port = entry.partition(":")
-        number = int(port) if port.isascii() and port.isdigit() else (0 if port else DEFAULT_PORT)
+        if port.isascii() and port.isdigit():
+            number = int(port)
+        elif port:
+            number = 0  # rejected below
+        else:
+            number = DEFAULT_PORT
         if not host or "/" in entry or not 1 <= number <= 65535:
             raise ConfigError(
                 f"'{entry}' is not a bootstrap address; write host:port, and put commas between "

@@ -104,10 +104,10 @@ def _look(
         }
         unfetched = {key for key, ms in silent_ms.items() if ms >= SILENT_MS}
         has_full_buffer = unfetched == silent_ms.keys() and not committed.isdisjoint(unfetched)
-        if (stalled := tuple(sorted(unfetched & uncommitted))) and not has_full_buffer:
-            found.append(
-                StalledMember(group, member, stalled, min(map(silent_ms.__getitem__, stalled)))
-            )
+        stalled = tuple(sorted(unfetched & uncommitted))
+        if stalled and not has_full_buffer:
+            shortest_ms = min(silent_ms[key] for key in stalled)
+            found.append(StalledMember(group, member, stalled, shortest_ms))
     return found
 
 

@@ -59,7 +59,9 @@ def _with_sasl(security: SourceSecurity, given: Mapping[str, str]) -> SourceSecu
             f"set sasl.mechanism to one of {', '.join(_MECHANISMS)}; a link cannot use Kerberos, "
             "AWS IAM or a token endpoint"
         )
-    options = jaas_options(entry)[1] if (entry := given.get("sasl.jaas.config")) else {}
+    options: dict[str, str] = {}
+    if entry := given.get("sasl.jaas.config"):
+        _, options = jaas_options(entry)
     user = options.get("username") or given.get("sasl.username", "")
     secret = options.get("password") or given.get("sasl.password", "")
     if options.get("tokenauth", "").lower() == "true":

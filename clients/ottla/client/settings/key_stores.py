@@ -198,7 +198,9 @@ def _jks_key(der: bytes, password: str) -> bytes:
     digests, and a digest that checks the password."""
 
     def content(element: bytes) -> bytes:
-        return element[2 + (element[1] - 0x80 if element[1] > 0x80 else 0) :]
+        length_byte = element[1]  # above 0x80, it counts the further bytes of the length
+        further_bytes = length_byte - 0x80 if length_byte > 0x80 else 0
+        return element[2 + further_bytes :]
 
     fields = content(der)
     sealed, secret = content(fields[2 + fields[1] :]), password.encode("utf-16-be")
