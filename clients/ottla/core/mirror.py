@@ -280,10 +280,11 @@ class LinkStatus:
             if one.reason and one.reason not in self.problems:
                 text = f"{one.reason}; {one.remedy}" if one.remedy else one.reason
                 topics.setdefault(text, []).append(one.name)
-        return [*self.problems] + [
-            f"{names[0] if len(names) == 1 else named('topic', names)}: {text}"
-            for text, names in topics.items()
-        ]
+        sentences = [*self.problems]
+        for text, names in topics.items():
+            subject = names[0] if len(names) == 1 else named("topic", names)
+            sentences.append(f"{subject}: {text}")
+        return sentences
 
     @property
     def has_failed(self) -> bool:

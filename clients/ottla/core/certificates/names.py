@@ -58,7 +58,8 @@ def parse_node(text: str) -> NodeNames:
         if not re.fullmatch(r"[0-9]+", node_id):
             raise ValueError(f"'{node_id}' is not a node.id; expected a number, as in 1={rest}")
         return NodeNames(int(node_id), names)
-    number = None if is_address(names[0]) else re.search(r"[0-9]+$", names[0].partition(".")[0])
+    first_label, _, _ = names[0].partition(".")
+    number = None if is_address(names[0]) else re.search(r"[0-9]+$", first_label)
     if number is None:
         raise ValueError(
             f"the name {names[0]} does not end with a node.id; write the id before it, "

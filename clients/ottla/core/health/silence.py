@@ -73,7 +73,12 @@ class Silence:
         """The inverse of `encode`. DecodeError."""
         try:
             value = json.loads(text)
-            ages_ms = value["commit_ms"], value.get("assignment_ms")
-            return cls(int(value["fetch_ms"]), *(None if ms is None else int(ms) for ms in ages_ms))
+            commit_ms = value["commit_ms"]
+            assignment_ms = value.get("assignment_ms")
+            return cls(
+                int(value["fetch_ms"]),
+                None if commit_ms is None else int(commit_ms),
+                None if assignment_ms is None else int(assignment_ms),
+            )
         except (ValueError, LookupError, TypeError) as error:
             raise DecodeError(f"not a report of a consumer's silence: {text[:100]!r}") from error

@@ -102,7 +102,8 @@ def changes_to(
     """The changes that `targets` would make. ConfigError: a partition does not exist."""
     places = {(place.topic, place.index): place for place in partitions}
     if missing := sorted(targets.keys() - places.keys()):
-        raise ConfigError(f"there is no partition {missing[0][0]}-{missing[0][1]}")
+        topic, index = missing[0]
+        raise ConfigError(f"there is no partition {topic}-{index}")
     return [
         Change(*key, places[key].replicas, target, places[key].size_bytes)
         for key, target in sorted(targets.items())

@@ -94,8 +94,13 @@ def parse_time(text: str, *, now_ms: int, zone: tzinfo | None = None) -> Moment:
         if found := re.fullmatch(r"([0-9]{1,18}) ?ms (?:after|since) 1970", text):
             return Moment(int(found[1]))
         if found := re.fullmatch(r"@?(?:([0-9]{13})|([0-9]{10}(?:\.[0-9]{1,9})?))", text):
-            timestamp_ms = int(found[1]) if found[1] else round(float(found[2]) * 1_000)
-            unit = "milliseconds" if found[1] else "seconds"
+            milliseconds, seconds = found[1], found[2]
+            if milliseconds:
+                timestamp_ms = int(milliseconds)
+                unit = "milliseconds"
+            else:
+                timestamp_ms = round(float(seconds) * 1_000)
+                unit = "seconds"
             return Moment(timestamp_ms, f"read as {unit} since 1970: {time_text(timestamp_ms)}")
         if (ago_ms := _ago_ms(text)) is not None:
             timestamp_ms = max(0, now_ms - ago_ms)
@@ -123,11 +128,14 @@ def parse_position(
     if word in ("latest", "end", "newest"):
         return Position("latest")
     found = re.fullmatch(rf"(offset[ =:]?|[-+])?({_NUMBER})", word)
-    if found and (found[1] or len(found[2].replace(",", "")) != 13):
-        number = int(found[2].replace(",", ""))
-        if found[1] in ("-", "+"):
-            return Position("shift", shift=-number if found[1] == "-" else number)
-        return Position("offset", offset=number)
+    if found:
+        prefix = found[1]
+        digits = found[2].replace(",", "")
+        if prefix or len(digits) != 13:
+            number = int(digits)
+            if prefix in ("-", "+"):
+                return Position("shift", shift=-number if prefix == "-" else number)
+            return Position("offset", offset=number)
     if _CURSOR.fullmatch(text):
         return Position("cursor", cursor=_cursor(text, partitions))
     try:

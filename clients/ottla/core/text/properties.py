@@ -24,7 +24,11 @@ def parse_properties(text: str) -> dict[str, str]:
         whole = line
         while (len(whole) - len(whole.rstrip("\\"))) % 2:
             whole = whole[:-1] + next(lines, "")
-        if (match := _LINE.fullmatch(whole)) and _NAME.fullmatch(name := _unescaped(match[1])):
+        match = _LINE.fullmatch(whole)
+        if match is None:
+            continue
+        name = _unescaped(match[1])
+        if _NAME.fullmatch(name):
             found[name] = _unescaped(match[2]).strip()
     return found
 
@@ -46,17 +50,21 @@ def jaas_options(value: str) -> tuple[str, dict[str, str]]:
             "sasl.jaas.config is not one login module with its options; put each value in straight "
             "quotes, and leave no blank after a backslash that continues the line"
         )
-    return entry[1], {
-        name: _unescaped(text[1:-1]) if text[0] in "\"'" else text
-        for name, text in re.findall(_OPTION, entry[2])
-    }
+    module, options_text = entry[1], entry[2]
+    options: dict[str, str] = {}
+    for name, text in re.findall(_OPTION, options_text):
+        is_quoted = text[0] in "\"'"
+        options[name] = _unescaped(text[1:-1]) if is_quoted else text
+    return module, options
 
 
 def _unescaped(text: str) -> str:
-    units = re.sub(
-        r"\\(?:u([0-9a-fA-F]{4})|(.))",
-        lambda found: chr(int(found[1], 16)) if found[1] else _ESCAPES.get(found[2], found[2]),
-        text,
-    )
+    def character(found: re.Match[str]) -> str:
+        hex_digits, escaped = found[1], found[2]
+        if hex_digits:
+            return chr(int(hex_digits, 16))
+        return _ESCAPES.get(escaped, escaped)
+
+    units = re.sub(r"\\(?:u([0-9a-fA-F]{4})|(.))", character, text)
     # Java writes a character above U+FFFF as two escapes.
     return units.encode("utf-16", "surrogatepass").decode("utf-16", "replace")

@@ -65,7 +65,8 @@ def parse_size(text: str) -> int | None:
     if match is None or match[2].lower() == "i":
         return None
     unit = match[2].lower()
-    size = Decimal(match[1]) * (1_024 if unit.endswith("i") else 1_000) ** _POWERS[unit[:1]]
+    base = 1_024 if unit.endswith("i") else 1_000
+    size = Decimal(match[1]) * base ** _POWERS[unit[:1]]
     return int(size) if size == int(size) else None
 
 
@@ -125,11 +126,14 @@ def setting_value(name: str, text: str) -> str:
 def _refuse_amount(name: str, text: str, forms: str) -> None:
     """ConfigError if `text`, which could not be parsed, is a number with a unit or a comma."""
     found = re.fullmatch(r"([0-9][0-9.,]{0,30})\s*([a-zA-Z/]{0,20})", text.strip())
-    if found is None or not (found[2] or "," in found[1]):
+    if found is None:
         return
-    if "," in found[1]:
+    number, unit = found[1], found[2]
+    if not unit and "," not in number:
+        return
+    if "," in number:
         reason = "is ambiguous: a comma may separate decimals or thousands"
-    elif found[2] == "M" and not name.endswith(_SIZE_ENDINGS):
+    elif unit == "M" and not name.endswith(_SIZE_ENDINGS):
         reason = "is ambiguous: M may mean minutes or months"
     else:
         reason = "has an unknown unit, or too many decimals"
