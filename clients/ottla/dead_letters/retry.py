@@ -182,9 +182,9 @@ def retry(
         ranges = reader.ranges(selection.topic, selection.partition)
         if (chosen := selection.offsets) is not None:
             ranges = {
-                key: range(one.start, min(one.stop, max(chosen[key[1]]) + 1))
-                for key, one in ranges.items()
-                if chosen.get(key[1])
+                (topic, index): range(one.start, min(one.stop, max(chosen[index]) + 1))
+                for (topic, index), one in ranges.items()
+                if chosen.get(index)
             }
         group = retry_group(selection.topic)
         producer = None
