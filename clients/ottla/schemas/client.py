@@ -169,7 +169,7 @@ class RegistryClient:
         target += "?" + urlencode(options) if options else ""
         data = None if body is None else json.dumps(body).encode()
         status, content = self._send(method, target, data)
-        if status == 401 and (login := self._authorization is None and self._login()):
+        if status == 401 and self._authorization is None and (login := self._login()):
             self._authorization = login
             status, content = self._send(method, target, data)
         if status == 401:

@@ -432,10 +432,14 @@ def _types(parts: Iterable[Node]) -> set[str]:
     types = set(_TYPES)
     for one in parts:
         if "type" in one:
-            types &= {*one["type"], *(["integer"] if "number" in one["type"] else [])}
-    return (
-        types if (values := _values(parts)) is None else types & {*map(_type_of, values.values())}
-    )
+            allowed = set(one["type"])
+            if "number" in one["type"]:
+                allowed.add("integer")
+            types &= allowed
+    values = _values(parts)
+    if values is None:
+        return types
+    return types & {_type_of(value) for value in values.values()}
 
 
 def _words(types: set[str]) -> str:
@@ -500,7 +504,9 @@ def _numbers(reader: Node, writer: _Parts, types: set[str]) -> _Found:
 
 def _bound(reader: Node, writer: _Parts, key: str) -> _Found:
     sign = 1 if key.startswith("max") else -1
-    given = [one[key] for one in writer if key in one] + [0] * (sign < 0)
+    given = [one[key] for one in writer if key in one]
+    if sign < 0:
+        given.append(0)  # every size has the implicit minimum 0
     if key in reader and not any(sign * one <= sign * reader[key] for one in given):
         yield _stricter(reader, writer, key)
 
@@ -516,7 +522,12 @@ def _stricter(reader: Node, writer: _Parts, key: str) -> Incompatibility:
         return Incompatibility(
             "", reason, f'remove "{key}"', f"{code}_ADDED", f"keep {shown(reader[key])}"
         )
-    change = "DECREASED" if "MAX" in code else "INCREASED" if "MIN" in code else "CHANGED"
+    if "MAX" in code:
+        change = "DECREASED"
+    elif "MIN" in code:
+        change = "INCREASED"
+    else:
+        change = "CHANGED"
     return Incompatibility(
         "",
         f"{shown(reader[key])} of the reader's schema rejects values "

@@ -273,7 +273,9 @@ def _later_draft(document: Any) -> int | None:
 
 
 def _id_of(document: Any, draft: int) -> str:
-    found = document.get("id" if draft == 4 else "$id") if isinstance(document, dict) else None
+    if not isinstance(document, dict):
+        return ""
+    found = document.get("id" if draft == 4 else "$id")
     return found.partition("#")[0] if isinstance(found, str) else ""
 
 

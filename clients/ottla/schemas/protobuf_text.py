@@ -262,7 +262,9 @@ def _quoted(value: str | bytes) -> str:
 
 
 def _range(first: int, last: int, top: int) -> str:
-    return str(first) if first == last else f"{first} to {'max' if last >= top else last}"
+    if first == last:
+        return str(first)
+    return f"{first} to max" if last >= top else f"{first} to {last}"
 
 
 def _brackets(options: list[str]) -> str:
