@@ -160,11 +160,14 @@ def wait_statuses(
 ) -> dict[int, Status]:
     """Return the first statuses without a fault. OttlaError with the fault after `seconds_max`."""
     deadline = time.monotonic() + seconds_max
-    while (fault := find_fault(statuses := read_statuses(control))) is not None:
+    while True:
+        statuses = read_statuses(control)
+        fault = find_fault(statuses)
+        if fault is None:
+            return statuses
         if time.monotonic() > deadline:
             raise OttlaError(fault)
         time.sleep(_POLL_SECONDS)
-    return statuses
 
 
 def clear(
