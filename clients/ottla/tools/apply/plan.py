@@ -83,8 +83,14 @@ class ChangeQuotas:
     after: Mapping[str, float]
 
     def __str__(self) -> str:
-        old, new = ({key: f"{one[key]:.15g}" for key in one} for one in (self.before, self.after))
-        sign = "-" if not new else "~" if old else "+"
+        old = {key: f"{limit:.15g}" for key, limit in self.before.items()}
+        new = {key: f"{limit:.15g}" for key, limit in self.after.items()}
+        if not new:
+            sign = "-"
+        elif old:
+            sign = "~"
+        else:
+            sign = "+"
         return f"{sign} quota of {QuotaEntity(dict(self.entity))}: {_differences(old, new)}"
 
 

@@ -27,9 +27,12 @@ def parse_right(line: str) -> list[Acl]:
         if word == "--prefix":
             prefix = True
         elif word.partition("=")[0] == "--host":
-            hosts.append(word.partition("=")[2] or next(remaining, ""))
-            if fault := host_fault(hosts[-1]) if hosts[-1] else "--host needs an address":
+            host = word.partition("=")[2] or next(remaining, "")
+            if not host:
+                raise ValueError("--host needs an address")
+            if fault := host_fault(host):
                 raise ValueError(fault)
+            hosts.append(host)
         elif word.startswith("--"):
             raise ValueError(f"unknown option '{word}'; there are --prefix and --host")
         else:

@@ -155,10 +155,15 @@ class ClusterFolder:
     def has(self, chosen: Settings, environment: Path | None) -> bool:
         """Whether the folder has these arguments of `create`."""
         files = {} if environment is None else _environment_files(environment)
-        return chosen.items() <= self._read_settings()[0].items() and all(
-            (self.path / name).is_file() and (self.path / name).read_bytes() == data
-            for name, data in files.items()
-        )
+        common, _ = self._read_settings()
+        has_settings = chosen.items() <= common.items()
+        if not has_settings:
+            return False
+        for name, data in files.items():
+            file = self.path / name
+            if not file.is_file() or file.read_bytes() != data:
+                return False
+        return True
 
     def write(self, plan: Plan, *, revoked: Machine | None = None) -> None:
         """Store a plan, and write all that follows from it."""

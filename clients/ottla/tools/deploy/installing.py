@@ -303,9 +303,10 @@ def _wait_until_ok_to_stop(
     running = folder.settings
     with contextlib.suppress(OSError, ValueError):
         running |= parse_toml((CONFIG_FOLDER / NODE_SETTINGS).read_text("utf-8"))
+    installed_brokers = installed.brokers if installed else 1
     further = [
         number
-        for number in range(1, max(folder.manifest.brokers, installed.brokers if installed else 1))
+        for number in range(1, max(folder.manifest.brokers, installed_brokers))
         if service.accepts_connections(service.health_address(running, number))
     ]
     if reasons := service.wait_for("ok-to-stop", running, seconds, report, [0, *further]):
