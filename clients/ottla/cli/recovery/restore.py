@@ -26,6 +26,7 @@ from ottla.core.backoff import Backoff
 from ottla.core.backup import RestorePlan, RestoreRequest
 from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
 from ottla.core.health.problems import named
+from ottla.core.identifiers import uuid_text
 from ottla.core.text.units import bytes_text
 from ottla.tools.local.archive import URL_SETTING, create_archive
 
@@ -200,6 +201,8 @@ def restore(
     with common.admin(cluster) as admin:
         with spinner("Reading the restore point", quiet=json_output):
             plan = _begin(admin, request)
+        if topic is not None and point is None and at is None:
+            _warn_of_newer_copy(admin, topic, plan)
         if not executed:
             _print_dry_run(plan, json_output)
             return
@@ -311,6 +314,10 @@ def _convert(
 def _begin(admin: Admin, request: RestoreRequest) -> RestorePlan:
     try:
         return admin.restore(request)
+    except KeyboardInterrupt:
+        if not request.is_dry_run:
+            note("If the restore has begun, the cluster continues it; see 'ottla backup status'.")
+        raise
     except ProtocolError as error:
         is_whole = request.topic is None
         if is_whole and error.code is ErrorCode.RESOURCE_NOT_FOUND and admin.list_topics():
@@ -320,6 +327,23 @@ def _begin(admin: Admin, request: RestoreRequest) -> RestorePlan:
                 f"folder for --data. Also, {error.message}"
             ) from None
         raise
+
+
+def _warn_of_newer_copy(admin: Admin, name: str, plan: RestorePlan) -> None:
+    """A topic that can be undeleted also has the records that followed its last restore point."""
+    try:
+        deleted = admin.list_deleted_topics()
+    except OttlaError:
+        return  # a restore does not need the right to list them
+    for topic in deleted:
+        if topic.name == name and topic.deleted_timestamp_ms > plan.timestamp_ms:
+            undelete = next_steps.command(
+                "topic", "undelete", name, f"--id={uuid_text(topic.topic_id)}", "--as", "NAME"
+            )
+            note(
+                f"warning: {name} was deleted after this restore point, so its last records may be "
+                f"missing. The cluster still keeps all of them for a while: {undelete}"
+            )
 
 
 def _wait(admin: Admin, plan: RestorePlan) -> set[str]:
@@ -389,4 +413,6 @@ def _print_next(plan: RestorePlan, bootstrap: str, data: Path | None) -> None:
     names = [topic.name for topic in plan.topics if not topic.name.startswith("__")]
     if names:
         say(f"  {next_steps.command('consume', names[0], '--from-beginning')}  # check the records")
-    say(f"  {next_steps.command('backup', 'release')}  # let retention apply again")
+    # Without a name, the command would also release topics that nobody has checked yet.
+    released = [plan.topics[0].name] if len(plan.topics) == 1 else []
+    say(f"  {next_steps.command('backup', 'release', *released)}  # let retention apply again")

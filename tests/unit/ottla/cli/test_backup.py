@@ -15,8 +15,10 @@ from broker.api.security.session import Session
 from controller.metadata.rules import RULES_FEATURE
 from controller.metadata.state import FeatureChanged
 from ottla.cli.recovery import restore
+from ottla.client import Admin
 from ottla.core.backup import TopicProgress
 from ottla.core.clock import ManualClock
+from ottla.core.extensions.deleted_topics import UndeletableTopic
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.incremental_alter_configs_response import (
     AlterConfigsResourceResponse,
@@ -167,7 +169,31 @@ def test_a_restore_waits_until_every_broker_reports_it_as_finished(
     assert "Topic orders waits: no space" in done.errors
     assert "100%  3.0 kB of 3.0 kB  1 of 1 topic restored" in done.errors
     assert "A note." in done.lines
-    assert "ottla backup release" in done.lines[-1]
+    assert "ottla backup release orders " in done.lines[-1]
+
+
+def test_a_restore_names_a_newer_copy_that_can_be_undeleted(ottla, archive, monkeypatch):
+    def warning(name, deleted_ms, *options):
+        kept = UndeletableTopic(name, bytes(16), 1, deleted_ms, deleted_ms + 86_400_000)
+        monkeypatch.setattr(Admin, "list_deleted_topics", lambda _: [kept])
+        done = ottla("restore", "--topic", "orders", "--dry-run", *options)
+        assert done.code == 0
+        return done.errors
+
+    assert f"topic undelete orders --id={'A' * 22} --as NAME" in warning("orders", START_MS + 1)
+    assert "undelete" not in warning("orders", START_MS - 1)
+    assert "undelete" not in warning("invoices", START_MS + 1)
+    assert "undelete" not in warning("orders", START_MS + 1, "--point", "earlier")
+
+
+def test_ctrl_c_before_the_response_reports_that_the_restore_may_continue(ottla, monkeypatch):
+    def interrupt(*_):
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr(Admin, "restore", interrupt)
+    done = ottla("restore", "--topic", "orders")
+    assert done.code == 130
+    assert "the cluster continues it" in done.errors
 
 
 def test_a_dry_run_shows_the_plan(ottla: CommandLine, archive: FakeArchive) -> None:
