@@ -54,9 +54,6 @@ def test_the_page_leads_to_a_cluster_that_grows_and_survives_a_dead_machine(tmp_
             (topic,) = json.loads(admin.run(f"{OTTLA} topic describe orders --json"))
             return any(node_id in one["isr"] for one in topic["partitions"])
 
-        follow("Add a machine", hosts)
-        wait_until(lambda: is_in_sync(4), seconds_max=2 * SECONDS_MAX, pause_seconds=5)
-
         hosts["kafka-3"].power_off()
         wait_for_writes(admin)
         assert re.fullmatch(r". All is well.*\n", follow("Replace a dead machine", hosts)[-1])
@@ -68,6 +65,9 @@ def test_the_page_leads_to_a_cluster_that_grows_and_survives_a_dead_machine(tmp_
         assert "kafka-3" not in quorum
         wait_for_writes(admin)
         hosts["kafka-3"].power_off()
+
+        follow("Add a machine", hosts)
+        wait_until(lambda: is_in_sync(4), seconds_max=2 * SECONDS_MAX, pause_seconds=5)
 
         assert "still responds" in admin.run("ottla deploy remove kafka-4", code=1)
         follow("Remove a machine", hosts)
