@@ -123,7 +123,7 @@ class Partition(Replica):
             )
         except ProtocolError as error:
             self.note_failure(error)
-            self.check_refusal(error)
+            self.check_refusal(batch, error)
             raise
         if result.duplicate:
             self.check_duplicate(batch, result.base_offset)

@@ -37,7 +37,7 @@ from ottla.core.clock import Clock
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 from ottla.core.slicing import no_pauses
-from ottla.record.batch import patch_offset_and_epoch
+from ottla.record.batch import patch_offset_and_epoch, read_header
 from storage.directories.directory import StopState
 from storage.manifest.standing import Standing
 
@@ -607,16 +607,22 @@ class Replica:
             self._damage_changed()
             raise ProtocolError(ErrorCode.KAFKA_STORAGE_ERROR, "the stored batch is being repaired")
 
-    def check_refusal(self, error: ProtocolError) -> None:
+    def check_refusal(self, batch: memoryview, error: ProtocolError) -> None:
         """Replace OUT_OF_ORDER_SEQUENCE_NUMBER with a retriable error while the log's producers
-        were derived without damaged batches that are not committed.
+        were derived without damaged batches.
 
-        The refused batch may be a retry of one of them. Its producer must go on retrying until the
-        repair shows that, or until the leader resigns.
+        `batch` may be a retry of one of them, even of a committed one whose response was lost. Its
+        producer must go on retrying until the repair shows that, or until the leader resigns. A gap
+        in the sequences waits only for uncommitted damage, because other damage can last for days.
         """
-        if error.code is ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER and any(
-            one.end_offset > self.high_watermark for one in self.usable_log.damage.unreplayed
-        ):
+        if error.code is not ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER:
+            return
+        log = self.usable_log
+        unreplayed = log.damage.unreplayed
+        if not unreplayed:
+            return
+        is_uncommitted = any(one.end_offset > self.high_watermark for one in unreplayed)
+        if is_uncommitted or log.producers.is_retry(read_header(batch)):
             message = "the producer's earlier batches may be among those that are being repaired"
             raise ProtocolError(ErrorCode.KAFKA_STORAGE_ERROR, message) from error
 

@@ -183,6 +183,14 @@ class ProducerState:
                 return batch
         raise _out_of_order(header, f"sequence {producer.last_sequence} was the last")
 
+    def is_retry(self, header: BatchHeader) -> bool:
+        """Whether the producer has already appended this batch's first sequence, or a later one."""
+        producer = self._producers.get(header.producer_id)
+        if producer is None or producer.producer_epoch != header.producer_epoch:
+            return False
+        behind = (producer.last_sequence - header.base_sequence) & _SEQUENCE_MAX  # sequences wrap
+        return bool(producer.kept) and behind <= _SEQUENCE_MAX // 2
+
     def check_marker(
         self, producer_id: int, producer_epoch: int, coordinator_epoch: int, *, is_bumped: bool
     ) -> None:

@@ -1,5 +1,6 @@
 """Damage that was never committed ends with a failover, wherever it is in the leader's log."""
 
+import contextlib
 import errno
 from dataclasses import replace
 from pathlib import Path
@@ -244,13 +245,16 @@ async def test_a_producer_that_waits_at_a_placeholder_is_not_acknowledged(tmp_pa
 
 
 @pytest.mark.parametrize(
-    ("unreplayed", "code"),
-    [(2, ErrorCode.KAFKA_STORAGE_ERROR), (1, ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER)],
-    ids=["uncommitted", "committed"],
+    ("unreplayed", "sequence", "code"),
+    [
+        pytest.param(2, 0, ErrorCode.KAFKA_STORAGE_ERROR, id="uncommitted"),
+        pytest.param(1, 0, ErrorCode.KAFKA_STORAGE_ERROR, id="committed without a response"),
+        pytest.param(1, 9, ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, id="a gap is no retry"),
+    ],
 )
 @in_loop
 async def test_the_retry_of_a_batch_that_recovery_could_not_read_is_not_fatal(
-    tmp_path, unreplayed, code
+    tmp_path, unreplayed, sequence, code
 ):
     async with brokers_of(tmp_path, (1, 2), batches=1) as brokers:
         leader = brokers.partition(1)
@@ -259,5 +263,20 @@ async def test_the_retry_of_a_batch_that_recovery_could_not_read_is_not_fatal(
         send(leader, 1)
         brokers.log(1).damage.unreplayed.append(Unreplayed(unreplayed, unreplayed + 1, None))
         with pytest.raises(ProtocolError) as refusal:
-            send(leader, 0)
+            send(leader, sequence)
         assert refusal.value.code is code
+
+
+@pytest.mark.xfail(strict=True, raises=AssertionError, reason="it looks like the next batch")
+@in_loop
+async def test_the_retry_of_a_last_batch_that_recovery_could_not_read_is_not_appended(tmp_path):
+    async with brokers_of(tmp_path, (1, 2), batches=1) as brokers:
+        leader = brokers.partition(1)
+        send(leader, 0)
+        await produce(leader, b"stands for sequence 1")
+        end_offset = leader.log_end_offset
+        brokers.log(1).damage.unreplayed.append(Unreplayed(end_offset - 1, end_offset, None))
+        with contextlib.suppress(ProtocolError):
+            send(leader, 1)
+        appended = leader.log_end_offset - end_offset
+    assert appended == 0
