@@ -113,6 +113,8 @@ class Partition(Replica):
         NOT_ENOUGH_REPLICAS for acks=all, or the errors of `Log.append_as_leader`.
         """
         log = self._appendable_log(acks, expected_leader_epoch)
+        if log.damage.unreplayed and not internal:
+            self.check_unreplayed(batch)
         try:
             result = log.append_as_leader(
                 batch,
@@ -123,7 +125,6 @@ class Partition(Replica):
             )
         except ProtocolError as error:
             self.note_failure(error)
-            self.check_refusal(batch, error)
             raise
         if result.duplicate:
             self.check_duplicate(batch, result.base_offset)

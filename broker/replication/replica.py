@@ -34,7 +34,7 @@ from broker.replication.state.progress import BrokerView, PartitionView
 from broker.replication.throttle import NOT_THROTTLED
 from broker.replication.traffic import TopicTraffic
 from ottla.core.clock import Clock
-from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 from ottla.core.slicing import no_pauses
 from ottla.record.batch import patch_offset_and_epoch, read_header
@@ -607,24 +607,34 @@ class Replica:
             self._damage_changed()
             raise ProtocolError(ErrorCode.KAFKA_STORAGE_ERROR, "the stored batch is being repaired")
 
-    def check_refusal(self, batch: memoryview, error: ProtocolError) -> None:
-        """Replace OUT_OF_ORDER_SEQUENCE_NUMBER with a retriable error while the log's producers
-        were derived without damaged batches.
+    def check_unreplayed(self, batch: memoryview) -> None:
+        """Raise KAFKA_STORAGE_ERROR if `batch` may be a retry of a damaged batch that the log's
+        producers were derived without. Even a committed batch is retried if its response was lost.
 
-        `batch` may be a retry of one of them, even of a committed one whose response was lost. Its
-        producer must go on retrying until the repair shows that, or until the leader resigns. A gap
-        in the sequences waits only for uncommitted damage, because other damage can last for days.
+        The sequence check would misjudge such a retry. Before a later batch of its producer, it
+        seems out of order, which is fatal for librdkafka. Otherwise it seems new, and the repair
+        would make it a duplicate. It may really be new, so that case waits only for a limited time,
+        and only if another replica may have a copy.
         """
-        if error.code is not ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER:
-            return
         log = self.usable_log
-        unreplayed = log.damage.unreplayed
-        if not unreplayed:
+        try:
+            header = read_header(batch)
+        except DecodeError:
+            return  # the append rejects it
+        if header.producer_id < 0 or header.base_sequence < 0:
             return
-        is_uncommitted = any(one.end_offset > self.high_watermark for one in unreplayed)
-        if is_uncommitted or log.producers.is_retry(read_header(batch)):
+        producer = log.producers.get(header.producer_id)
+        last_offset = None if producer is None else producer.last_offset
+        damage_end = max(one.end_offset for one in log.damage.unreplayed)
+        if producer is not None and producer.has_passed(header):
+            must_wait = all(one.first_sequence != header.base_sequence for one in producer.batches)
+        elif last_offset is None or last_offset < damage_end:
+            must_wait = len(self.replicas) > 1 and log.damage.delay_producer()
+        else:
+            must_wait = False
+        if must_wait:
             message = "the producer's earlier batches may be among those that are being repaired"
-            raise ProtocolError(ErrorCode.KAFKA_STORAGE_ERROR, message) from error
+            raise ProtocolError(ErrorCode.KAFKA_STORAGE_ERROR, message)
 
     # ---- failures and effects
 

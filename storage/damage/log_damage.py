@@ -49,6 +49,8 @@ _Job: TypeAlias = Callable[[], _Work]
 
 WAIT_MS: Final = 5_000
 """For so long after damage was found, readers wait for its repair. Later they fail at once."""
+PRODUCER_WAIT_MS: Final = 15_000
+"""For so long, a batch that may be a retry waits. It exceeds the pause between repair attempts."""
 SUSPICIONS_MAX: Final = 64
 """Further ones are dropped. The next read raises them again."""
 REMEMBERED_MAX: Final = 64
@@ -148,6 +150,7 @@ class LogDamage:
         self._do = work
         self._recorded = manifest.damaged_offsets, manifest.replay_offset
         self._found_ms = 0
+        self._producers_wait_until_ms: int | None = None
         self._waiters: Waiters = {}
         self._jobs: dict[Hashable, _Job] = {}
         self._task: asyncio.Task[None] | None = None
@@ -192,6 +195,17 @@ class LogDamage:
     def wait_ms(self) -> int:
         """How much longer readers wait for a repair."""
         return max(0, WAIT_MS - self.age_ms) if self.ranges else 0
+
+    def delay_producer(self) -> bool:
+        """Whether a producer still has to wait for the repair of the unreplayed ranges.
+
+        The first call starts the time for all producers. Before that, the replicas that have a
+        copy may have been down.
+        """
+        now_ms = self.clock.now_ms()
+        if self._producers_wait_until_ms is None:
+            self._producers_wait_until_ms = now_ms + PRODUCER_WAIT_MS
+        return now_ms < self._producers_wait_until_ms
 
     @property
     def is_busy(self) -> bool:
@@ -286,6 +300,7 @@ class LogDamage:
                 "%s: offsets %d to %d are damaged: %s", self._name, first, last, new.reason
             )
             self._found_ms = self.clock.now_ms()
+            self._producers_wait_until_ms = None
             log.directory.damage_count += is_local and new.base_offset not in self._recorded[0]
         self.ranges = ranges
         is_due = self._is_replay_due

@@ -108,6 +108,13 @@ class Producer:
         _, delta, offset, _ = self.kept[-1]
         return offset + delta
 
+    def has_passed(self, header: BatchHeader) -> bool:
+        """Whether the producer has already appended this batch's first sequence, or a later one."""
+        if not self.kept or header.producer_epoch != self.producer_epoch:
+            return False
+        behind = (self.last_sequence - header.base_sequence) & _SEQUENCE_MAX  # sequences wrap
+        return behind <= _SEQUENCE_MAX // 2
+
 
 class ProducerState:
     """The producers of one log. `check` only decides; `update` and `end_transaction` mutate."""
@@ -182,14 +189,6 @@ class ProducerState:
             if batch.first_sequence == first and batch.last_sequence == last_sequence:
                 return batch
         raise _out_of_order(header, f"sequence {producer.last_sequence} was the last")
-
-    def is_retry(self, header: BatchHeader) -> bool:
-        """Whether the producer has already appended this batch's first sequence, or a later one."""
-        producer = self._producers.get(header.producer_id)
-        if producer is None or producer.producer_epoch != header.producer_epoch:
-            return False
-        behind = (producer.last_sequence - header.base_sequence) & _SEQUENCE_MAX  # sequences wrap
-        return bool(producer.kept) and behind <= _SEQUENCE_MAX // 2
 
     def check_marker(
         self, producer_id: int, producer_epoch: int, coordinator_epoch: int, *, is_bumped: bool

@@ -10,6 +10,7 @@ import pytest
 from broker.control.requests import ReplicaState
 from broker.replication.leader import subscription, uncommitted_damage
 from broker.replication.leader.uncommitted_damage import Action, decide_at_damage
+from ottla.core.clock import ManualClock
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.record.build import build_batch
 from storage.damage import log_damage
@@ -267,16 +268,50 @@ async def test_the_retry_of_a_batch_that_recovery_could_not_read_is_not_fatal(
         assert refusal.value.code is code
 
 
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="it looks like the next batch")
+async def append_unreplayed(leader):
+    """Append a batch that the log's producers lack, as after a start that could not read it."""
+    await produce(leader, b"stands for the next sequence")
+    end_offset = leader.log_end_offset
+    leader.usable_log.damage.unreplayed.append(Unreplayed(end_offset - 1, end_offset, None))
+
+
+@pytest.mark.parametrize("sequence", [0, 1], ids=["unknown producer", "known producer"])
 @in_loop
-async def test_the_retry_of_a_last_batch_that_recovery_could_not_read_is_not_appended(tmp_path):
+async def test_a_batch_that_may_be_the_unread_one_waits_for_a_limited_time(tmp_path, sequence):
     async with brokers_of(tmp_path, (1, 2), batches=1) as brokers:
         leader = brokers.partition(1)
-        send(leader, 0)
-        await produce(leader, b"stands for sequence 1")
+        for earlier in range(sequence):
+            send(leader, earlier)
+        await append_unreplayed(leader)
+        clock = brokers.log(1).damage.clock = ManualClock()
+        clock.advance(NEVER_MS)  # the other replica may have been down for long
+
+        for wait_ms in (log_damage.PRODUCER_WAIT_MS - 1, 1):
+            with pytest.raises(ProtocolError, match="being repaired"):
+                send(leader, sequence)
+            assert all(send(leader, earlier).duplicate for earlier in range(sequence))
+            await produce(leader, b"without idempotence")
+            clock.advance(wait_ms)
+        assert not send(leader, sequence).duplicate
+
+
+@in_loop
+async def test_no_producer_waits_for_the_only_replica(tmp_path):
+    async with brokers_of(tmp_path, (1,), batches=1) as brokers:
+        leader = brokers.partition(1)
+        await append_unreplayed(leader)
+        assert not send(leader, 0).duplicate
+
+
+@pytest.mark.xfail(strict=True, raises=AssertionError, reason="it looks like a new batch")
+@in_loop
+async def test_a_retry_is_not_appended_again_if_the_repair_is_late(tmp_path, monkeypatch):
+    monkeypatch.setattr(log_damage, "PRODUCER_WAIT_MS", 0)
+    async with brokers_of(tmp_path, (1, 2), batches=1) as brokers:
+        leader = brokers.partition(1)
+        await append_unreplayed(leader)
         end_offset = leader.log_end_offset
-        brokers.log(1).damage.unreplayed.append(Unreplayed(end_offset - 1, end_offset, None))
         with contextlib.suppress(ProtocolError):
-            send(leader, 1)
+            send(leader, 0)
         appended = leader.log_end_offset - end_offset
     assert appended == 0
