@@ -78,7 +78,7 @@ class Source:
         self._timeout_ms = timeout_ms
         self._thread = ThreadPoolExecutor(1, "mirror-source")
         self._sockets = Sockets(link.name)
-        self._cluster: Cluster | None = None
+        self._cluster: _SourceCluster | None = None
 
     @property
     def response_bytes(self) -> int:
@@ -155,6 +155,7 @@ class Source:
         try:
             if self._cluster is None:
                 self._cluster = _SourceCluster(self._link, self._options())
+            self._cluster.close_ended_connections()
             return function(self._cluster)
         except SourceError:
             raise
@@ -243,6 +244,20 @@ class _SourceCluster(Cluster):
         if not self._has_threads:
             self._find_addresses([node_id])
         return super().connection(node_id)
+
+    def close_ended_connections(self) -> None:
+        """Close the connections that the source has closed since the last call, as in a restart.
+
+        The next round would otherwise fail, and report a difference although the source is back.
+        No request is in flight between calls, so a readable connection has ended.
+        """
+        known = [self._control, *self._connections.values()]
+        idle = [one for one in known if one is not None and not one.closed]
+        if not idle:
+            return
+        with contextlib.suppress(OSError):  # without a descriptor for the check, try them
+            for connection in self.wait_responses(idle, 0):
+                connection.close()
 
     def for_brokers(self, node_ids: Iterable[int], function: Callable[[int], T]) -> list[T]:
         """Each broker has a thread, so neither round trips nor time-outs add up."""

@@ -47,6 +47,7 @@ KAFKA_2_1 = {
 class Kafka(FakeKafka):
     versions = None
     hangs = False
+    accepted = ()
 
     @property
     def link(self) -> MirrorLink:
@@ -62,6 +63,7 @@ class Kafka(FakeKafka):
     def accept(self, host, port, timeout_ms):
         fake = self.connect(host, port, timeout_ms)
         near, far = socket.socketpair()
+        self.accepted += (far,)
 
         def serve() -> None:
             with far, contextlib.suppress(OSError):
@@ -237,3 +239,20 @@ async def test_only_silence_ends_a_response_on_a_slow_network(kafka, source, mon
     kafka.hangs = True
     with pytest.raises(SourceError):
         await source.request(None, *request, MetadataResponse, timeout_ms=20)
+
+
+@pytest.mark.parametrize("broker_id", [None, 2])
+@in_loop
+async def test_a_connection_that_ends_between_calls_fails_no_call(kafka, source, broker_id):
+    async def cluster_id():
+        request = MetadataRequest([], allow_auto_topic_creation=False)
+        response = await source.request(broker_id, ApiKey.METADATA, request, MetadataResponse)
+        return response.cluster_id
+
+    await cluster_id()
+    opened = kafka.accepted
+    await cluster_id()
+    assert kafka.accepted == opened
+    for far in opened:
+        far.shutdown(socket.SHUT_RDWR)
+    assert await cluster_id() == "fake"
