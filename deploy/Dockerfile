@@ -29,7 +29,7 @@ COPY . .
 RUN python -m pip --python /opt/ottla/bin/python install -q --no-deps ./clients . \
  && cd /opt/ottla/lib/python*/site-packages \
  && find . -type f -regex '.*\.\(pyi\|pyx\|pxd\|pxi\|c\|cpp\|hpp\|h\)' -delete \
- && rm -rf pydantic/v1/__pycache__ authlib/integrations/*/__pycache__
+ && find pydantic/v1 authlib/integrations authlib/jose authlib/oauth1 cffi pycparser -name '*.pyc' -delete
 
 FROM ${PYTHON_IMAGE}
 LABEL org.opencontainers.image.title="Ottla" \
