@@ -364,11 +364,9 @@ def _wait(admin: Admin, plan: RestorePlan) -> set[str]:
             waiting = sum(not topic.is_finished for topic in topics)
             done_bytes = sum(topic.downloaded_bytes for topic in topics)
             total_bytes = sum(topic.total_bytes for topic in topics)
-            if waiting or total_bytes:
-                line(
-                    (f"{bytes_bar(done_bytes, total_bytes)}  " if total_bytes else "")
-                    + f"{len(topics) - waiting} of {counted(len(names), 'topic')} restored"
-                )
+            if topics:
+                bar = f"{bytes_bar(done_bytes, total_bytes)}  " if total_bytes else ""
+                line(f"{bar}{len(topics) - waiting} of {counted(len(names), 'topic')} restored")
             if not waiting:
                 return names - {topic.name for topic in topics}
             time.sleep(backoff.next_seconds())

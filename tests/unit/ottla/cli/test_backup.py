@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -170,6 +171,13 @@ def test_a_restore_waits_until_every_broker_reports_it_as_finished(
     assert "100%  3.0 kB of 3.0 kB  1 of 1 topic restored" in done.errors
     assert "A note." in done.lines
     assert "ottla backup release orders " in done.lines[-1]
+
+
+def test_the_progress_of_a_restore_without_a_download_reaches_its_end(ottla, archive):
+    waiting = replace(report(0), total_bytes=0)
+    archive.reports = [waiting] * 3 + [replace(waiting, is_finished=True)] * 3
+    done = ottla("restore", "--topic", "orders")
+    assert done.errors.splitlines()[-2:] == ["0 of 1 topic restored", "1 of 1 topic restored"]
 
 
 def test_a_restore_names_a_newer_copy_that_can_be_undeleted(ottla, archive, monkeypatch):
