@@ -284,6 +284,6 @@ def _undeleted(command: pb.UndeleteTopic, partitions: Sequence[PartitionMetadata
         name=command.name,
         topic_id=command.topic_id,
         partition_count=len(partitions),
-        replication_factor=len(partitions[0].replicas),
+        replication_factor=len(partitions[0].target_replicas),
     )
     return pb.Result(topics=[topic])

@@ -71,7 +71,7 @@ def create_topics(state: ClusterState, command: pb.CreateTopics) -> Decision:
         known = state.topics.get(wanted.topic_id)
         if known is not None and known.name == wanted.name and not command.validate_only:
             response.partition_count = len(known.partitions)
-            response.replication_factor = len(known.partitions[0].replicas)
+            response.replication_factor = known.replication_factor
             continue
         try:
             names.check_new(wanted.name)
@@ -362,7 +362,7 @@ def _grown(
     state: ClusterState, topic: TopicMetadata, wanted: pb.NewPartitions, seed: int
 ) -> list[tuple[int, ...]]:
     before = len(topic.partitions)
-    factor = len(topic.partitions[0].target_replicas)
+    factor = topic.replication_factor
     if not wanted.assigned:
         return _placed(state, topic.partitions, wanted.count - before, factor, seed)
     if len(wanted.assignments) != wanted.count - before:

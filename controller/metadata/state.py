@@ -267,6 +267,11 @@ class TopicMetadata:
         untrack(self)
         untrack(self.partitions)
 
+    @property
+    def replication_factor(self) -> int:
+        """The replicas of partition 0, without those that a move is removing."""
+        return len(self.partitions[0].target_replicas)
+
 
 @dataclass(frozen=True, slots=True)
 class ClusterCreated:

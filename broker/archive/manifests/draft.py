@@ -112,7 +112,7 @@ class Draft:
             topic_id=topic.topic_id,
             name=topic.name,
             settings=state.configs.get((TOPIC, topic.name), {}),
-            replication_factor=len(topic.partitions[0].target_replicas),
+            replication_factor=topic.replication_factor,
             # The first tiered manifest must have the start of each leader.
             is_tiered=config.is_tiered and (before.is_tiered or None not in positions),
             is_backed_up=selection.is_backed_up(state, topic, config),

@@ -556,8 +556,7 @@ def _plan_of(
     topics = []
     for name, topic in sources.items():
         if name not in planned and (restore := _restore_of(state, name)) is not None:
-            replicas = state.topics[restore.topic_id].partitions[0].replicas
-            planned[name] = len(replicas), restore.is_download
+            planned[name] = state.topics[restore.topic_id].replication_factor, restore.is_download
         replication_factor, is_download = planned[name]
         topics.append(
             PlannedTopic(

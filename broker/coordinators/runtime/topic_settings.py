@@ -140,5 +140,6 @@ class TopicSettings:
             return {}
         min_isr = self._share_min_isr if name == SHARE_STATE_TOPIC else self._min_isr
         own = state.configs.get((TOPIC, name), {})
-        wanted = settings_of(name, len(topic.partitions[0].replicas), min_isr)
+        # A setting stays, so it must not depend on a move, which may still be cancelled.
+        wanted = settings_of(name, len(topic.partitions[0].original_replicas), min_isr)
         return {key: value for key, value in wanted.items() if key not in own}

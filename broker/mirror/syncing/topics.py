@@ -383,7 +383,7 @@ class TopicSync:
         else:
             if (local := state.topics.get(copy.topic_id)) is None or is_recreated(copy, topic):
                 return
-            factor = len(local.partitions[0].replicas)
+            factor = local.replication_factor
             configs = present = {key: value for key, value in own.items() if is_followed(key)}
             if not isinstance(settings, str):
                 configs = followed_settings(name, settings, defaults, notes)

@@ -105,6 +105,14 @@ def test_what_is_so_already_changes_nothing() -> None:
     assert cluster.partition() is begun
 
 
+def test_a_repeated_creation_does_not_count_the_replicas_of_a_move():
+    cluster = cluster_of(4, 1, 2, 3)
+    reassign(cluster, 1, 2, 4)
+    again = pb.NewTopic(name="t", topic_id=cluster.partition().topic_id)
+    (created,) = cluster.do(create_topics=pb.CreateTopics(topics=[again])).topics
+    assert (created.error_code, created.replication_factor) == (0, 3)
+
+
 def test_it_goes_on_when_the_leader_and_an_adding_replica_die() -> None:
     cluster = cluster_of(6, 1, 2, 3)
     reassign(cluster, 4, 5, 6)

@@ -114,6 +114,26 @@ def test_with_two_replicas_the_clusters_minimum_holds(
     assert settings.get("min.insync.replicas") == expected
 
 
+@pytest.mark.parametrize(("target", "min_isr_after"), [([1, 3], 1), ([1, 2, 3], 2)])
+@in_loop
+async def test_a_replica_that_is_being_added_does_not_raise_the_minimum(target, min_isr_after):
+    cluster = OldCluster()
+    cluster.topic(TRANSACTIONS, [1, 2], configs=settings_of(TRANSACTIONS, 2))
+    move = pb.Reassignment(
+        partition=pb.PartitionName(topic=TRANSACTIONS, index=0),
+        target=pb.ReplicaAssignment(replicas=target),
+    )
+    command = pb.ReassignPartitions(partitions=[move], replication_factor_may_change=True)
+    cluster.do(reassign_partitions=command)
+    assert cluster.partition(TRANSACTIONS).adding_replicas == (3,)
+    settings = TopicSettings(1, cluster, cluster)
+    await settings.complete(TRANSACTIONS)
+    assert cluster.state.min_insync_replicas(TRANSACTIONS) == 1
+    cluster.set_isr(1, 2, 3, name=TRANSACTIONS)
+    await settings.complete(TRANSACTIONS)
+    assert cluster.state.min_insync_replicas(TRANSACTIONS) == min_isr_after
+
+
 @pytest.mark.parametrize("name", [OFFSETS, TRANSACTIONS])
 def test_the_controller_accepts_the_settings(name: str) -> None:
     assert topic_configs_fault(settings_of(name, 3)) is None
