@@ -42,11 +42,6 @@ def use_server_with_commands():
     ]
 
 
-def _free_port():
-    with _ports_lock:
-        return free_ports(1)[0]
-
-
 @dataclass
 class Node:
     """A node keeps its folder and its ports through restarts."""
@@ -58,9 +53,10 @@ class Node:
     _ports: dict = field(default_factory=dict)
 
     def port(self, name):
-        if name not in self._ports:
-            self._ports[name] = _free_port()
-        return self._ports[name]
+        with _ports_lock:  # controllers start at the same time, and ask for each other's ports
+            if name not in self._ports:
+                self._ports[name] = free_ports(1)[0]
+            return self._ports[name]
 
     def address(self, name):
         return f"127.0.0.1:{self.port(name)}"

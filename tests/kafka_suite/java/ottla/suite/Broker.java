@@ -62,9 +62,10 @@ public final class Broker {
         state = BrokerState.RUNNING;
         long offset = cluster.highestMetadataOffset();
         await(() -> cluster.liveBrokers().stream().allMatch(one -> one.metadataOffset() >= offset));
-        if (isRestart) {
+        if (isRestart && cluster.areAllRunning()) {
             // Kafka accepts connections long before its start returns, so tests expect that their
-            // clients have connected again.
+            // clients have connected again. Only the last broker pauses: ConsumerBounceTest must
+            // restart three within its consumer's max.poll.interval.ms of 6 s.
             Utils.sleep(RECONNECT_BACKOFF_MS_MAX);
         }
     }

@@ -81,6 +81,10 @@ public final class Cluster {
         return brokers.values().stream().filter(Broker::isRunning).toList();
     }
 
+    boolean areAllRunning() {
+        return brokers.values().stream().allMatch(Broker::isRunning);
+    }
+
     public Broker liveBroker() {
         return liveBrokers().stream()
                 .findFirst()
