@@ -59,7 +59,8 @@ _DROP_IN: Final = Path(f"{_UNIT_FILE}.d", "10-program.conf")
 _STARTED: Final = CONFIG_FOLDER / "started"
 _FOLDERS: Final = CONFIG_FOLDER / "folders"
 _LOCK: Final = Path("/run/ottla-deploy.lock")
-_LISTEN_SECONDS_MAX: Final = 10.0
+_START_SECONDS: Final = 60.0
+"""How long the brokers may take to open their ports, unless the caller waits longer."""
 
 Report = Callable[[str], None]
 
@@ -95,7 +96,7 @@ def install(
             report(f"Installed. {'Restarting' if is_running else 'Starting'} {UNIT}.")
             service.restart()
             replace_file(_STARTED, wanted)
-        _read_back(folder, drop_in, report)
+        _read_back(folder, drop_in, max(wait_seconds, _START_SECONDS), report)
     _wait_until_ready(folder, wait_seconds, report)
 
 
@@ -316,7 +317,7 @@ def _wait_until_ok_to_stop(
         raise OttlaError(Check.OK_TO_STOP.refusal(reason))
 
 
-def _read_back(folder: MachineFolder, drop_in: str, report: Report) -> None:
+def _read_back(folder: MachineFolder, drop_in: str, seconds: float, report: Report) -> None:
     """OttlaError unless the files are in place, the service is enabled, and each broker runs."""
     written = {file: folder.files[name] for name, file in _places(folder.files).items()}
     for file, data in {**written, _DROP_IN: drop_in.encode()}.items():
@@ -326,7 +327,7 @@ def _read_back(folder: MachineFolder, drop_in: str, report: Report) -> None:
     if not service.is_enabled():
         raise OttlaError(f"{UNIT} would not start at boot; run 'systemctl enable ottla'")
     numbers = range(folder.manifest.brokers)
-    if reasons := service.wait_for("live", folder.settings, _LISTEN_SECONDS_MAX, report, numbers):
+    if reasons := service.wait_for("live", folder.settings, seconds, report, numbers):
         _STARTED.unlink()
         raise OttlaError(
             f"the service does not run as installed: {reasons}. Check 'journalctl -u ottla', and "

@@ -9,6 +9,7 @@ import pwd
 import shutil
 import socket
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -31,6 +32,7 @@ from tests.support.machine.cluster_folder import (
     revoked,
 )
 
+START_SECONDS = installing._START_SECONDS
 deploy = pytest.fixture(deploy_command)
 
 
@@ -180,7 +182,7 @@ def host(deploy, tmp_path, monkeypatch):
     monkeypatch.setattr(installing, "_locked", contextlib.nullcontext)
     monkeypatch.setattr(installing, "_service_user", lambda: user)
     monkeypatch.setattr(installing, "_memory_bytes", lambda: 1 << 30)
-    monkeypatch.setattr(installing, "_LISTEN_SECONDS_MAX", 0)
+    monkeypatch.setattr(installing, "_START_SECONDS", 0)
     monkeypatch.setattr(os, "chown", lambda *_: None)
     monkeypatch.setattr(preflight, "program_folders", list)
     monkeypatch.setattr(preflight, "_is_of_service", lambda _: True)
@@ -216,6 +218,23 @@ def test_a_machine_with_fewer_cores_runs_all_brokers(host, monkeypatch):
     assert "2 brokers need a core each" in install()
     assert "needs no restart" in install()
     assert (host.running, host.restarts) == (2, 1)
+
+
+@pytest.mark.parametrize(("wait_seconds", "start_seconds"), [(0, 30), (300, 200)])
+def test_a_slow_machine_is_installed_with_one_start(host, monkeypatch, wait_seconds, start_seconds):
+    pauses = []
+
+    def sleep(seconds):
+        pauses.append(seconds)
+        if sum(pauses) >= start_seconds:
+            host.refusals.clear()
+
+    clock = SimpleNamespace(monotonic=lambda: sum(pauses), sleep=sleep)
+    monkeypatch.setattr(service, "time", clock)
+    monkeypatch.setattr(installing, "_START_SECONDS", START_SECONDS)
+    host.refusals = {("live", 10093): "silent"}
+    installing.install(machine("a.test"), [Check.HOST], wait_seconds, print)
+    assert "needs no restart" in install()
 
 
 def test_the_brokers_divide_the_memory_of_their_machine(deploy, host):
