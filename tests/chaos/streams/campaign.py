@@ -115,11 +115,12 @@ class Campaign:
 
 
 @contextmanager
-def started(protocol: str, folder: Path) -> Iterator[Campaign]:
+def started(protocol: str, folder: Path, *, leaders_return: bool = True) -> Iterator[Campaign]:
     """Start three brokers, two instances and the input. All logs are written to `folder`."""
     compile_application(folder)
+    settings = {**_SETTINGS, "auto.leader.rebalance.enable": leaders_return}
     with ExitStack() as stack:
-        cluster = stack.enter_context(Cluster(3, settings=_SETTINGS, directory=folder / "cluster"))
+        cluster = stack.enter_context(Cluster(3, settings=settings, directory=folder / "cluster"))
         create_topics(cluster.bootstrap)
         instances = []
         for number in range(2):

@@ -20,7 +20,8 @@ def test_the_classic_protocol_is_exactly_once_under_kills(tmp_path: Path) -> Non
 
 
 def test_the_streams_protocol_is_exactly_once_and_kafkas_tool_manages_it(tmp_path: Path) -> None:
-    with started("streams", tmp_path) as campaign:
+    # The Java client asks only once to leave its group, so the coordinator must not move then.
+    with started("streams", tmp_path, leaders_return=False) as campaign:
         count = campaign.run(rounds=1, seed=1)
         assert count > 100
         check_describing(campaign.cluster.bootstrap, count)
