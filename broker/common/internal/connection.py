@@ -73,6 +73,12 @@ _IDLE_SECONDS_MAX: Final = 600.0
 """How long the listening end keeps a connection without calls. The caller can connect again."""
 
 
+class _H2Connection(h2.connection.H2Connection):
+    MAX_CLOSED_STREAMS = 10 * STREAMS_MAX
+    """h2 remembers these, to tolerate frames that were in transit at a reset. Its default of 65,536
+    lets each connection grow by 10 MiB."""
+
+
 class Http2Connection(asyncio.BufferedProtocol):
     """The asyncio protocol of a connection, with its streams.
 
@@ -96,7 +102,7 @@ class Http2Connection(asyncio.BufferedProtocol):
         self._on_call = on_call
         self._on_lost = on_lost
         self._is_client = on_call is None
-        self._h2 = h2.connection.H2Connection(
+        self._h2 = _H2Connection(
             h2.config.H2Configuration(client_side=self._is_client, header_encoding="utf-8")
         )
         self._streams: dict[int, Http2Stream] = {}

@@ -80,6 +80,19 @@ async def test_a_call_and_its_headers() -> None:
     assert ends.server.peer == "wire:1"
 
 
+@in_loop
+async def test_a_connection_forgets_calls_that_ended_long_ago() -> None:
+    ends = Ends()
+    for _ in range(1_100):
+        _, called = await ends.call()
+        ends.server.send_headers(called, [("grpc-status", "0")], end=True)
+    caller, called = await ends.call()
+    await caller.write(b"question")
+    assert await called.read() == b"question"
+    for connection in (ends.client, ends.server):
+        assert len(connection._h2.streams) + len(connection._h2._closed_streams) < 1_050
+
+
 @pytest.mark.parametrize("piece_max", [1, 3, 17, 5_000, 1 << 20])
 @in_loop
 async def test_messages_of_any_size_in_any_pieces(piece_max: int) -> None:
