@@ -24,6 +24,8 @@ from ottla.core.slicing import Steps
 HISTORY_BYTES_MAX: Final = 4 << 20
 """Limit for the changes kept for brokers that reconnect. A broker that needs older ones gets a
 snapshot."""
+HISTORY_CHANGES_MAX: Final = 10_000
+"""Each takes about 200 bytes of memory beside its records, which are often smaller."""
 EPOCH_STARTS_MAX: Final = 1_000
 CHUNK_BYTES: Final = 256 * 1024
 """Size of the records in one message, plus at most one record. gRPC's default limit is 4 MiB."""
@@ -34,22 +36,25 @@ class Change:
     """What one command changed."""
 
     offset: int
-    chunks: tuple[pb.SessionResponse, ...]
-    size: int
-    """In bytes, encoded."""
+    chunks: tuple[bytes, ...]
+    """See `chunks_of`. Decoded, a small message takes over ten times the memory."""
+
+    @property
+    def size(self) -> int:
+        return sum(map(len, self.chunks))
 
 
-def chunks_of(records: Iterable[Record]) -> Iterator[pb.SessionResponse]:
-    """The records in messages that have no other field yet. Encoding one is at most one step."""
+def chunks_of(records: Iterable[Record]) -> Iterator[bytes]:
+    """The records as encoded `SessionResponse`s with no other field. Each is at most one step."""
     for part in by_step(records):
         chunk, size = pb.SessionResponse(), 0
         for message in map(record_message, part):
             if size >= CHUNK_BYTES:
-                yield chunk
+                yield chunk.SerializeToString()
                 chunk, size = pb.SessionResponse(), 0
             chunk.records.append(message)
             size += message.ByteSize()
-        yield chunk
+        yield chunk.SerializeToString()
 
 
 class Signal:
@@ -168,7 +173,10 @@ class MetadataImage:
         self.offset = change.offset
         self._history.append(change)
         self._history_bytes += change.size
-        while self._history_bytes > self._history_bytes_max:
+        while (
+            self._history_bytes > self._history_bytes_max
+            or len(self._history) > HISTORY_CHANGES_MAX
+        ):
             oldest = self._history.popleft()
             self._history_bytes -= oldest.size
             self._history_start = oldest.offset
@@ -212,12 +220,9 @@ class MetadataImage:
 
 
 def _encode(offset: int, records: Iterable[Record]) -> Steps[Change]:
-    chunks: list[pb.SessionResponse] = []
-    size = 0
+    chunks: list[bytes] = []
     for part in by_step(records):
         if chunks:
             yield
-        for chunk in chunks_of(part):
-            chunks.append(chunk)
-            size += chunk.ByteSize()
-    return Change(offset, tuple(chunks), size)
+        chunks.extend(chunks_of(part))
+    return Change(offset, tuple(chunks))

@@ -91,7 +91,7 @@ class BrokerSession:
 
 
 def _messages(
-    chunks: Iterable[pb.SessionResponse], offset: int, controller_epoch: int, *, snapshot: bool
+    chunks: Iterable[bytes], offset: int, controller_epoch: int, *, snapshot: bool
 ) -> Iterator[pb.SessionResponse]:
     message = pb.SessionResponse(
         controller_epoch=controller_epoch, offset=offset, snapshot_start=snapshot
@@ -101,7 +101,7 @@ def _messages(
             message.more = True
             yield from _announced(message)
             message = pb.SessionResponse(controller_epoch=controller_epoch, offset=offset)
-        message.MergeFrom(chunk)
+        message.MergeFromString(chunk)
     yield from _announced(message)
 
 

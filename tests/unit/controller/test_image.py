@@ -2,6 +2,7 @@ from __future__ import annotations
 
 import asyncio
 
+from controller.generated.control_pb2 import SessionResponse
 from controller.image import MetadataImage, Signal
 from controller.metadata.state import BrokerRegistration, ControllerInOffice, ProducerIdsAllocated
 from controller.state_machine import Applied, Restored
@@ -27,7 +28,8 @@ def test_what_came_after_an_offset() -> None:
     changes = image.changes_since(4)
     assert changes is not None
     assert [change.offset for change in changes] == [6, 9]
-    records = [one for change in changes for chunk in change.chunks for one in chunk.records]
+    chunks = [SessionResponse.FromString(chunk) for change in changes for chunk in change.chunks]
+    records = [one for chunk in chunks for one in chunk.records]
     assert [one.producer_ids.next_producer_id for one in records] == [6, 9]
     assert image.changes_since(9) == []
     assert image.changes_since(50) == []
@@ -61,6 +63,14 @@ def test_history_is_bounded_in_bytes() -> None:
     known = [offset for offset in range(50) if image.changes_since(offset) is not None]
     assert known == list(range(known[0], 50))
     assert sum(change.size for change in image.changes_since(known[0]) or ()) <= 10
+
+
+def test_history_of_tiny_changes_is_bounded_in_number() -> None:
+    image = MetadataImage()
+    for index in range(1, 10_003):
+        image.receive(applied(index, index))
+    assert image.changes_since(1) is None
+    assert len(image.changes_since(2)) == 10_000
 
 
 def test_a_snapshot_replaces_everything_and_has_no_history() -> None:
