@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import random
+import weakref
 from struct import Struct
 
 import hpack
@@ -91,6 +93,21 @@ async def test_a_connection_forgets_calls_that_ended_long_ago() -> None:
     assert await called.read() == b"question"
     for connection in (ends.client, ends.server):
         assert len(connection._h2.streams) + len(connection._h2._closed_streams) < 1_050
+
+
+@pytest.mark.xfail(strict=True, raises=AssertionError, reason="a connection is a reference cycle")
+@in_loop
+async def test_a_lost_connection_is_freed_without_the_garbage_collector() -> None:
+    """The collector never frees one that was open when the node called `gc.freeze`."""
+    connection = Http2Connection(window_bytes=1_000, message_bytes_max=1_000)
+    lost = weakref.ref(connection)
+    gc.disable()
+    try:
+        connection.connection_lost(None)
+        del connection
+        assert lost() is None
+    finally:
+        gc.enable()
 
 
 @pytest.mark.parametrize("piece_max", [1, 3, 17, 5_000, 1 << 20])
