@@ -73,8 +73,15 @@ class SilenceWatch:
         self._timer = asyncio.get_running_loop().call_later(TICK_MS / 1000, self._tick)
 
     def stop(self) -> None:
+        """Stop for good, and release the callbacks.
+
+        They form a reference cycle with the connection, which has large buffers. The garbage
+        collector never frees a cycle that existed at a `gc.freeze`.
+        """
         if self._timer is not None:
             self._timer.cancel()
+        self._ping = self._give_up = lambda: None
+        self._is_arriving = lambda: False
 
     def _tick(self) -> None:
         self._now_ms += TICK_MS

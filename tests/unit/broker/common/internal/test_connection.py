@@ -95,7 +95,6 @@ async def test_a_connection_forgets_calls_that_ended_long_ago() -> None:
         assert len(connection._h2.streams) + len(connection._h2._closed_streams) < 1_050
 
 
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="a connection is a reference cycle")
 @in_loop
 async def test_a_lost_connection_is_freed_without_the_garbage_collector() -> None:
     """The collector never frees one that was open when the node called `gc.freeze`."""
