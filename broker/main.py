@@ -41,7 +41,7 @@ from ottla.core.system.logs import configure_logging, logs_json_to_stderr, reope
 from ottla.core.system.operating_system import raise_descriptor_limit
 from ottla.core.text.characters import escape_unencodable_output, invisible_warning
 from ottla.core.text.redaction import without_secrets
-from storage.runtime.buffers import reuse_freed_buffers
+from storage.runtime.buffers import reuse_freed_buffers, share_one_heap
 
 if TYPE_CHECKING:
     from controller.generated import metadata_pb2
@@ -133,6 +133,7 @@ def main(
 
     `first_users` applies without --add-user. `on_serving` receives the node's id once it serves.
     """
+    share_one_heap()
     escape_unencodable_output()
     parser = build_parser()
     options = parser.parse_args(arguments)

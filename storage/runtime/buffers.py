@@ -6,6 +6,7 @@ import ctypes
 from typing import Final
 
 _HEAP_BLOCK_BYTES_MAX: Final = 8 * 1024 * 1024
+_M_ARENA_MAX: Final = -8  # malloc.h of glibc
 
 _resize: Final = ctypes.PYFUNCTYPE(ctypes.c_int, ctypes.py_object, ctypes.c_ssize_t)(
     ("PyByteArray_Resize", ctypes.pythonapi)
@@ -22,6 +23,17 @@ class SingleUseBuffer(bytearray):
 
     def __init__(self, size: int) -> None:
         _resize(self, size)
+
+
+def share_one_heap() -> None:
+    """Let all threads use glibc's main heap. Call this before the first thread starts.
+
+    By default, threads get up to eight heaps for each core (mallopt(3), M_ARENA_MAX). Each of them
+    keeps freed memory at its end, and `return_freed_memory` shortens only the main heap.
+    """
+    libc = ctypes.CDLL(None)
+    if hasattr(libc, "gnu_get_libc_version"):
+        libc.mallopt(_M_ARENA_MAX, 1)
 
 
 def reuse_freed_buffers() -> None:
