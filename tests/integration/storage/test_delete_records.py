@@ -11,7 +11,18 @@ import pytest
 from confluent_kafka.admin import AdminClient
 
 from ottla.client.admin import Admin
+from ottla.client.connections.connection import Connection
 from ottla.client.model import OffsetSpec
+from ottla.client.options import ClientOptions
+from ottla.core.addresses import Address
+from ottla.core.errors import ErrorCode
+from ottla.protocol.api import ApiKey
+from ottla.protocol.messages.delete_records_request import (
+    DeleteRecordsPartition,
+    DeleteRecordsRequest,
+    DeleteRecordsTopic,
+)
+from ottla.protocol.messages.delete_records_response import DeleteRecordsResponse
 from ottla.testing import Cluster
 from tests.support.waiting import wait_until
 
@@ -24,6 +35,7 @@ CONFIGS = {
     "min.insync.replicas": "1",
 }
 SECONDS_MAX = 30.0
+NO_FENCING = {"broker.session.timeout.ms": 600_000}
 
 
 @pytest.fixture(scope="module")
@@ -45,15 +57,9 @@ def filled(cluster: Cluster, topic: str, replicas: int = 3) -> None:
     assert producer.flush(60) == 0
 
 
-def delete(
-    cluster: Cluster,
-    topic: str,
-    before: int,
-    seconds: float = SECONDS_MAX,
-    admin: AdminClient | None = None,
-) -> int:
+def delete(cluster: Cluster, topic: str, before: int, seconds: float = SECONDS_MAX) -> int:
     """The low watermark that librdkafka is told."""
-    admin = admin or AdminClient({"bootstrap.servers": cluster.bootstrap})
+    admin = AdminClient({"bootstrap.servers": cluster.bootstrap})
     asked = [confluent_kafka.TopicPartition(topic, 0, before)]
     (future,) = admin.delete_records(
         asked, request_timeout=SECONDS_MAX, operation_timeout=seconds
@@ -132,21 +138,31 @@ def test_no_crash_brings_them_back(cluster: Cluster) -> None:
     cluster.wait_in_sync("crash")
 
 
-def test_a_replica_that_stands_still_holds_the_answer_and_a_dead_one_does_not(
-    cluster: Cluster,
-) -> None:
+def test_the_response_waits_for_a_paused_replica_until_the_time_out() -> None:
+    with Cluster(brokers=3, settings=NO_FENCING) as cluster:
+        filled(cluster, "paused")
+        leader = cluster.leader("paused", 0)
+        other = next(n for n in cluster.node_ids if n not in (leader, cluster.controller()))
+        # Not librdkafka: it chooses a broker for its metadata, and may wait for the paused one.
+        host, port = cluster.address(leader).split(":")
+        connection = Connection.open(Address(host, int(port)), ClientOptions.make(SECONDS_MAX))
+        wanted = DeleteRecordsTopic("paused", [DeleteRecordsPartition(0, 50)])
+        request = DeleteRecordsRequest([wanted], timeout_ms=500)
+        cluster.pause(other)
+        try:
+            response = connection.request(ApiKey.DELETE_RECORDS, request, DeleteRecordsResponse)
+        finally:
+            cluster.resume(other)
+            connection.close()
+        assert response.topics[0].partitions[0].error_code == ErrorCode.REQUEST_TIMED_OUT
+
+
+def test_the_response_does_not_wait_for_a_fenced_or_dead_replica(cluster: Cluster) -> None:
     filled(cluster, "still")
     leader = cluster.leader("still", 0)
     other = next(node for node in cluster.node_ids if node not in (leader, cluster.controller()))
-    # Connected before: one that first dials who stands still asks when that one is fenced already.
-    admin = AdminClient({"bootstrap.servers": cluster.bootstrap})
-    assert delete(cluster, "still", 10, admin=admin) == 10
     cluster.pause(other)
     try:
-        with pytest.raises(confluent_kafka.KafkaException) as caught:
-            delete(cluster, "still", 50, seconds=0.5, admin=admin)
-        timed_out = confluent_kafka.KafkaError.REQUEST_TIMED_OUT
-        assert caught.value.args[0].code() == timed_out
         assert delete(cluster, "still", 150) == 150  # answered once it is fenced
     finally:
         cluster.resume(other)
