@@ -4,16 +4,14 @@ from __future__ import annotations
 
 import platform
 import re
-import subprocess
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import date
 
+from ottla import __version__
 from tests.conformance.compatibility.outcomes import Cell, Key, Outcome
-from tests.conformance.compatibility.program import ROOT
 from tests.conformance.compatibility.scenarios import SCENARIOS
 
-_PRODUCT = ("broker", "controller", "storage", "clients/ottla")
 _MARKS = {
     Outcome.PASSED: "✓",
     Outcome.FAILED: "**✗**",
@@ -56,7 +54,7 @@ Entries = Mapping[tuple[str, str], Entry]
 
 
 def page(columns: Sequence[Column], cells: Mapping[Key, Cell], made: str, before: str = "") -> str:
-    """The whole file; `made` says when, where and of which commit. Clients and cells that did not
+    """The whole file; `made` is a result of `made_text`. Clients and cells that did not
     run are taken from `before`, the text of an earlier page."""
     entries = {**_read(before), **_entries(columns, cells)}
     names = list(dict.fromkeys(name for name, _ in entries))
@@ -159,14 +157,6 @@ def _note(cell: Cell) -> str:
 
 
 def made_text(today: date) -> str:
-    """When, of which commit and where the table was made: the last one that changed the product."""
-    commit = _git("log", "-1", "--format=%h", "--", *_PRODUCT)
-    changed = " with changes" if _git("status", "--porcelain", "--", *_PRODUCT) else ""
+    """The date, the version of Ottla and the platform of a run."""
     machine = f"{platform.system()} {platform.machine()}, Python {platform.python_version()}"
-    return f"on {today.isoformat()}, commit {commit}{changed}, {machine}"
-
-
-def _git(*arguments: str) -> str:
-    return subprocess.run(
-        ["git", *arguments], cwd=ROOT, capture_output=True, text=True, check=True
-    ).stdout.strip()
+    return f"on {today.isoformat()}, Ottla {__version__}, {machine}"
