@@ -68,7 +68,7 @@ class HttpApp:
         connection: HttpConnection = scope["state"][CONNECTION]
         if connection.closed.is_set():
             return
-        deadline = asyncio.timeout(self._limits.response_seconds_max)
+        deadline = asyncio.timeout(self._response_seconds_max(scope["path"]))
         has_begun = False
 
         async def send_response(message: Message) -> None:
@@ -100,6 +100,12 @@ class HttpApp:
             await connection.closed.wait()
         else:
             await _response(failure)(scope, receive, send)
+
+    def _response_seconds_max(self, path: str) -> float:
+        site = self._site
+        if site is not None and not site.is_ready and site.serves(path):
+            return self._limits.first_response_seconds_max
+        return self._limits.response_seconds_max
 
     async def _serve(
         self, connection: HttpConnection, scope: Scope, receive: Receive, send: Send

@@ -74,6 +74,11 @@ class Site(Protocol):
         """
         ...
 
+    @property
+    def is_ready(self) -> bool:
+        """False if a request may have to wait for the site to start."""
+        ...
+
     def tls(self) -> ssl.SSLContext | None:
         """Return the context of a new connection that begins with TLS. None: there is no TLS."""
         ...
@@ -93,5 +98,6 @@ class HttpLimits:
     body_bytes_max: int
     request_seconds_max: float
     response_seconds_max: float
+    first_response_seconds_max: float
     send_seconds_max: float
     idle_seconds_max: float

@@ -44,6 +44,8 @@ HEAD_BYTES_MAX: Final = 16 * 1024
 BODY_BYTES_MAX: Final = 64 * 1024
 REQUEST_SECONDS_MAX: Final = 10.0
 ANSWER_SECONDS_MAX: Final = 20.0
+FIRST_ANSWER_SECONDS_MAX: Final = 60.0
+"""For a request that arrives before the site is ready. Its start is slow on a busy machine."""
 SEND_SECONDS_MAX: Final = 20.0
 IDLE_SECONDS_MAX: Final = 120.0
 _PAUSE_SECONDS: Final = 1.0
@@ -175,6 +177,7 @@ class HttpServer:
             BODY_BYTES_MAX,
             REQUEST_SECONDS_MAX,
             ANSWER_SECONDS_MAX,
+            FIRST_ANSWER_SECONDS_MAX,
             SEND_SECONDS_MAX,
             IDLE_SECONDS_MAX,
         )

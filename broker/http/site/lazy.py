@@ -47,6 +47,10 @@ class LazySite:
     def connections_max(self) -> int:
         return self._settings.web.connections_max if self._exposure.closed is None else 0
 
+    @property
+    def is_ready(self) -> bool:
+        return self._site is not None and self._site.is_ready
+
     def open(self, gateway: Gateway) -> None:
         """The broker serves clients."""
         for listener in gateway.server.listeners:

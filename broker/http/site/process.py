@@ -53,7 +53,12 @@ class WebProcess:
         self._inboxes: dict[int, Inbox] = {}
         self._request_ids = itertools.count(1)
         self._silence: asyncio.Timeout | None = None
-        self._silent_seconds_max = START_SECONDS_MAX
+        self.is_ready = False
+        """The process runs, and has sent its first frame."""
+
+    @property
+    def _silent_seconds_max(self) -> float:
+        return SILENT_SECONDS_MAX if self.is_ready else START_SECONDS_MAX
 
     async def relay(
         self,
@@ -150,7 +155,6 @@ class WebProcess:
             writer.write(frame_of(request_id=0, call_id=0, message=self._settings))
             assert self._started is not None
             self._started.set_result(writer)
-            self._silent_seconds_max = START_SECONDS_MAX
             async with asyncio.timeout(None) as self._silence:
                 await self._receive(reader, self._silence)
         except TimeoutError:
@@ -165,7 +169,7 @@ class WebProcess:
         for count in itertools.count(1):
             length = int.from_bytes(await reader.readexactly(LENGTH_BYTES))
             request_id, call_id, call = _DECODER.decode(await reader.readexactly(length))
-            self._silent_seconds_max = SILENT_SECONDS_MAX
+            self.is_ready = True
             if silence.when() is not None and not silence.expired():
                 silence.reschedule(None)
             if (inbox := self._inboxes.get(request_id)) is not None:
@@ -181,6 +185,7 @@ class WebProcess:
         if self._started is not None and not self._started.done():
             self._started.set_result(None)
         self._started = self._silence = None
+        self.is_ready = False
         for inbox in self._inboxes.values():
             inbox.put_nowait(None)
 

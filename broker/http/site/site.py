@@ -107,6 +107,10 @@ class WebSite:
         )
         self._registry = RegistryRelay(gateway, self._process, exposure.listener_name)
 
+    @property
+    def is_ready(self) -> bool:
+        return self._process.is_ready
+
     async def run(self) -> None:
         """Do the background work until cancelled."""
         async with asyncio.TaskGroup() as tasks:

@@ -378,6 +378,7 @@ def test_the_lag_of_a_group_is_whole_wherever_its_partitions_are(ottla_cluster: 
 def test_a_response_that_the_stop_of_the_node_cancels_is_no_error(caplog):
     class Streaming:
         connections_max = 1
+        is_ready = True
 
         def tls(self):
             return None

@@ -3,7 +3,6 @@
 import asyncio
 import os
 import signal
-import subprocess
 
 import httpx2
 import pytest
@@ -16,21 +15,14 @@ from tests.support.http.web import log_in, ok
 from tests.support.waiting import async_wait_until, wait_until
 
 
-def children(pid):
-    """The ids of the running web processes whose parent is `pid`."""
-    table = subprocess.check_output(["ps", "-wwAo", "pid=,ppid=,args="], text=True)
-    rows = (line.split(None, 2) for line in table.splitlines() if "broker.web.main" in line)
-    return [int(row[0]) for row in rows if pid in (int(row[1]), None)]
-
-
 def test_a_node_serves_on_without_its_web_process_and_starts_it_again():
     with Cluster(brokers=1, secure=True) as cluster, web.client(cluster) as console:
         auth = (cluster.security.user, cluster.security.password)
         assert console.get("/metrics").is_success
         assert console.get("/v1/topics").status_code == 401
-        assert children(cluster.pid(1)) == []
+        assert web.processes_of(cluster.pid(1)) == []
         log_in(console, *auth)
-        (first,) = children(cluster.pid(1))
+        (first,) = web.processes_of(cluster.pid(1))
         with web.client(cluster, auth=auth) as api:
             ok(api.post("/v1/topics/t/records", content=b"kept"))
             with api.stream("GET", "/v1/topics/t/events") as stream:
@@ -44,9 +36,9 @@ def test_a_node_serves_on_without_its_web_process_and_starts_it_again():
         assert console.get("/console/topics").status_code == 200  # the session is the node's
         wait_until(lambda: "the web process has ended" in cluster.log(1))
         web.check_no_errors(cluster)
-        (second,) = children(cluster.pid(1))
+        (second,) = web.processes_of(cluster.pid(1))
         cluster.kill(1)
-        wait_until(lambda: second not in children(None))
+        wait_until(lambda: second not in web.processes_of(None))
 
 
 def openapi_of(web_process):
@@ -78,7 +70,7 @@ def with_process(story):
             await asyncio.wait([running])
 
     asyncio.run(run())
-    assert children(os.getpid()) == []
+    assert web.processes_of(os.getpid()) == []
 
 
 def test_a_web_process_that_hangs_is_replaced(monkeypatch):
@@ -86,12 +78,14 @@ def test_a_web_process_that_hangs_is_replaced(monkeypatch):
 
     async def story(web_process):
         assert await openapi_of(web_process) == [200]
-        os.kill(*children(os.getpid()), signal.SIGSTOP)
+        assert web_process.is_ready
+        os.kill(*web.processes_of(os.getpid()), signal.SIGSTOP)
         patient = asyncio.create_task(openapi_of(web_process))
         with pytest.raises(TimeoutError):
             await asyncio.wait_for(openapi_of(web_process), 0.05)
         with pytest.raises(Problem, match="has ended"):
             await patient
+        assert not web_process.is_ready
         assert await openapi_of(web_process) == [200]
 
     with_process(story)

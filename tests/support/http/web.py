@@ -5,6 +5,7 @@ from __future__ import annotations
 import html
 import json
 import re
+import subprocess
 from collections.abc import Iterator
 
 import httpx2
@@ -77,3 +78,10 @@ def check_no_errors(cluster: Cluster) -> None:
     for node_id in cluster.node_ids:
         log = cluster.log(node_id)
         assert "Traceback" not in log, log[log.index("Traceback") - 300 :][:5000]
+
+
+def processes_of(pid):
+    """The ids of the running web processes whose parent is `pid`."""
+    table = subprocess.check_output(["ps", "-wwAo", "pid=,ppid=,args="], text=True)
+    rows = (line.split(None, 2) for line in table.splitlines() if "broker.web.main" in line)
+    return [int(row[0]) for row in rows if pid in (int(row[1]), None)]
