@@ -94,6 +94,9 @@ def test_a_link_is_shown_while_it_follows_is_paused_and_stops(pair, ottla):
     assert "is a stopped copy" in ottla("topic delete orders --dry-run")
     assert "the source has deleted it" in ottla("mirror verify old --timeout 0", 1)
     wait_until(lambda: 'ottla_node_problem{kind="mirror_stopped"} 1' in page("/metrics"))
+    # The link selects all topics, so it would take those of later tests.
+    ottla("mirror failover old --yes")
+    ottla("mirror delete old")
 
 
 def test_a_busy_secure_source_is_verified_with_the_rights_that_the_manual_names(tmp_path):
