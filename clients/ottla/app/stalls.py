@@ -41,6 +41,7 @@ class _Topic(msgspec.Struct):
 
 class _Broker(msgspec.Struct):
     nodeid: int
+    nodename: str
     state: str
 
 
@@ -61,6 +62,8 @@ class Stalls:
         """The latest sign of life from the consumer."""
         self.positions: dict[tuple[str, int], int] = {}
         """The next offset to fetch, or -1, of each assigned partition whose broker is connected."""
+        self.addresses: set[str] = set()
+        """The `host:port` of each broker that the consumer has learned from the cluster."""
         self._group = settings["group.id"]
         self._stalls: dict[Hashable, tuple[float, float, str]] = {}
         """When each was seen first and last, and its description."""
@@ -103,7 +106,9 @@ class Stalls:
         self.note(
             "join", unjoined if self.expects_assignment and states != ("up", "steady") else None
         )
-        connected = {one.nodeid for one in found.brokers.values() if one.state == "UP"} - {-1}
+        brokers = [one for one in found.brokers.values() if one.nodeid >= 0]
+        self.addresses = {one.nodename for one in brokers}
+        connected = {one.nodeid for one in brokers if one.state == "UP"}
         self.positions, unreachable = {}, None
         for name, topic in found.topics.items():
             for index, one in topic.partitions.items():

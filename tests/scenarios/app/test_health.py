@@ -3,17 +3,21 @@
 import asyncio
 import contextlib
 import struct
+import threading
 from functools import partial
 
 import pytest
 
 from ottla.app import App, stalls
+from ottla.app.engine import member
 from ottla.testing import Cluster
 from tests.support.app.app_stories import Scene
 from tests.support.in_loop import in_loop
 from tests.support.waiting import async_wait_until
 
 wait = partial(async_wait_until, pause_seconds=0.05)
+OFFSET_COMMIT = struct.pack(">h", 8)
+LONG_SESSION = {"session.timeout.ms": 200_000, "group.instance.id": "a"}
 
 
 @pytest.fixture(scope="module")
@@ -81,12 +85,14 @@ async def test_idle_members_and_those_without_partitions_are_healthy(cluster, ki
 
 
 class Network:
-    """Passes responses on. It advertises `port` for the broker, and can damage a value."""
+    """A proxy that advertises `port` for the broker. It can damage a value, or lose commits."""
 
     def __init__(self, cluster):
         self.host, port = cluster.bootstrap.split(":")
         self.port = self.real_port = int(port)
         self.damages = 0
+        self.loses_commits = False
+        self.lost_commits = 0
 
     @contextlib.asynccontextmanager
     async def listening(self):
@@ -109,6 +115,9 @@ class Network:
         with contextlib.closing(writer), contextlib.suppress(EOFError, OSError):
             while size := await reader.readexactly(4):
                 data = await reader.readexactly(int.from_bytes(size))
+                if self.loses_commits and data.startswith(OFFSET_COMMIT):
+                    self.lost_commits += 1
+                    continue
                 ports = self.real_port, self.port
                 data = data.replace(*(self.host.encode() + struct.pack(">i", n) for n in ports))
                 if self.damages and b"100 cents" in data:
@@ -136,9 +145,7 @@ async def test_a_damaged_batch_is_neither_handled_nor_skipped(cluster, queue):
 async def test_a_listener_finds_a_broker_at_a_new_address(cluster):
     topic, network = cluster.fresh_topic(partitions=1), Network(cluster)
     async with network.listening() as bootstrap, contextlib.AsyncExitStack() as stack:
-        app, seen = service(
-            bootstrap, topic, {"session.timeout.ms": 200_000, "group.instance.id": "a"}
-        )
+        app, seen = service(bootstrap, topic, LONG_SESSION)
         async with network.listening():
             await stack.enter_async_context(app)
             await app.send(topic, "before")
@@ -148,6 +155,53 @@ async def test_a_listener_finds_a_broker_at_a_new_address(cluster):
             await app.send(topic, "after")
             await wait(lambda: "after" in seen, app.problems)
             await app.stop()
+
+
+def writer_threads():
+    return {thread for thread in threading.enumerate() if thread.name.startswith("ottla-writer")}
+
+
+@pytest.mark.parametrize("reset", ["earliest", "latest"])  # the latter commits inside a rebalance
+@in_loop
+async def test_a_listener_finds_a_broker_that_moves_during_a_commit(cluster, reset):
+    earlier_writers = writer_threads()
+    topic, network = cluster.fresh_topic(partitions=1), Network(cluster)
+    async with network.listening() as bootstrap, contextlib.AsyncExitStack() as stack:
+        app, seen = service(bootstrap, topic, {**LONG_SESSION, "auto.offset.reset": reset})
+        async with network.listening():
+            network.loses_commits = True
+            await stack.enter_async_context(app)
+            await app.send(topic, "before")
+            await wait(lambda: network.lost_commits)
+        async with network.listening():
+            network.loses_commits = False
+            await app.send(topic, "after")
+            await wait(lambda: "after" in seen, app.problems)
+            await app.stop()
+    assert seen[-2:] == ["before", "after"]
+    # The process could not exit while a writer waits for the first consumer.
+    await wait(lambda: writer_threads() <= earlier_writers)
+
+
+@in_loop
+async def test_a_commit_waits_for_a_coordinator_that_has_not_moved(cluster, monkeypatch, caplog):
+    monkeypatch.setattr(member, "_BLOCKED_SECONDS", 1.0)
+    topic, network, reports = cluster.fresh_topic(partitions=1), Network(cluster), []
+    config = {**LONG_SESSION, "statistics.interval.ms": 300, "stats_cb": reports.append}
+    async with network.listening() as bootstrap:
+        app, seen = service(bootstrap, topic, config)
+        async with app:
+            await wait(lambda: any('"steady"' in report for report in reports))
+            network.loses_commits = True
+            await app.send(topic, "once")
+            await wait(lambda: network.lost_commits)
+            with cluster.fail("FindCoordinator", "COORDINATOR_NOT_AVAILABLE"):
+                await wait(lambda: "has not responded" in str(app.problems()), app.problems)
+                await asyncio.sleep(2 * member._PROBE_SECONDS)
+                network.loses_commits = False
+            await wait(lambda: Scene(cluster.client_config, topic).committed() == 1)
+    assert seen == ["once"]
+    assert "joins its group again" not in caplog.text
 
 
 @pytest.mark.parametrize("queue", [False, True])

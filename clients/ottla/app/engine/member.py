@@ -46,6 +46,9 @@ _REQUEST_SECONDS: Final = 5.0
 _POSITIONS_SECONDS: Final = 0.5
 _PROBE_SECONDS: Final = 4.0
 _FAILED_PROBES_MAX: Final = 3
+_BLOCKED_SECONDS: Final = _FAILED_PROBES_MAX * _PROBE_SECONDS
+_CLOSING_SECONDS: Final = 0.5
+"""How long a caller may still wait for its job after `close`."""
 _IDLE_VERIFY_SECONDS: Final = 2.0
 _FETCH_VERIFY_SECONDS: Final = 0.1
 """Fetched records wait for a check of their topics' ids, unless the last one is this recent."""
@@ -81,6 +84,13 @@ class MembershipLost(OttlaError):
 
     def __init__(self) -> None:
         super().__init__("the membership in the group has expired")
+
+
+class BrokersMoved(OttlaError):
+    """Only a new consumer returns to the bootstrap servers."""
+
+    def __init__(self) -> None:
+        super().__init__("its consumer receives no response, although a broker is reachable")
 
 
 class Owner(Protocol):
@@ -165,6 +175,22 @@ class Member:
             return f"no broker responds at {self._connection.bootstrap}"
         return silent if silent_seconds > STALL_SECONDS else self._stalls.problem()
 
+    async def watch_addresses(self) -> None:
+        """Raise BrokersMoved if the consumer is blocked, and knows no broker's current address.
+
+        A commit waits for its coordinator up to session.timeout.ms, and the thread cannot probe.
+        """
+        while True:
+            await asyncio.sleep(_PROBE_SECONDS)
+            if self._is_closing or time.monotonic() - self._stalls.active_at < _BLOCKED_SECONDS:
+                continue
+            with contextlib.suppress(KafkaException):
+                response = self._admin.describe_cluster(request_timeout=_REQUEST_SECONDS)
+                cluster = await asyncio.wrap_future(response)
+                addresses = {f"{node.host}:{node.port}" for node in cluster.nodes}
+                if addresses and addresses.isdisjoint(self._stalls.addresses):
+                    raise BrokersMoved
+
     def held_over(self, seconds: float) -> list[Partition]:
         """The assigned partitions that have waited this long for their previous owner."""
         limit = time.monotonic() - seconds
@@ -230,7 +256,8 @@ class Member:
                 result.set_exception(error)
 
         self._jobs.put(job)
-        wait([result, self.closed], return_when="FIRST_COMPLETED")
+        while not (result.done() or self._is_closing):
+            wait([result, self.closed], _CLOSING_SECONDS, "FIRST_COMPLETED")
         if not result.done():
             raise MembershipLost
         value: T = result.result()
@@ -398,9 +425,7 @@ class Member:
         if self.failed_probes >= _FAILED_PROBES_MAX:
             with contextlib.suppress(KafkaException):
                 self._admin.list_topics(next(iter(self._topics), None), _PROBE_SECONDS / 2)
-                raise OttlaError(
-                    "its consumer receives no response, although a broker is reachable"
-                )
+                raise BrokersMoved
 
     def _by_partition(self, messages: list[Message]) -> list[tuple[Any, list[Message]]]:
         is_one_topic = len(self._topics) == 1

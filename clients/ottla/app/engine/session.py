@@ -90,6 +90,7 @@ class Session:
         await self._buffer.open()
         self._member = Member(self._services.connection, self._listener, origin, self)
         self._spawn(self._buffer.run(self._member, self._workers.wake))
+        self._spawn(self._member.watch_addresses())
         self._spawn(self._tick())
         for _ in range(self._listener.workers):
             self._spawn(self._workers.work())
