@@ -78,7 +78,9 @@ async def _serve(app: Hosted, stop: _Stop) -> bool:
             await app._start()
             logger.info("%s is running; Ctrl-C stops it", app.name)
             await _log_health(app)
-        logger.info("%s is stopping; handlers have %g s to finish", app.name, stop.stop_timeout)
+        logger.info(
+            "%s is stopping; handlers and commits have %g s to finish", app.name, stop.stop_timeout
+        )
     finally:
         if not (is_clean := await app._leave(stop)):
             _after(_EXIT_SECONDS_MAX, lambda: _exit_if_threads_remain(stop.failure_code))
