@@ -16,7 +16,7 @@ import grpc
 from controller import distance
 from controller.channels import channel_options
 from controller.generated import raft_pb2, raft_pb2_grpc
-from controller.quorum.fragments import FRAGMENT_BYTES, FragmentSender
+from controller.quorum.fragments import FRAGMENT_BYTES, FragmentSender, Receipts
 from controller.quorum.messages import (
     HELLO,
     OTHER_CLUSTER,
@@ -99,13 +99,13 @@ class Outgoing:
 class _Attempt:
     """One call, shared by the thread that dials and the thread that waits for the call's end."""
 
-    __slots__ = ("closed", "connected", "ended", "is_over", "outgoing", "where")
+    __slots__ = ("connected", "ended", "is_over", "outgoing", "receipts", "where")
 
     def __init__(self, where: Address) -> None:
         self.where = where
         self.outgoing = Outgoing()
-        self.closed = threading.Event()  # by either side
-        self.ended = threading.Event()  # and the reason is reported
+        self.receipts = Receipts()
+        self.ended = threading.Event()  # by either side, and the reason is reported
         self.connected = False
         self.is_over = False  # none of its events is reported any more
 
@@ -264,7 +264,7 @@ class Peer:
         self._outgoing = None
         attempt.outgoing.close()
         call.cancel()
-        attempt.closed.set()
+        attempt.receipts.close()
         if attempt.connected:
             self._emit(lambda: self._events.disconnected(self._peer_id))
             if self._is_gone(where):
@@ -302,8 +302,10 @@ class Peer:
             timer.cancel()
             if welcome is None:
                 return
+            receipts = attempt.receipts
             if welcome.accepts_fragments:
-                attempt.outgoing.fragments = FragmentSender(call, SystemClock())
+                sender = FragmentSender(iter(receipts), SystemClock(), receipts.expect)
+                attempt.outgoing.fragments = sender
             with self._event_lock:
                 if self._closing.is_set() or attempt.is_over:
                     return
@@ -312,9 +314,8 @@ class Peer:
                 self.connected_at = attempt.where
                 attempt.connected = True
                 self._events.connected(self._peer_id, welcome.directory_id)
-            # gRPC would wake a thread that reads the call after each message that is sent.
-            call.add_done_callback(lambda _: attempt.closed.set())
-            attempt.closed.wait()
+            call.add_done_callback(lambda _: receipts.close())
+            receipts.read(call)
             for _ in call:  # ends with the reason
                 pass
         except grpc.RpcError as error:

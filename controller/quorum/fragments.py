@@ -12,9 +12,9 @@ the wire would therefore depose their leader, and each successor too. Two measur
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from queue import SimpleQueue
 
-import grpc
 from google.protobuf.message import DecodeError as ProtobufDecodeError
 
 from controller.channels import MESSAGE_BYTES_MAX
@@ -28,15 +28,50 @@ RECEIPT_MS_MAX = 350  # a later receipt shrinks the window; a third of the time 
 SIGN_MS_MIN = 30  # between two signs of life that the receiver passes on
 
 
+class Receipts:
+    """Passes the receipts of one call from the thread that reads it to the thread that sends.
+
+    Each receipt must be read even if no fragment follows: gRPC may not report the end of a call
+    that has an unread response. The call is not read at other times, because gRPC wakes a reading
+    thread after each message that is sent.
+    """
+
+    def __init__(self) -> None:
+        # In both queues, True stands for a receipt and False for the end of the call.
+        self._expected: SimpleQueue[bool] = SimpleQueue()
+        self._arrived: SimpleQueue[bool] = SimpleQueue()
+
+    def expect(self) -> None:
+        self._expected.put(True)
+
+    def read(self, call: Iterator[object]) -> None:
+        """Blocks until `close`, or until a read meets the end of the call. Raises its RpcError."""
+        while self._expected.get() and next(call, None) is not None:
+            self._arrived.put(True)
+
+    def close(self) -> None:
+        self._expected.put(False)
+        self._arrived.put(False)
+
+    def __iter__(self) -> Iterator[object]:
+        return iter(self._arrived.get, False)
+
+
 class FragmentSender:
     """The sending end of one call. `receipts` blocks until the next one arrives."""
 
-    def __init__(self, receipts: Iterator[object], clock: Clock) -> None:
+    def __init__(
+        self,
+        receipts: Iterator[object],
+        clock: Clock,
+        on_fragment: Callable[[], None] = lambda: None,
+    ) -> None:
         self._receipts = receipts
         self._clock = clock
+        self._on_fragment = on_fragment
         self._window: float = WINDOW_MIN
         self._sent_ms: deque[int] = deque()
-        """When each fragment was sent whose receipt is unread."""
+        """When each fragment was sent that still counts toward the window."""
 
     def split(self, messages: Sequence[raft_pb2.Message]) -> Iterator[raft_pb2.Batch]:
         """Blocks while the window is full. Ends early if the call has ended."""
@@ -45,9 +80,10 @@ class FragmentSender:
         for start in range(0, len(encoded), FRAGMENT_BYTES):
             try:
                 self._wait_for_window()
-            except (grpc.RpcError, StopIteration):
+            except StopIteration:
                 return
             self._sent_ms.append(self._clock.now_ms())
+            self._on_fragment()
             yield raft_pb2.Batch(
                 messages=sign,
                 timestamp_ms=self._clock.timestamp_ms(),

@@ -9,12 +9,14 @@ import pytest
 
 from controller.quorum import transport as transport_module
 from controller.quorum.dialing import Peer
+from controller.quorum.fragments import FRAGMENT_BYTES
 from controller.quorum.messages import Identity, Message
 from controller.quorum.timings import Timings
 from controller.quorum.transport import Transport
 from ottla.core.addresses import Address
+from ottla.core.errors import DecodeError
 from ottla.tools.local.ports import free_ports
-from tests.support.waiting import SECONDS_MAX
+from tests.support.waiting import SECONDS_MAX, attempts
 
 IDENTITY = Identity("cluster", 1, b"a" * 16, 1)
 
@@ -119,6 +121,50 @@ def test_a_voter_that_is_removed_and_added_again_is_reached_at_once() -> None:
         first.open.clear()
         one.update({2: [voters[2]]})
         assert first.open.wait(SECONDS_MAX)  # the next attempt is in ten minutes
+
+
+class Receiver(Seen):
+    def __init__(self, refuses):
+        super().__init__()
+        self.refuses = refuses
+        self.has_snapshot = threading.Event()
+
+    def received(self, peer_id, directory_id, messages):
+        if any(message["serialized"] for message in messages):
+            self.has_snapshot.set()
+            if self.refuses:
+                raise DecodeError("refused")
+
+
+@pytest.mark.parametrize("fragments", [1, 20])
+@pytest.mark.parametrize("end", ["restart", "refusal"])
+def test_a_voter_is_dialed_again_after_a_call_with_fragments(end, fragments):
+    """gRPC hides the end of a call behind its unread receipts."""
+    own, other = (Address("127.0.0.1", port) for port in free_ports(2))
+    piece = (bytes(fragments * FRAGMENT_BYTES), True, True)
+    snapshot = {"type": "append_entries", "term": 1, "commit_index": 0, "serialized": piece}
+    with contextlib.ExitStack() as undo:
+        one = Transport(IDENTITY, own, Seen(), timings=Timings(dial_retry_ms=10))
+        undo.callback(one.stop)
+        one.update({2: [other]})
+
+        def start_receiver():
+            receiver = Receiver(refuses=end == "refusal")
+            two = transport(2, {2: other}, receiver)
+            undo.callback(two.stop)
+            two.listen()
+            return two, receiver
+
+        two, receiver = start_receiver()
+        for _ in range(4):
+            for _ in attempts("a snapshot in a new call"):
+                one.send(2, snapshot)  # dropped while there is no call
+                if receiver.has_snapshot.wait(0.3):
+                    break
+            receiver.has_snapshot.clear()
+            if end == "restart":
+                two.stop()
+                two, receiver = start_receiver()
 
 
 def test_a_call_that_does_not_end_holds_no_stop(
