@@ -127,10 +127,13 @@ class Receiver(Seen):
     def __init__(self, refuses):
         super().__init__()
         self.refuses = refuses
+        self.has_vote = threading.Event()
         self.has_snapshot = threading.Event()
 
     def received(self, peer_id, directory_id, messages):
-        if any(message["serialized"] for message in messages):
+        if any(message["type"] == "response_vote" for message in messages):
+            self.has_vote.set()
+        if any(message.get("serialized") for message in messages):
             self.has_snapshot.set()
             if self.refuses:
                 raise DecodeError("refused")
@@ -142,6 +145,7 @@ def test_a_voter_is_dialed_again_after_a_call_with_fragments(end, fragments):
     """gRPC hides the end of a call behind its unread receipts."""
     own, other = (Address("127.0.0.1", port) for port in free_ports(2))
     piece = (bytes(fragments * FRAGMENT_BYTES), True, True)
+    vote = {"type": "response_vote", "term": 1}
     snapshot = {"type": "append_entries", "term": 1, "commit_index": 0, "serialized": piece}
     with contextlib.ExitStack() as undo:
         one = Transport(IDENTITY, own, Seen(), timings=Timings(dial_retry_ms=10))
@@ -157,11 +161,14 @@ def test_a_voter_is_dialed_again_after_a_call_with_fragments(end, fragments):
 
         two, receiver = start_receiver()
         for _ in range(4):
-            for _ in attempts("a snapshot in a new call"):
-                one.send(2, snapshot)  # dropped while there is no call
-                if receiver.has_snapshot.wait(0.3):
+            for _ in attempts("a new call"):
+                one.send(2, vote)  # a long message would wait for receipts, and reveal the end
+                if receiver.has_vote.wait(0.05):
                     break
+            one.send(2, snapshot)
+            assert receiver.has_snapshot.wait(SECONDS_MAX)
             receiver.has_snapshot.clear()
+            receiver.has_vote.clear()
             if end == "restart":
                 two.stop()
                 two, receiver = start_receiver()
