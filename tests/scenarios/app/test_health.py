@@ -13,7 +13,7 @@ from ottla.app.engine import member
 from ottla.testing import Cluster
 from tests.support.app.app_stories import Scene
 from tests.support.in_loop import in_loop
-from tests.support.waiting import async_wait_until
+from tests.support.waiting import WaitTimeoutError, async_wait_until
 
 wait = partial(async_wait_until, pause_seconds=0.05)
 OFFSET_COMMIT = struct.pack(">h", 8)
@@ -155,6 +155,32 @@ async def test_a_listener_finds_a_broker_at_a_new_address(cluster):
             await app.send(topic, "after")
             await wait(lambda: "after" in seen, app.problems)
             await app.stop()
+
+
+@pytest.mark.xfail(strict=True, raises=pytest.fail.Exception, reason="the old member never leaves")
+@in_loop
+async def test_a_listener_that_finds_a_moved_broker_does_not_wait_for_its_old_session(caplog):
+    long_session = {
+        "group.consumer.session.timeout.ms": 200_000,
+        "group.consumer.max.session.timeout.ms": 200_000,
+    }
+    with Cluster(1, settings=long_session) as cluster:
+        topic, network = cluster.fresh_topic(partitions=1), Network(cluster)
+        async with network.listening() as bootstrap, contextlib.AsyncExitStack() as stack:
+            app, seen = service(bootstrap, topic, {"group.protocol": "consumer"})
+            async with network.listening():
+                await stack.enter_async_context(app)
+                await app.send(topic, "before")
+                await wait(lambda: seen)
+                await wait(lambda: Scene(cluster.client_config, topic).committed() == 1)
+            async with network.listening():
+                await app.send(topic, "after")
+                await wait(lambda: "joins its group again" in caplog.text)
+                with contextlib.suppress(WaitTimeoutError):
+                    await wait(lambda: "after" in seen, seconds_max=30)
+                await app.stop()
+    if "after" not in seen:
+        pytest.fail("the partition still belongs to the old member")
 
 
 def writer_threads():

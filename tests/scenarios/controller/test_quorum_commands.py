@@ -12,6 +12,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from ottla.client.admin import Admin
 from ottla.testing import Cluster
 from ottla.tools.local.health import observe_for_doctor
@@ -117,3 +119,18 @@ def test_a_controller_that_lost_its_disk_is_taken_back(tmp_path: Path) -> None:
             after = {one["node"]: one["directory_id"] for one in operator.describe()["voters"]}
             assert set(after) == {1, 2, 3}
             assert after[lost] not in (None, before[lost])
+
+
+@pytest.mark.xfail(strict=True, raises=pytest.fail.Exception, reason="the time is not recorded")
+def test_a_dead_voter_shows_when_it_was_last_caught_up():
+    with Cluster(brokers=3) as cluster, Admin(cluster.bootstrap) as admin:
+        follower = min(set(cluster.node_ids) - {cluster.controller()})
+
+        def voter():
+            return next(one for one in admin.describe_quorum().voters if one.node_id == follower)
+
+        wait_until(lambda: voter().last_caught_up_timestamp_ms)
+        cluster.kill(follower)
+        wait_until(lambda: voter().lag)  # it lacks the entry that fences its broker
+        if voter().last_caught_up_timestamp_ms is None:
+            pytest.fail("the leader forgot when the voter was last caught up")
