@@ -78,6 +78,8 @@ class Destination:
             )
 
     def on_connected(self, connection: Connection) -> None:
+        if self.redirect is not None:
+            self.redirect.connected.add(self._app)
         if self.is_after_test and not (self.redirect or self.is_explicit):
             self.is_after_test = False
             logger.warning(

@@ -5,6 +5,7 @@ from __future__ import annotations
 import atexit
 import sys
 import threading
+import weakref
 from collections.abc import Mapping
 from concurrent.futures import Future
 from typing import Any, Final
@@ -38,9 +39,15 @@ def delivery_seconds(settings: Mapping[str, Any]) -> float | None:
 
 
 class Sender:
-    """Connects at the first send, and again after `close`, a fork or a producer's fatal error."""
+    """Connects at the first send, and again after `close`, a fork or a producer's fatal error.
 
-    def __init__(self, connection: Connection, settings: dict[str, Any] | None = None) -> None:
+    Once `owner` is garbage collected, it delivers the queued records and disconnects.
+    """
+
+    def __init__(
+        self, connection: Connection, settings: dict[str, Any] | None = None, owner: object = None
+    ) -> None:
+        self._owner = None if owner is None else weakref.ref(owner)
         self._settings = {**_DEFAULTS, **connection.producer(), **(settings or {})}
         self._connection = connection
         self._lock = threading.RLock()  # a signal handler may send
@@ -153,6 +160,12 @@ class Sender:
                 self._producer = None
                 atexit.unregister(self.close)
 
+    def _retire_if_unused(self, producer: Producer) -> None:
+        if self._owner is not None and self._owner() is None:
+            with self._lock:  # a `__del__` can still send
+                if len(producer) == 0:
+                    self._retire(producer)
+
     def _report(self, producer: Producer, wake: threading.Event | None) -> None:
         while self._producer is producer:
             try:
@@ -162,6 +175,7 @@ class Sender:
                     wake.clear()
                     producer.poll(0)
                     wake.wait(_GREEN_POLL_SECONDS if len(producer) else _POLL_SECONDS)
+                self._retire_if_unused(producer)
             except Exception:  # a fatal error of the producer, or of a callback in `config`
                 self._retire(producer)
         producer.purge()

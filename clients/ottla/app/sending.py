@@ -127,7 +127,7 @@ class Template:
             self._check_caller()
             if self._link is None:
                 connection = self._destination.connection()
-                self._link = connection, Sender(connection)
+                self._link = connection, Sender(connection, owner=self)
                 self._destination.on_connected(connection)
             return self._link
 

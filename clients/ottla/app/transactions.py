@@ -6,11 +6,11 @@ reader, and a few producers serve any number of blocks.
 
 from __future__ import annotations
 
-import atexit
 import os
 import threading
 import time
 import uuid
+import weakref
 from collections import Counter
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -33,6 +33,8 @@ from ottla.core.errors import OttlaError
 _PRODUCERS_MAX: Final = 4
 _COMMIT_SECONDS: Final = 30.0
 """Applies if `message.timeout.ms` is unlimited."""
+
+_Idle = tuple[BatchProducer, "_Deadline"]
 
 
 class CommitUnknown(SendError):
@@ -115,10 +117,10 @@ class Committer:
         self._connection = connection
         self._seconds = delivery_seconds(connection.producer()) or _COMMIT_SECONDS
         self._slots = threading.Semaphore(_PRODUCERS_MAX)
-        self._idle: list[tuple[BatchProducer, _Deadline]] = []
+        self._idle: list[_Idle] = []
         self._is_closed = False
         watch_forks(self)
-        atexit.register(self.close)
+        self._finalizer = weakref.finalize(self, _close_idle, self._idle)  # also runs at exit
 
     def commit(self, outputs: Sequence[Output], began_at: float) -> None:
         """SendError: nothing is committed, unless the error is a CommitUnknown."""
@@ -139,22 +141,15 @@ class Committer:
     def close(self) -> None:
         """Disconnect. A commit in progress continues, and then closes its producer."""
         self._is_closed = True
-        atexit.unregister(self.close)
-        while (idle := self._take_idle()) is not None:
-            idle[0].close()
+        _close_idle(self._idle)
 
     def _after_fork(self) -> None:
+        self._finalizer.detach()
         self._idle = []
-
-    def _take_idle(self) -> tuple[BatchProducer, _Deadline] | None:
-        try:
-            return self._idle.pop()
-        except IndexError:
-            return None
 
     def _write(self, outputs: Sequence[Output], ends_at: float) -> SendError | None:
         # The cluster may have expired the id of an idle producer, so a new one tries again.
-        if (idle := self._take_idle()) is not None:
+        if (idle := _take_idle(self._idle)) is not None:
             error = self._attempt(*idle, outputs, ends_at, is_new=False)
             if error is None or isinstance(error, CommitUnknown) or time.monotonic() > ends_at:
                 return error
@@ -215,6 +210,19 @@ class Committer:
     def _not_committed(self, reason: str, code: int | None = None) -> SendError:
         place = f"the cluster at {self._connection.bootstrap}"
         return SendError(f"{place} has not committed the transaction: {reason}", code)
+
+
+def _take_idle(idle: list[_Idle]) -> _Idle | None:
+    try:
+        return idle.pop()
+    except IndexError:
+        return None
+
+
+def _close_idle(idle: list[_Idle]) -> None:
+    while (taken := _take_idle(idle)) is not None:
+        producer, _ = taken
+        producer.close()
 
 
 class _Deadline(threading.Event):

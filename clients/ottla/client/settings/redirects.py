@@ -11,7 +11,7 @@ import threading
 import weakref
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Final, Protocol
 
 _OF_A_CLUSTER: Final = ("bootstrap.", "metadata.broker.", "security.", "sasl.", "ssl.", "oauth_cb")
@@ -28,6 +28,8 @@ class Redirect:
     """The same for child processes. None removes a variable."""
     start_offsets: Callable[[], Mapping[str, Sequence[int]]]
     """Returns `Cluster.start_offsets`. It may block."""
+    connected: set[object] = field(default_factory=set)
+    """Keeps the apps that use the cluster alive, so that the end of the block disconnects them."""
 
     def applied_to(self, config: Mapping[str, Any]) -> dict[str, Any]:
         """An app's settings of librdkafka, with the address and the identity replaced."""
