@@ -8,11 +8,19 @@ import weakref
 from collections.abc import Callable, Coroutine
 from typing import Any, Final, Protocol
 
+from ottla.app.errors import SendError
 from ottla.core.errors import OttlaError
 from ottla.core.system.operating_system import after_fork_in_child
 
+SHUTTING_DOWN: Final = "the interpreter is shutting down; send earlier, for example with atexit"
 _NEED_REAL_TIME: Final = ("ottla.", "asyncio.", "concurrent.")
 _RUN_SECONDS_MAX: Final = 60.0
+
+
+def check_can_import() -> None:
+    """SendError: the interpreter shuts down, and a first send or transaction needs imports."""
+    if sys.is_finalizing():
+        raise SendError(f"cannot send: {SHUTTING_DOWN}")
 
 
 def check_can_listen() -> None:

@@ -13,8 +13,10 @@ from __future__ import annotations
 import functools
 import threading
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Any
 
+from ottla.app.environment import check_can_import
 from ottla.app.staging import OTHER_PROCESS, Stage, current_stage
 
 
@@ -50,14 +52,18 @@ def _mark_child() -> None:
 @functools.cache
 def install() -> None:
     """Wrap the methods, once. They stay wrapped, since other libraries may wrap them again."""
-    from concurrent.futures import Future, ProcessPoolExecutor, ThreadPoolExecutor
+    check_can_import()
+    from concurrent.futures import Future, ThreadPoolExecutor
     from multiprocessing.pool import Pool
     from multiprocessing.process import BaseProcess
 
     _wrap(threading.Thread, "start", _start_thread)
     _wrap(BaseProcess, "start", _start_process)
     _wrap(ThreadPoolExecutor, "submit", _passing(fn=0))
-    _wrap(ProcessPoolExecutor, "submit", _passing(fn=0))
+    with suppress(RuntimeError):  # once the main thread has ended, no code can import it
+        from concurrent.futures import ProcessPoolExecutor
+
+        _wrap(ProcessPoolExecutor, "submit", _passing(fn=0))
     _wrap(Future, "add_done_callback", _passing(fn=0))
     _wrap(Pool, "__init__", _passing())  # ThreadPool inherits from Pool
     for name in ("map", "starmap", "imap", "imap_unordered"):

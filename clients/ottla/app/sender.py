@@ -6,14 +6,14 @@ import atexit
 import sys
 import threading
 import weakref
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from concurrent.futures import Future
 from typing import Any, Final
 
 from confluent_kafka import KafkaError, KafkaException, Message, Producer
 
 from ottla.app.connection import Connection
-from ottla.app.environment import green_threads, watch_forks
+from ottla.app.environment import SHUTTING_DOWN, green_threads, watch_forks
 from ottla.app.errors import SendError, describe_delivery, describe_key
 from ottla.app.outputs import timestamp_of
 from ottla.app.records import HeaderList, Sent
@@ -68,10 +68,13 @@ class Sender:
         headers: HeaderList | None = None,
         partition: int | None = None,
         timestamp_ms: int | None = None,
+        on_done: Callable[[Future[Sent]], object] | None = None,
     ) -> Future[Sent]:
         """Queue a record without blocking. The future fails with SendError."""
         future: Future[Sent] = Future()
         future.set_running_or_notify_cancel()  # a queued record cannot be taken back
+        if on_done is not None:
+            future.add_done_callback(on_done)
 
         def fail(reason: str, code: int | None = None) -> None:
             place = f"topic {topic} ({describe_key(key)}) at {self._connection.bootstrap}"
@@ -86,7 +89,7 @@ class Sender:
                 fail(describe_delivery(error), error.code())
 
         if sys.is_finalizing():
-            fail("the interpreter is shutting down; send earlier, for example with atexit")
+            fail(SHUTTING_DOWN)
             return future
         index = -1 if partition is None else partition
         timestamp = timestamp_ms or timestamp_of(headers)
@@ -161,10 +164,14 @@ class Sender:
                 atexit.unregister(self.close)
 
     def _retire_if_unused(self, producer: Producer) -> None:
-        if self._owner is not None and self._owner() is None:
-            with self._lock:  # a `__del__` can still send
+        is_dropped = self._owner is not None and self._owner() is None
+        # A `__del__` can still send, and whoever holds the lock may wait for this thread.
+        if is_dropped and self._lock.acquire(blocking=False):
+            try:
                 if len(producer) == 0:
                     self._retire(producer)
+            finally:
+                self._lock.release()
 
     def _report(self, producer: Producer, wake: threading.Event | None) -> None:
         while self._producer is producer:

@@ -6,7 +6,6 @@ import asyncio
 import threading
 import time
 from collections.abc import Iterator, Mapping
-from concurrent.futures import wait
 from contextlib import contextmanager, nullcontext
 from typing import Any, Final
 
@@ -14,7 +13,7 @@ from ottla.app import propagation
 from ottla.app.codecs import Format, SchemaPending, encode
 from ottla.app.connection import Connection
 from ottla.app.destination import Destination
-from ottla.app.environment import keep_clocks_running, running_loop, watch_forks
+from ottla.app.environment import check_can_import, keep_clocks_running, running_loop, watch_forks
 from ottla.app.errors import SendError
 from ottla.app.listener import Listener, is_topic_name
 from ottla.app.observer import Observer, Tracer
@@ -105,8 +104,12 @@ class Template:
                 return Sent(topic, None, None)
             sender = self._linked()[1]
             sender.check_can_wait()
-            sent = sender.send(*record)
-            if not wait([sent], sender.wait_seconds_max).done:
+            # Waiting on the future takes its lock, which the sender's thread needs too. A send
+            # from a signal handler at that moment would never get its report.
+            pending = threading.Lock()
+            pending.acquire()
+            sent = sender.send(*record, on_done=lambda _: pending.release())
+            if not pending.acquire(timeout=sender.wait_seconds_max or -1):
                 raise _no_report(topic)
             return sent.result()
 
@@ -126,6 +129,7 @@ class Template:
         with self._lock:
             self._check_caller()
             if self._link is None:
+                check_can_import()
                 connection = self._destination.connection()
                 self._link = connection, Sender(connection, owner=self)
                 self._destination.on_connected(connection)

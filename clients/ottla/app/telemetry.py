@@ -6,6 +6,8 @@ Listeners report sums over many records, so a record costs no call here.
 from __future__ import annotations
 
 import sys
+import threading
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
 from prometheus_client import Counter, Gauge
@@ -27,6 +29,31 @@ _DEAD = Counter("ottla_app_dead_letter_records", "Acknowledged dead letters.", _
 _SENT = Counter("ottla_app_sent_records", "Acknowledged answers and sends.", ("app", "topic"))
 _OUTAGE = Gauge("ottla_app_outage", "1 while the listener waits for the end of an outage.", _LABELS)
 _PAUSED = Gauge("ottla_app_paused", "1 while the program has paused the listener.", _LABELS)
+
+
+class _Updates(threading.local):
+    """Defers an update of a metric that interrupts another one on the same thread.
+
+    A signal handler may send, and the locks of prometheus-client are not reentrant.
+    """
+
+    def __init__(self) -> None:
+        self._waiting: list[Callable[[], None]] = []
+        self._is_running = False
+
+    def run(self, update: Callable[[], None]) -> None:
+        self._waiting.append(update)
+        while self._waiting and not self._is_running:
+            try:
+                self._is_running = True
+                if self._waiting:  # a handler may just have run them all
+                    next_update = self._waiting.pop()
+                    next_update()
+            finally:
+                self._is_running = False
+
+
+_updates: Final = _Updates()
 
 
 class Metrics(Observer):
@@ -56,6 +83,9 @@ class Metrics(Observer):
         _DEAD.labels(self._app, listener.name).inc(records)
 
     def sent(self, topic: str, records: int) -> None:
+        _updates.run(lambda: self._count_sent(topic, records))
+
+    def _count_sent(self, topic: str, records: int) -> None:
         counter = self._sent.get(topic)
         if counter is None:
             label = topic if len(self._sent) < TOPICS_MAX else OTHER_TOPICS

@@ -1,9 +1,11 @@
 """Sends that take long to test: to a paused node, after forks, and under gevent."""
 
 import asyncio
+import itertools
 import sys
 
 import pytest
+from prometheus_client import REGISTRY
 
 from ottla.app import App
 from ottla.app.batch_producer import BatchProducer
@@ -43,7 +45,41 @@ def test_a_commit_without_a_response_is_unknown_and_the_next_one_works(cluster, 
     assert values(cluster, "frozen", 2) in (["next"] * 2, ["unknown"] * 2 + ["next"] * 2)
 
 
+def test_a_send_can_interrupt_another_at_any_step(cluster):
+    """As a signal handler or a `__del__` does. In ray-project/ray#60014, that was a deadlock."""
+    app = App("nested", bootstrap=cluster.bootstrap, config={"linger.ms": 20})
+    app.send_sync("nested", "first", key=1)
+
+    def send_with_interruption(step):
+        """Return False if a send has fewer steps."""
+        steps = itertools.count()
+
+        def interrupt(*_):
+            if next(steps) == step:
+                app.send_sync("nested", "inner", key=1)
+
+        sys.setprofile(interrupt)
+        try:
+            app.send_sync("nested", "outer", key=1)
+        finally:
+            sys.setprofile(None)
+        return next(steps) > step
+
+    count = 0
+    while send_with_interruption(count):
+        count += 1
+    asyncio.run(app.stop())
+    expected = ["first"] + ["inner"] * count + ["outer"] * (count + 1)
+    assert count > 20
+    assert sorted(values(cluster, "nested", len(expected))) == expected
+    labels = {"app": "nested", "topic": "nested"}
+    assert REGISTRY.get_sample_value("ottla_app_sent_records_total", labels) == len(expected)
+
+
 @pytest.mark.skipif(sys.platform != "linux", reason="forking threads is safe only on Linux")
 @pytest.mark.parametrize("name", SLOW_SURROUNDINGS)
-def test_sends_work_or_are_refused_in_unusual_processes(cluster, name):
+def test_sends_work_or_are_refused_in_unusual_processes(cluster, name, request):
+    if name == "gevent_forks":
+        reason = "the parent's green thread survives the fork, and ends with a traceback"
+        request.applymarker(pytest.mark.xfail(strict=True, raises=AssertionError, reason=reason))
     check_surroundings(cluster, name)

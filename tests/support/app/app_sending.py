@@ -9,7 +9,14 @@ from confluent_kafka import Consumer, KafkaError, TopicPartition
 from tests.support.app import app_surroundings
 from tests.support.waiting import attempts
 
-SLOW_SURROUNDINGS = ["child_of_listeners", "children_in_transaction", "gevent_later"]
+SLOW_SURROUNDINGS = [
+    "child_of_listeners",
+    "children_in_transaction",
+    "first_at_exit",
+    "first_during_shutdown",
+    "gevent_forks",
+    "gevent_later",
+]
 
 
 def committed(cluster, topic, count):

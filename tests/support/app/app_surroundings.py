@@ -5,7 +5,7 @@ Each writes to the topic NAME of the cluster in OTTLA_BOOTSTRAP. `EXPECTED` has 
 
 import sys
 
-if sys.argv[1:] == ["gevent_first"]:
+if sys.argv[-1] in ("gevent_first", "gevent_forks"):
     __import__("gevent.monkey").monkey.patch_all()
 
 import asyncio
@@ -13,7 +13,7 @@ import atexit
 import multiprocessing
 import os
 import signal
-from concurrent.futures import ProcessPoolExecutor
+import time
 
 from ottla.app import App, SendError
 from ottla.app.environment import check_can_listen
@@ -25,6 +25,9 @@ EXPECTED = {
     "children_in_transaction": ["parent"],
     "gevent_first": ["green"] * 21,
     "gevent_later": ["native"] + ["green"] * 21,
+    "gevent_forks": ["parent"],
+    "first_at_exit": ["exit"],
+    "first_during_shutdown": ["other app"],
     "signals_loops_and_exit": ["loop", "loop", "blocking", "signal", "exit", "exit"],
 }
 NAME = sys.argv[-1]
@@ -87,6 +90,8 @@ def send_is_refused():
 
 
 def children_in_transaction():
+    from concurrent.futures import ProcessPoolExecutor  # `first_at_exit` must run without it
+
     with ProcessPoolExecutor(1, multiprocessing.get_context("fork")) as pool:
         pool.submit(int).result()
         with app.transaction():
@@ -111,6 +116,26 @@ def gevent_later():
     send("native")
     __import__("gevent.monkey").monkey.patch_all()
     gevent_first()
+
+
+def gevent_forks():
+    send("parent")
+    fork(lambda: time.sleep(2))
+
+
+def first_at_exit():
+    atexit.register(commit, "exit")
+
+
+class SendsWhenFreed:
+    def __del__(self):
+        refused(send, "late", text="shutting down")
+        refused(commit, "late", text="shutting down")
+
+
+def first_during_shutdown():
+    App("other").send_sync(NAME, "other app")
+    globals()["freed_last"] = SendsWhenFreed()
 
 
 def signals_loops_and_exit():

@@ -28,10 +28,11 @@ class Wire:
     def __init__(self):
         self.plain, self.commits, self.faults = [], [], []
 
-    def send(self, topic, value, *_):
+    def send(self, topic, value, *_, on_done=lambda _: None):
         self.plain.append(value.decode())
         future = Future()
         future.set_result(Sent(topic, 0, 0))
+        on_done(future)
         return future
 
     def write(self, outputs):
@@ -206,6 +207,13 @@ def test_a_failed_commit_is_repeated_only_if_it_is_known_to_have_failed(app, wir
     assert wire.commits == [["first"]] + [["idle producer"]] * (kind is SendError)
 
 
+def test_a_send_in_an_empty_context_stays_outside_of_the_transaction(app, wire):
+    with app.transaction():
+        contextvars.Context().run(app.send_sync, "t", "outside")
+        app.send_sync("t", "inside")
+    assert (wire.plain, wire.commits) == (["outside"], [["inside"]])
+
+
 def test_a_send_without_asyncio_is_refused_before_it_is_queued(app, wire):
     with pytest.raises(OttlaError, match="trio"):
         app.send("t", "x").send(None)
@@ -213,7 +221,7 @@ def test_a_send_without_asyncio_is_refused_before_it_is_queued(app, wire):
 
 
 def test_a_send_ends_even_if_the_producer_never_reports(app, monkeypatch):
-    monkeypatch.setattr(Sender, "send", lambda *_: Future())
+    monkeypatch.setattr(Sender, "send", lambda *_, **__: Future())
     app._linked()[1].wait_seconds_max = 0.01
     with pytest.raises(SendError, match="no result"):
         app.send_sync("t", "x")
