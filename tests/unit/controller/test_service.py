@@ -3,6 +3,7 @@ from __future__ import annotations
 import asyncio
 from dataclasses import replace
 
+from controller.active import active_controller
 from controller.generated import control_pb2 as pb
 from controller.generated import metadata_pb2
 from ottla.core.errors import ErrorCode
@@ -128,7 +129,9 @@ def test_sessions_of_strangers_are_refused() -> None:
     run(test())
 
 
-def test_the_end_of_a_stream_has_the_broker_dialed() -> None:
+def test_the_end_of_a_stream_has_the_broker_dialed(monkeypatch) -> None:
+    monkeypatch.setattr(active_controller, "REDIAL_PAUSES_MS", (0,))
+
     async def test() -> None:
         async with running_service() as harness:
             context = await harness.live_broker(5)
