@@ -164,6 +164,10 @@ class Nodes:
         }
         if "OAUTHBEARER" in properties.get("sasl.enabled.mechanisms", ""):
             settings["sasl.oauthbearer.allow.unsecured.tokens"] = "true"  # Kafka's default
+        if properties.get("controlled.shutdown.enable") == "false":
+            # After a handover, a waiting fetch learns of the new leader. Java's consumer then
+            # commits no position until its next poll, which ConsumerBounceTest does not expect.
+            settings["controlled.shutdown.timeout.ms"] = "0"
         has_builder = any(name.endswith("principal.builder.class") for name in properties)
         kept = {"build_principals": {"path": str(self._principals_socket)}} if has_builder else {}
         node.start(settings, kept)
