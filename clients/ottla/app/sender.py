@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
 import atexit
 import sys
 import threading
 import weakref
 from collections.abc import Callable, Mapping
 from concurrent.futures import Future
+from contextlib import suppress
 from typing import Any, Final
 
 from confluent_kafka import KafkaError, KafkaException, Message, Producer
@@ -70,7 +72,11 @@ class Sender:
         timestamp_ms: int | None = None,
         on_done: Callable[[Future[Sent]], object] | None = None,
     ) -> Future[Sent]:
-        """Queue a record without blocking. The future fails with SendError."""
+        """Queue a record without blocking. The future fails with SendError.
+
+        Wait through `on_done`. Each method of the future takes a lock that the reporting thread
+        needs too, so a signal handler that sends at that moment would get no report.
+        """
         future: Future[Sent] = Future()
         future.set_running_or_notify_cancel()  # a queued record cannot be taken back
         if on_done is not None:
@@ -107,6 +113,25 @@ class Sender:
             if self._thread is None and self._producer is not None:
                 self._producer.flush(self.wait_seconds_max or -1)
         return future
+
+    async def deliver(
+        self,
+        topic: str,
+        value: bytes | None,
+        key: bytes | None,
+        headers: HeaderList | None,
+        partition: int | None,
+    ) -> Sent:
+        """Send a record, and wait for its report. Raises SendError."""
+        loop, reported = asyncio.get_running_loop(), asyncio.Event()
+
+        def wake(_: Future[Sent]) -> None:
+            with suppress(RuntimeError):  # the loop is closed
+                loop.call_soon_threadsafe(reported.set)
+
+        sent = self.send(topic, value, key, headers, partition, on_done=wake)
+        await reported.wait()
+        return sent.result()
 
     def check_can_wait(self) -> None:
         """SendError: the caller would wait for a report that only its own thread can deliver."""

@@ -76,11 +76,11 @@ class Template:
         with self._sending(topic, data, key, headers, partition, timestamp_ms) as record:
             if record is None:
                 return Sent(topic, None, None)
-            loop, sender = running_loop(), self._linked()[1]
-            sent = asyncio.wrap_future(sender.send(*record), loop=loop)
+            running_loop()
+            sender = self._linked()[1]
             try:
                 async with asyncio.timeout(sender.wait_seconds_max):
-                    return await sent
+                    return await sender.deliver(*record)
             except TimeoutError:
                 raise _no_report(topic) from None
 
@@ -104,8 +104,6 @@ class Template:
                 return Sent(topic, None, None)
             sender = self._linked()[1]
             sender.check_can_wait()
-            # Waiting on the future takes its lock, which the sender's thread needs too. A send
-            # from a signal handler at that moment would never get its report.
             pending = threading.Lock()
             pending.acquire()
             sent = sender.send(*record, on_done=lambda _: pending.release())

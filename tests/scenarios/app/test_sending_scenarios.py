@@ -45,34 +45,39 @@ def test_a_commit_without_a_response_is_unknown_and_the_next_one_works(cluster, 
     assert values(cluster, "frozen", 2) in (["next"] * 2, ["unknown"] * 2 + ["next"] * 2)
 
 
-def test_a_send_can_interrupt_another_at_any_step(cluster):
+@pytest.mark.parametrize("outer", ["send_sync", "send"])
+def test_a_send_can_interrupt_another_at_any_step(cluster, outer):
     """As a signal handler or a `__del__` does. In ray-project/ray#60014, that was a deadlock."""
+    topic = f"nested-{outer}"
     app = App("nested", bootstrap=cluster.bootstrap, config={"linger.ms": 20})
-    app.send_sync("nested", "first", key=1)
+    app.send_sync(topic, "first", key=1)
 
-    def send_with_interruption(step):
+    async def send_with_interruption(step):
         """Return False if a send has fewer steps."""
         steps = itertools.count()
 
         def interrupt(*_):
             if next(steps) == step:
-                app.send_sync("nested", "inner", key=1)
+                app.send_sync(topic, "inner", key=1)
 
         sys.setprofile(interrupt)
         try:
-            app.send_sync("nested", "outer", key=1)
+            if outer == "send":
+                await app.send(topic, "outer", key=1)
+            else:
+                app.send_sync(topic, "outer", key=1)
         finally:
             sys.setprofile(None)
         return next(steps) > step
 
     count = 0
-    while send_with_interruption(count):
+    while asyncio.run(send_with_interruption(count)):
         count += 1
     asyncio.run(app.stop())
     expected = ["first"] + ["inner"] * count + ["outer"] * (count + 1)
     assert count > 20
-    assert sorted(values(cluster, "nested", len(expected))) == expected
-    labels = {"app": "nested", "topic": "nested"}
+    assert sorted(values(cluster, topic, len(expected))) == expected
+    labels = {"app": "nested", "topic": topic}
     assert REGISTRY.get_sample_value("ottla_app_sent_records_total", labels) == len(expected)
 
 

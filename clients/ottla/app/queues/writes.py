@@ -45,7 +45,7 @@ class Writes:
     async def answer(self, output: Output) -> SendError | None:
         """Return the error if the topic can never accept this answer."""
         try:
-            await asyncio.wrap_future(self._services.sender.send(*output[1:]))
+            await self._services.sender.deliver(*output[1:])
         except SendError:
             if (refusal := await self._write(output)) is not None:
                 return refusal
@@ -82,7 +82,7 @@ class Writes:
     async def _write(self, output: Output) -> SendError | None:
         while True:
             try:
-                await asyncio.wrap_future(self._singly.send(*output[1:]))
+                await self._singly.deliver(*output[1:])
             except SendError as error:
                 if error.code in _RECORD_FAULTS:
                     return error
