@@ -45,6 +45,8 @@ class Maintenance:
     ) -> None:
         self._sweep_errors: list[str] = []
         """Of the last two sweeps, as far as they have failed in a row."""
+        self._swept = Pruned(0, 0)
+        """What all sweeps of this process have deleted."""
         self._cluster = cluster
         self._coordinator = coordinator
         self._view = view
@@ -165,8 +167,11 @@ class Maintenance:
         return sentence
 
     async def prune(self, *, is_hurried: bool = False) -> Pruned:
-        """Delete what is due. `is_hurried`: also what could still be undeleted."""
-        coordinator = self._coordinator
+        """Delete what is due. `is_hurried`: also what could still be undeleted.
+
+        The result includes routine sweeps meanwhile, since these manifests can make one due.
+        """
+        coordinator, before = self._coordinator, self._swept
         async with self._lock:
             await self._settle_retirements(is_hurried=is_hurried)
         await self._survey(await coordinator.advance(is_hurried=is_hurried))
@@ -174,7 +179,8 @@ class Maintenance:
             await coordinator.advance(repacks=True)
         for _ in range(GRACE_GENERATIONS + 1):
             await coordinator.advance(is_hurried=is_hurried)
-        pruned = await self._sweep(await self._silent_retirements())
+        await self._sweep(await self._silent_retirements())
+        pruned = Pruned(self._swept.objects - before.objects, self._swept.size - before.size)
         if (error := coordinator.repacker.error) is not None:
             raise ArchiveError(f"{pruned.objects} objects are deleted, but others stay: {error}")
         return pruned
@@ -197,7 +203,7 @@ class Maintenance:
         await asyncio.sleep(wait_ms / 1000)
         return silent
 
-    async def _sweep(self, silent: Sequence[Retirement] = ()) -> Pruned:
+    async def _sweep(self, silent: Sequence[Retirement] = ()) -> None:
         """The pins of the `silent` readers are freed, unless their retirement is cancelled."""
         async with self._lock:
             try:
@@ -206,10 +212,12 @@ class Maintenance:
                 restores = self._cluster.state().restores.values()
                 sources = [one.manifest_key for one in restores if not one.is_finished]
                 if not key:
-                    return Pruned(0, 0)
+                    return
                 waiting = [one for one in silent if one in manifest.deletions.retirements]
                 gone = [one for retirement in waiting for one in retirement.cluster_ids]
                 pruned = await self._coordinator.sweeper.sweep(key, manifest, sources, gone)
+                total = self._swept
+                self._swept = Pruned(total.objects + pruned.objects, total.size + pruned.size)
                 await self._release_pins(manifest, is_restoring=bool(sources))
             except ArchiveError as error:
                 self._sweep_errors = [*self._sweep_errors[-1:], str(error)]
@@ -217,7 +225,6 @@ class Maintenance:
         self._sweep_errors = []
         if pruned.objects:
             logger.info("removed %d objects with %d bytes from the archive", *pruned)
-        return pruned
 
     async def _settle_retirements(self, *, is_hurried: bool) -> None:
         """They end in their order, since an earlier one may be of a reader of a later one."""

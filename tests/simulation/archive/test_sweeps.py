@@ -71,3 +71,28 @@ async def test_a_restore_point_keeps_what_retention_and_merging_have_dropped(wor
     assert [*batches_in(data)] == [b for b in world.log(TIERED).committed if b.base in offsets]
     await world.on(2, world.node(2).archive.maintenance.forget_point("kept"))
     await world.until(lambda: point.manifest_key not in world.store.objects, "the point stays")
+
+
+@story(backup_retention_ms=0)
+async def test_prune_counts_what_a_routine_sweep_deletes_meanwhile(world: Story) -> None:
+    """The manifests of `prune` itself can make that sweep due."""
+    await world.manifests(2)
+    archive = world.node(1).archive
+    sweep, deleted = archive.coordinator.sweeper.sweep, []
+
+    async def counted_sweep(*arguments):
+        deleted.append(await sweep(*arguments))
+        return deleted[-1]
+
+    async def prune():
+        deleted.clear()
+        return await archive.maintenance.prune(is_hurried=True), [*deleted]
+
+    archive.coordinator.sweeper.sweep = counted_sweep
+    routine_objects = 0
+    for _ in range(5):
+        pruned, sweeps = await world.on(1, prune())
+        assert pruned.objects == sum(one.objects for one in sweeps)
+        assert pruned.size == sum(one.size for one in sweeps)
+        routine_objects += sum(one.objects for one in sweeps[:-1])
+    assert routine_objects > 0
