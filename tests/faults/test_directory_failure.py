@@ -31,6 +31,15 @@ def held_in(folder: Path, topic: str = TOPIC) -> set[int]:
     return {int(number) for name, _, number in found if name == topic and number.isdecimal()}
 
 
+def wait_for_logs(disk: Path) -> None:
+    """The replicas of a new topic are in sync before their broker has created their logs."""
+
+    def count() -> int:
+        return len([*disk.glob(f"*/log/{TOPIC}-*/partition.metadata")])
+
+    wait_until(lambda: count() == PARTITIONS, "the broker creates every log")
+
+
 @pytest.mark.parametrize("failing", ["a", "b"])
 def test_a_directory_fails_alone(tmp_path: Path, failing: str) -> None:
     """`a` is the first of the two, which holds the checkpoints."""
@@ -51,6 +60,7 @@ def test_a_directory_fails_alone(tmp_path: Path, failing: str) -> None:
         )
         create_topic(cluster.bootstrap, TOPIC, partitions=PARTITIONS)
         cluster.wait_in_sync(TOPIC)
+        wait_for_logs(broken.path.parent)
         lost = held_in(broken.path / "log")
         assert lost
         assert len(lost) < PARTITIONS
@@ -107,6 +117,7 @@ def test_a_directory_that_is_gone_at_start_leaves_the_others(tmp_path: Path) -> 
     ):
         create_topic(cluster.bootstrap, TOPIC, partitions=PARTITIONS)
         cluster.wait_in_sync(TOPIC)
+        wait_for_logs(broken.path.parent)
         lost = held_in(broken.path / "log")
         assert lost
         cluster.stop(VICTIM)
