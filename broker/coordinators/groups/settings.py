@@ -39,7 +39,7 @@ class GroupSettings(StreamsSettings):
         "group.min.session.timeout.ms",
         6_000,
         "The shortest session timeout that a member of a classic group may ask for.",
-        minimum=1,
+        minimum=0,
     )
     max_session_timeout_ms: int = setting(
         "group.max.session.timeout.ms",

@@ -1,6 +1,7 @@
 from __future__ import annotations
 
 from broker.coordinators.groups.settings import GroupSettings
+from tests.support.broker.node_settings import node_settings
 
 
 def test_the_defaults_are_kafkas() -> None:
@@ -9,3 +10,7 @@ def test_the_defaults_are_kafkas() -> None:
     assert (settings.min_session_timeout_ms, settings.max_session_timeout_ms) == (6_000, 1_800_000)
     assert settings.offsets_retention_ms == 7 * 24 * 3_600_000
     assert settings.offsets_topic_num_partitions == 50
+
+
+def test_the_minimum_session_time_out_may_be_zero() -> None:
+    assert node_settings(group_min_session_timeout_ms=0).groups.min_session_timeout_ms == 0
