@@ -11,6 +11,7 @@ from ottla.protocol.messages.fetch_response import FetchResponse
 if TYPE_CHECKING:
     from broker.api.fetching.fetched_partitions import FetchedPartition, FetchSession
     from broker.api.fetching.read import Read
+    from broker.api.security.session import Session
 
 
 class Fetch(Protocol):
@@ -49,6 +50,7 @@ class Poll:
     """
 
     __slots__ = (
+        "_client",
         "_dirty",
         "_fetch",
         "_full",
@@ -62,7 +64,8 @@ class Poll:
         "_unchecked",
     )
 
-    def __init__(self, fetch: Fetch, session: FetchSession) -> None:
+    def __init__(self, fetch: Fetch, session: FetchSession, client: Session) -> None:
+        self._client = client
         self._fetch = fetch
         self._session = session
         self._dirty: dict[FetchedPartition | None, None] = {}  # since the last check
@@ -73,6 +76,7 @@ class Poll:
         self._is_due = False
         self._unchecked: list[Read] | None = None  # saves the second `begin` the look-ups
         session.waiters[self] = None
+        client.expire_fetch = self._expire
 
     def begin(self) -> FetchResponse | asyncio.Future[FetchResponse]:
         try:
@@ -180,4 +184,5 @@ class Poll:
             self._leave()
 
     def _leave(self) -> None:
+        self._client.expire_fetch = None
         self._session.leave(self)

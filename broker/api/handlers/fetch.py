@@ -19,9 +19,10 @@ A fetch reads only the partitions of its session that changed (fetching/fetched_
 usual one never reaches this handler (network/direct_fetch.py).
 
 A response with fewer than `min_bytes` waits up to `max_wait_ms` (fetching/poll.py). An error ends
-the wait at once. As in Kafka, what counts is the data that the log has, up to the limits of the
-request, and not the whole batches that fit. A fetch also does not wait if one of its partitions has
-a backlog in an older segment, or if all of them have more than fits.
+the wait at once, and so can the connection's next request (network/order.py). As in Kafka, what
+counts is the data that the log has, up to the limits of the request, and not the whole batches that
+fit. A fetch also does not wait if one of its partitions has a backlog in an older segment, or if
+all of them have more than fits.
 
 Records that only the archive has are downloaded in the background. Until then their partition
 counts as one without new records, so it never delays the others. If the archive is slow or fails,
@@ -114,7 +115,9 @@ def serve(
     finish: Callable[[FetchResponse], FetchResponse] = lambda response: response,
 ) -> FetchResponse | asyncio.Future[FetchResponse]:
     """Serve a request that its session has applied. `finish` may pause if the response is large."""
-    poll = Poll(Fetch(services, context, request, fetched, finish), fetched.session)
+    poll = Poll(
+        Fetch(services, context, request, fetched, finish), fetched.session, context.session
+    )
     if context.api_version > VERSION_MAX:  # the usual fetch needs no `Work` of its own
         try:
             return poll.begin()

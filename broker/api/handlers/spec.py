@@ -1,9 +1,9 @@
 """The description of a handler: an API, its supported versions, and the function that serves it.
 
-Handler functions are called in request order. Before a function returns, it does everything that
-must keep this order, above all appends. It returns the response, or an awaitable if the response
-has to wait. ``None`` means that no response is sent (Produce with acks=0). When the connection is
-lost, a returned future is cancelled, but a returned coroutine runs to its end.
+A handler function returns the response, or an awaitable if the response has to wait. ``None`` means
+that no response is sent (Produce with acks=0). When the connection is lost, a returned future is
+cancelled, but a returned coroutine runs to its end. If the requests of an API may overlap
+(network/order.py), its function does all that must keep their order before it returns.
 
 The `records` fields of a request are borrowed from the network buffer until the function returns.
 The body of a coroutine starts later, so the function first copies what the coroutine needs.

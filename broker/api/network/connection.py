@@ -5,6 +5,7 @@ sends the responses that are ready in one write. A request whose response is not
 From then on, all later responses also wait in slots, so that responses are sent in request order.
 The connection stops serving requests while
 
+- the next request must not begin before the earlier ones have their responses (order.py), or
 - the connection or the node has too many waiting requests or bytes (limits.py), or
 - too many bytes of responses wait until the peer receives them (`unsent_bytes_max`), or
 - the client exceeds a quota and has to pause (KIP-219), or
@@ -34,6 +35,7 @@ from time import perf_counter_ns
 from typing import Any, Final, Protocol, cast
 
 from broker.api.handlers.spec import CloseConnection
+from broker.api.network import order
 from broker.api.network.accounts import NodeAccount, OwnerAccount
 from broker.api.network.buffer_pool import BufferPool
 from broker.api.network.client_log import ClientLog
@@ -456,12 +458,15 @@ class Connection(asyncio.BufferedProtocol):
     def _serve_frame(self, start: int, end: int) -> bool:
         """Whether the connection may serve the next frame."""
         session = self._session
+        if self._slots and not self._may_begin(start):
+            self._frames.put_back(start)  # `_flush_as_scheduled` continues
+            return False
         if session.expires_ms is not None or (self._sasl and not self._has_logged_in(self._sasl)):
             exchange = self._dispatch_guarded(start, end)
             if exchange is None:
                 return False
         else:
-            exchange = self._dispatch(session, self._frames.view, start, end, len(self._slots))
+            exchange = self._dispatch(session, self._frames.view, start, end, direct=True)
         if exchange.throttle_ms:
             self._mute.extend(exchange.throttle_ms)
         if exchange.is_done and not self._slots:
@@ -471,6 +476,17 @@ class Connection(asyncio.BufferedProtocol):
         if session.busy is not None:
             session.busy.add_done_callback(partial(self._on_work_done, exchange))
         return session.busy is None
+
+    def _may_begin(self, start: int) -> bool:
+        """Whether the request at `start` may overlap the waiting ones. It may end their wait."""
+        waiting = self._slots[-1]
+        earlier = waiting.route.row.spec.api_key
+        (later,) = _API_KEY.unpack_from(self._frames.view, start)
+        if order.may_overlap(earlier, later):
+            return True
+        if order.ends_wait(earlier, later):
+            waiting.end_wait()
+        return False
 
     def _end_after(self, error: Exception, what: str) -> None:
         """Send the responses to the earlier requests, and close."""
@@ -506,7 +522,7 @@ class Connection(asyncio.BufferedProtocol):
                 # The delay slows down a client that connects again at once.
                 self._end_later(reason, sasl.listener.failure_delay_ms)
                 return None
-        return self._dispatch(self._session, view, start, end, len(self._slots))
+        return self._dispatch(self._session, view, start, end, direct=True)
 
     def _append_response(self, exchange: Exchange) -> None:
         """Encode a response whose turn it is."""

@@ -79,10 +79,9 @@ class DirectFetch(Exchange):
     _sizes: dict[FetchedPartition, int] | None = None
     """With a `min_bytes` above 1: what each partition had when it was last read."""
 
-    def serve(self, shared: DirectRequests, body: memoryview, is_queued: bool) -> bool:
+    def serve(self, shared: DirectRequests, body: memoryview) -> bool:
         """Serve the request with this body. False if the handler has to."""
-        # Behind another response, a copy of the records would wait, uncounted.
-        if is_queued or len(body) > _REQUEST_BYTES_MAX:
+        if len(body) > _REQUEST_BYTES_MAX:
             return False
         codec, services = wire.codec_of(self.route.version), shared.services
         request = codec.decode(body.tobytes())
@@ -133,6 +132,12 @@ class DirectFetch(Exchange):
     def expire(self) -> None:
         self._is_due = True
         self._shared.schedule(self)
+
+    def end_wait(self) -> None:
+        if self in self._fetched.waiters:
+            self.expire()
+        else:
+            super().end_wait()
 
     def resume(self) -> None:
         """Continue after `wake` or `expire`."""

@@ -49,7 +49,7 @@ class DirectProduce(Exchange):
     _produce: Produce | None = None
     """Set while the exchange waits for it, and not for a future."""
 
-    def serve(self, shared: DirectRequests, body: memoryview, is_queued: bool) -> bool:
+    def serve(self, shared: DirectRequests, body: memoryview) -> bool:
         """Serve the request with this body. False if the handler has to, with nothing changed."""
         try:
             produce = self._decode(shared.services, body)

@@ -165,13 +165,14 @@ class Dispatcher:
         frame: memoryview,
         start: int,
         end: int,
-        waiting: int | None = None,
+        *,
+        direct: bool = False,
     ) -> Exchange:
         """Serve the request in ``frame[start:end]``, which is borrowed until this returns, and
         while the session is busy.
 
-        A connection passes `waiting`, the number of its earlier requests that have no response yet.
-        It does not read the reply, but waits for `on_done` and encodes it.
+        With `direct`, the reply may be no message. The caller then waits for `on_done`, and encodes
+        the reply without reading it, as a connection does.
 
         Raises DecodeError or CloseConnection, with the reason, if the connection must be closed.
         """
@@ -182,9 +183,9 @@ class Dispatcher:
         if route is None or not route.matches(frame, start, end) or checked.is_on:
             route = self._resolve(session, kind, frame[start:end])
         body = frame[start + route.header_bytes : end]
-        if route.direct is not None and waiting is not None:
+        if direct and route.direct is not None:
             exchange: DirectProduce | DirectFetch = route.direct(route, correlation_id)
-            if self._serve_directly(exchange, body, is_queued=waiting > 0):
+            if self._serve_directly(exchange, body):
                 return exchange
         return self._serve_decoded(Exchange(route, correlation_id), body)
 
@@ -228,14 +229,12 @@ class Dispatcher:
             by_size is not None and quotas.limits(by_size, client)
         )
 
-    def _serve_directly(
-        self, exchange: DirectProduce | DirectFetch, body: memoryview, is_queued: bool
-    ) -> bool:
+    def _serve_directly(self, exchange: DirectProduce | DirectFetch, body: memoryview) -> bool:
         """False if the request needs the generated codec and its handler."""
         route = exchange.route
         route.row.requests[route.version] += 1
         try:
-            if not exchange.serve(self._direct, body, is_queued):
+            if not exchange.serve(self._direct, body):
                 route.row.requests[route.version] -= 1
                 return False
         except Exception as error:

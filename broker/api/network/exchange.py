@@ -165,6 +165,11 @@ class Exchange:
             reply = future.result()
             self.complete(reply.error if reply.__class__ is Failed else reply)
 
+    def end_wait(self) -> None:
+        """Let a Fetch respond as if its `max_wait_ms` had expired."""
+        if (expire := self.route.session.expire_fetch) is not None:
+            expire()
+
     def cancel(self) -> None:
         """Stop waiting, since nobody reads the response. `on_done` is still called.
 

@@ -94,6 +94,10 @@ class FrameBuffer:
         self._start = start + size
         return start, self._start
 
+    def put_back(self, start: int) -> None:
+        """Let `next_frame` return its last frame again. `start` is that of the frame's content."""
+        self._start = start - SIZE_BYTES
+
     def release_if_served(self) -> bool:
         """Make the buffer the pool's spare one if all of it is served. False: use `settle`."""
         if not 0 < self._start == self._end or self._large or self._pool.spare is not None:

@@ -84,6 +84,7 @@ class Session:
         "client_software",
         "connection_id",
         "end",
+        "expire_fetch",
         "expires_ms",
         "groups",
         "host",
@@ -109,6 +110,8 @@ class Session:
         self.busy: asyncio.Future[None] | None = None
         """Set for a request whose work continues in later turns of the loop. Until this future is
         done, the connection serves no other request, and keeps the bytes of this one."""
+        self.expire_fetch: Callable[[], None] | None = None
+        """Ends the wait of the Fetch that the handler serves. None: there is no such Fetch."""
         self._waits: tuple[asyncio.Future[Any], ...] | None = ()
         """What is cancelled when the connection closes. None: it is closed."""
         self.principal = ANONYMOUS

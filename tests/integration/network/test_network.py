@@ -21,6 +21,7 @@ import uvloop
 
 from broker.api.handlers.services import BrokerServices
 from broker.api.handlers.spec import CloseConnection, HandlerSpec, RequestContext
+from broker.api.network import order
 from broker.api.network.dispatch import Dispatcher
 from broker.api.network.limits import NetworkLimits
 from broker.api.network.listener import Listener, Server
@@ -48,6 +49,12 @@ from tests.support.waiting import SECONDS_MAX, async_wait_until
 
 SERVICES = cast(BrokerServices, SimpleNamespace(errors=ErrorCounts(), authorizer=AllowAll()))
 LIMITS = NetworkLimits(drain_ms_max=1_000)
+
+
+@pytest.fixture(autouse=True)
+def _heartbeats_overlap(monkeypatch):
+    """In these tests, Heartbeat represents the APIs whose requests may wait together."""
+    monkeypatch.setattr(order, "OVERLAPS", order.OVERLAPS | {(ApiKey.HEARTBEAT, ApiKey.HEARTBEAT)})
 
 
 class Slice:

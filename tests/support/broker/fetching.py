@@ -151,7 +151,7 @@ class Consumer:
     def send(self, request=None):
         frame = memoryview(frame_of(ApiKey.FETCH, self.version, request or self.request()))
         exchange = self.exchange = self.broker.dispatcher.dispatch(
-            self.session, frame, 4, len(frame), waiting=0 if self.is_for_wire else None
+            self.session, frame, 4, len(frame), direct=self.is_for_wire
         )
         if not exchange.is_done and exchange.reply is not None:
             exchange.wait_for(asyncio.ensure_future(exchange.reply))

@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from broker.api.handlers.spec import CloseConnection
+from broker.api.network import order
 from broker.api.network.framing import TURN_BYTES
 from broker.api.quotas.table import Client, QuotaKind
 from broker.common.direct_future import DirectFuture
@@ -18,8 +19,14 @@ from ottla.core.slicing import TURN_MS
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.heartbeat_request import HeartbeatRequest
 from ottla.protocol.messages.heartbeat_response import HeartbeatResponse
+from tests.support.broker.connection_fakes import FakeQuotas, Fixture
 from tests.support.waiting import async_wait_until
-from tests.unit.broker.api.network.connection_fakes import FakeQuotas, Fixture
+
+
+@pytest.fixture(autouse=True)
+def _heartbeats_overlap(monkeypatch):
+    """In these tests, Heartbeat represents the APIs whose requests may wait together."""
+    monkeypatch.setattr(order, "OVERLAPS", order.OVERLAPS | {(ApiKey.HEARTBEAT, ApiKey.HEARTBEAT)})
 
 
 def heartbeat(number: int, client_id: bytes | None = None) -> bytes:

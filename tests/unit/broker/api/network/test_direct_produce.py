@@ -30,12 +30,12 @@ from ottla.protocol.messages.produce_request import (
 )
 from ottla.protocol.messages.produce_response import ProduceResponse
 from ottla.record.build import build_batch
+from tests.support.broker.connection_fakes import FakeQuotas, Fixture
 from tests.support.broker.fake_broker import FakeBroker
 from tests.support.broker.partitions import Host, batch_of, lead
 from tests.support.storage.disk import hold_writes, write
 from tests.support.turns.measuring import frame_of
 from tests.support.waiting import SECONDS_MAX
-from tests.unit.broker.api.network.connection_fakes import FakeQuotas, Fixture
 
 TOPIC_ID, OTHER_ID = b"t".ljust(16, b"."), b"u".ljust(16, b".")
 

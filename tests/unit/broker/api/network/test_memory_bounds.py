@@ -9,9 +9,9 @@ from broker.api.network.connection import Connection
 from broker.api.network.framing import FrameBuffer
 from broker.api.network.unsent import SMALL_BYTES, UNCOUNTED_BYTES
 from storage.runtime.memory import MIB, budget
+from tests.support.broker.connection_fakes import Fixture
 from tests.support.broker.transport import FakeTransport
 from tests.support.in_loop import in_loop
-from tests.unit.broker.api.network.connection_fakes import Fixture
 
 HEARTBEAT = bytes.fromhex("00000012 000c 0000 00000001 ffff 0000 00000000 0000")
 
