@@ -94,13 +94,11 @@ def load(folder: Path = FOLDER) -> dict[str, Result]:
     return results
 
 
-def objections(results: Mapping[str, Result], release: str) -> Iterator[str]:
-    """Why results may not appear in the manual of `release`, and what to run."""
+def objections(results: Mapping[str, Result]) -> Iterator[str]:
+    """Why results may not appear in the manual, and what to run."""
     for name, result in results.items():
         words = result.command.split()
-        if result.release != release:
-            reason = f"is of release {result.release}, not {release}"
-        elif result.rounds < ROUNDS_MIN:
+        if result.rounds < ROUNDS_MIN:
             reason = f"has {result.rounds} of at least {ROUNDS_MIN} rounds"
         elif any(word.startswith(_TRIAL_OPTIONS) for word in words):
             reason = "is of a trial run"

@@ -1,16 +1,17 @@
-"""The manual's figures are of this release."""
+"""The manual's figures are sound, and name their release. It need not be the latest one."""
+
+import re
 
 import pytest
 
-import ottla
 from docs.generator.measurements import HEADLINES
 from docs.generator.results import load, objections
 from tests.conformance.compatibility.program import ROOT
 from tests.conformance.frameworks.table import split_page
 
 
-def test_every_result_is_of_this_release_and_has_three_rounds():
-    if found := [*objections(load(), ottla.__version__)]:
+def test_every_result_has_three_rounds():
+    if found := [*objections(load())]:
         pytest.fail("\n".join(found))
 
 
@@ -21,7 +22,7 @@ def test_the_readme_has_its_figures():
     assert "services" in results, "run `make bench WHAT=services RENDER=1`"
 
 
-def test_the_tables_of_clients_and_frameworks_are_of_this_release():
+def test_the_tables_of_clients_and_frameworks_name_their_release():
     page = (ROOT / "clients/COMPATIBILITY.md").read_text("utf-8")
     for table in split_page(page):
-        assert f"Ottla {ottla.__version__}," in table, "run `make compatibility`"
+        assert re.search(r"Ottla \d+\.\d+\.\d+,", table), "run `make compatibility`"

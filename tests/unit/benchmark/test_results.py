@@ -72,18 +72,24 @@ def test_a_plot_has_no_bar_of_a_cold_kafka_that_loses(record):
 
 
 @pytest.mark.parametrize(
-    ("arguments", "rounds", "release", "reason"),
+    ("arguments", "rounds", "reason"),
     [
-        ("", 3, "99.0", "not 99.0"),
-        ("--rounds 2", 2, ottla.__version__, "2 of at least 3 rounds"),
-        ("", 2, ottla.__version__, "2 of at least 3 rounds"),
-        ("--short", 3, ottla.__version__, "trial run"),
+        ("--rounds 2", 2, "2 of at least 3 rounds"),
+        ("", 2, "2 of at least 3 rounds"),
+        ("--short", 3, "trial run"),
     ],
 )
-def test_an_unfit_result_is_refused_with_its_command(record, arguments, rounds, release, reason):
-    assert not [*objections(record("--render", [1] * 3), ottla.__version__)]
-    (objection,) = objections(record(f"--render {arguments}", [1] * rounds), release)
+def test_an_unfit_result_is_refused_with_its_command(record, arguments, rounds, reason):
+    assert not [*objections(record("--render", [1] * 3))]
+    (objection,) = objections(record(f"--render {arguments}", [1] * rounds))
     assert f"{reason}: run `make bench WHAT=compare RENDER=1`" in objection
+
+
+def test_a_figure_keeps_its_release_after_a_new_version_number(record, monkeypatch):
+    results, measured = record("--render", [1] * 3), ottla.__version__
+    monkeypatch.setattr(ottla, "__version__", "99.0.0")
+    assert not [*objections(results)]
+    assert f"Ottla {measured} on" in measured_files(results, README)["README.md"]
 
 
 def test_figures_have_three_significant_digits():
