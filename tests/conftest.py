@@ -12,9 +12,6 @@ import shutil
 
 import pytest
 
-from ottla.core import checked
-from ottla.core.slicing import guard
-
 pytest.register_assert_rewrite("tests.support", "tests.property", "tests.chaos")
 
 collect_ignore = ["projects"]  # scenarios/testing/test_projects.py runs them
@@ -22,6 +19,7 @@ collect_ignore = ["projects"]  # scenarios/testing/test_projects.py runs them
 pytest_plugins = [
     "pytester",
     "tests.support.examples",
+    "tests.support.plugins.checked_mode",
     "tests.support.plugins.failures",
     "tests.support.plugins.fast_clusters",
 ]
@@ -29,8 +27,6 @@ pytest_plugins = [
 
 @pytest.hookimpl(tryfirst=True)  # before the server that forks the nodes starts
 def pytest_configure() -> None:
-    guard.is_strict = checked.is_on = True
-    os.environ[checked.VARIABLE] = "1"  # for the nodes
     # Tests ask servers of their own by urllib, which would ask the proxy of the machine.
     for name in ("no_proxy", "NO_PROXY"):
         os.environ[name] = ",".join(filter(None, (os.environ.get(name), "127.0.0.1,localhost")))

@@ -1,7 +1,9 @@
 """The cluster of `ottla up` loses no acknowledged record while its nodes are killed."""
 
 import asyncio
+import os
 
+from ottla.core import checked
 from tests.support.cluster.ledger import SteadyProducer, account, read_all
 from tests.support.waiting import wait_until
 from tests.upgrade.mixed_cluster import MixedCluster
@@ -9,6 +11,7 @@ from tests.upgrade.releases import PRESENT
 
 
 def test_no_record_is_lost_when_each_node_is_killed_and_then_all(tmp_path):
+    assert os.environ[checked.VARIABLE] == "0"
     with MixedCluster(PRESENT, tmp_path / "cluster", {}) as cluster:
         topic = cluster.fresh_topic(partitions=3)
         with SteadyProducer(cluster.bootstrap, topic) as producer:

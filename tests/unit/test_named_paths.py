@@ -11,7 +11,7 @@ from collections.abc import Iterator
 import pytest
 
 from tests.support.paths import ROOT, existing_module, matching
-from tests.support.plugins import fast_clusters
+from tests.support.plugins import checked_mode, fast_clusters
 
 TOOLS = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["tool"]
 MAKEFILE = (ROOT / "Makefile").read_text("utf-8")
@@ -96,6 +96,7 @@ def test_the_paths_of_the_packages_and_the_image_exist():
 
 def test_the_tests_and_folders_that_get_special_clusters_exist():
     folders = (*fast_clusters.CHEAP_FOLDERS, *fast_clusters.LONG_LEASE_FOLDERS)
+    folders += checked_mode.CHECKED_FOLDERS
     matching(*(f"tests/{folder}/**/test_*.py" for folder in folders))
     matching(*(f"tests/**/test_{name}.py" for name in fast_clusters.FIRST))
 

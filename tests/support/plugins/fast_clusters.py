@@ -22,7 +22,7 @@ from tests.support.plugins import fork_server
 
 CHEAP_FOLDERS = ("browser", "chaos", "integration", "load", "object_stores", "scenarios")
 """Their clusters have `INTERNAL_TOPICS`, and fork a node that restarts."""
-LONG_LEASE_FOLDERS = ("browser", "conformance", "integration", "load", "object_stores", "scenarios")
+LONG_LEASE_FOLDERS = ("browser", "integration", "load", "object_stores", "scenarios")
 """Their clusters have `LONG_LEASE`, unless the module is marked `default_leases`."""
 LONG_LEASE = {"broker.session.timeout.ms": 30_000}
 """A busy machine then fences no broker. A killed broker is still fenced at once."""
