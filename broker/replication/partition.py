@@ -150,7 +150,7 @@ class Partition(Replica):
                 ErrorCode.NOT_LEADER_OR_FOLLOWER, f"the leader epoch is {machine.leader_epoch} now"
             )
         if checked.is_on:
-            machine.check_resolved()
+            machine.compare_resolved()
         if acks == ACKS_ALL and not machine.enough_replicas:
             raise ProtocolError(
                 ErrorCode.NOT_ENOUGH_REPLICAS,
@@ -318,8 +318,10 @@ class Partition(Replica):
         """
         if self.log is None or not self.log.usable or self.log.damage.uncertain_offset is not None:
             return None
-        if self._readable is None or checked.is_on:
-            self._resolve_readable()
+        if self._readable is None:
+            self._readable = self._readable_offsets()
+        elif checked.is_on:
+            checked.compare(self, self._readable, self._readable_offsets())
         offsets, offset = self._readable, position.fetch_offset
         if offsets is None or position.current_leader_epoch not in (self.machine.leader_epoch, -1):
             return None
@@ -330,14 +332,11 @@ class Partition(Replica):
         batches = self.feed.recent.read(offset, end_offset, max_bytes, self.host.clock.now_ms())
         return None if batches is None else (offsets, batches)
 
-    def _resolve_readable(self) -> None:
-        """Compute the offsets once for all consumers. None: the replica may have to refuse them."""
-        offsets = None
+    def _readable_offsets(self) -> Offsets | None:
+        """The offsets that all consumers see. None: the replica may have to refuse them."""
         if (self.machine.role is Role.LEADER or self._serves_as_follower) and not self.probation:
-            offsets = self.machine.high_watermark, self.last_stable_offset, self.start_offset
-        if self._readable is not None:
-            checked.compare(self, self._readable, offsets)
-        self._readable = offsets
+            return self.machine.high_watermark, self.last_stable_offset, self.start_offset
+        return None
 
     def fail_reading(self, found: LogSlice, error: OSError) -> NoReturn:
         """Handle a failure to load the batches `found`, and raise one of the errors of `read`.

@@ -140,8 +140,10 @@ class Log(LocalLog):
         apply. Errors: those of `validate_batch`, of `ProducerState.check`, of `apply_rules`, and
         KAFKA_STORAGE_ERROR. `prepared`: the batch is validated, and the rules are applied.
         """
-        if not self.usable or checked.is_on:
+        if not self.usable:
             self.check_usable()
+        elif checked.is_on:
+            self._compare_health()
         config = self.config
         header = prepared.header if prepared else validate_batch(batch, config, internal=internal)
         if header.attributes & CONTROL_BIT:
@@ -202,8 +204,10 @@ class Log(LocalLog):
         OFFSET_OUT_OF_RANGE: a batch that begins below the log end or the batch before it.
         CORRUPT_MESSAGE: a torn batch, a wrong CRC, or a leader epoch that falls.
         """
-        if not self.usable or checked.is_on:
+        if not self.usable:
             self.check_usable()
+        elif checked.is_on:
+            self._compare_health()
         if self.epochs.newest_offset >= self.log_end_offset:
             self.forget_empty_epoch()
         if self.log_start_offset == self.log_end_offset:

@@ -24,6 +24,7 @@ from broker.common import resolved
 from ottla.core import checked
 from ottla.core.errors import ProtocolError
 from ottla.core.slicing import TURN_MS
+from ottla.protocol.message import Message
 from ottla.protocol.messages.fetch_response import FetchResponse
 from storage.runtime.memory import budget
 
@@ -45,12 +46,19 @@ _News: TypeAlias = dict[FetchedPartition, tuple["Partition", "Offsets", bytes]]
 
 
 class DirectRequests:
-    """What a broker's direct requests share. `finish` receives a fetch handler's responses."""
+    """What a broker's direct requests share.
+
+    `is_permitted` authorizes a request. `finish` receives a fetch handler's responses.
+    """
 
     def __init__(
-        self, services: BrokerServices, finish: Callable[[Exchange, FetchResponse], Response]
+        self,
+        services: BrokerServices,
+        is_permitted: Callable[[Route, Message], bool],
+        finish: Callable[[Exchange, FetchResponse], Response],
     ) -> None:
         self.services = services
+        self.is_permitted = is_permitted
         self.finish = finish
         self._woken: OrderedDict[DirectFetch, None] = OrderedDict()
 
@@ -88,8 +96,11 @@ class DirectFetch(Exchange):
         if request is None:
             return False
         reader, now_ms = self.route.reader, services.clock.now_ms()
-        if reader is None or reader.options is not request[0] or checked.is_on:
-            reader = _resolve_reader(services, self.route, request[0])
+        if reader is None or reader.options is not request[0]:
+            reader = self.route.reader = Reader(services, self.route.context(0), request[0])
+        elif checked.is_on:
+            computed = Reader(services, self.route.context(0), request[0])
+            checked.compare(self.route.session, reader.limits(), computed.limits())
         self._shared, self._codec, self._reader = shared, codec, reader
         if (fetched := self._apply(request, len(body), now_ms)) is None:
             return False
@@ -198,9 +209,11 @@ class DirectFetch(Exchange):
         news: _News = {}
         size = 0
         for one in partitions:
-            is_resolved = one.reader == reader.key and not reader.rack and not checked.is_on
+            is_resolved = one.reader == reader.key and not reader.rack
             if (replica := one.replica if is_resolved else _resolve_replica(reader, one)) is None:
                 return None, 0
+            if checked.is_on:
+                checked.compare(one.key, kept=True, computed=reader.may_read(replica.topic))
             found = replica.read_recent(one, reader, min(one.bytes_max, bytes_max - size))
             if found is None:
                 return None, 0
@@ -248,13 +261,6 @@ class DirectFetch(Exchange):
             self.complete(reply)
 
 
-def _resolve_reader(services: BrokerServices, route: Route, options: wire.Options) -> Reader:
-    kept, route.reader = route.reader, Reader(services, route.context(0), options)
-    if kept is not None and kept.options is options:
-        checked.compare(route.session, kept.limits(), route.reader.limits())
-    return route.reader
-
-
 def _resolve_replica(reader: Reader, one: FetchedPartition) -> Partition | None:
     """The replica that may serve the partition to this reader. None: ask the handler."""
     if one.reader != reader.key:
@@ -266,6 +272,4 @@ def _resolve_replica(reader: Reader, one: FetchedPartition) -> Partition | None:
             return None
         one.reader = reader.key
     replica = cast("Partition", one.replica)
-    if checked.is_on:
-        checked.compare(one.key, kept=True, computed=reader.may_read(replica.topic))
     return replica if reader.preferred_replica(replica, one.fetch_offset) is None else None

@@ -20,11 +20,10 @@ from typing import TYPE_CHECKING, Final, cast
 
 from broker.api.handlers.produce_batches import BATCHES_AT_ONCE_MAX, Batch, Produce
 from broker.api.network.exchange import Exchange
-from broker.api.security.access import Operation, ResourceType
 from broker.common.kafka_fields import CLASSIC, FLEXIBLE, UNUSUAL, read_topic_id
+from ottla.protocol.messages.produce_request import ProduceRequest, TopicProduceData
 
 if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
     from broker.api.network.direct_fetch import DirectRequests
 
 VERSIONS: Final = range(5, 14)
@@ -52,7 +51,7 @@ class DirectProduce(Exchange):
     def serve(self, shared: DirectRequests, body: memoryview) -> bool:
         """Serve the request with this body. False if the handler has to, with nothing changed."""
         try:
-            produce = self._decode(shared.services, body)
+            produce = self._decode(shared, body)
         except UNUSUAL:
             return False
         if produce is None:
@@ -67,9 +66,9 @@ class DirectProduce(Exchange):
             self.is_done = True
         return True
 
-    def _decode(self, services: BrokerServices, body: memoryview) -> Produce | None:
+    def _decode(self, shared: DirectRequests, body: memoryview) -> Produce | None:
         """None if a part of the request is refused."""
-        session, version = self.route.session, self.route.version
+        services, session, version = shared.services, self.route.session, self.route.version
         fields = FLEXIBLE if version >= _FIRST_FLEXIBLE else CLASSIC
         transactional_id, at = None, len(fields.null_text)
         if body[:at] != fields.null_text:
@@ -78,25 +77,23 @@ class DirectProduce(Exchange):
         batches, self._gaps = _decode_batches(body, at + _ACKS_AND_TIMEOUT.size, version)
         if acks != -1 and (transactional_id is not None or acks not in (0, 1)):
             return None
-        if services.authorizer.allows_all or self._may_write(services, transactional_id, batches):
+        if services.authorizer.allows_all or self._is_permitted(shared, transactional_id, batches):
             return Produce(services, session, version, transactional_id, acks, timeout_ms, batches)
         return None
 
-    def _may_write(
-        self, services: BrokerServices, transactional_id: str | None, batches: Sequence[Batch]
+    def _is_permitted(
+        self, shared: DirectRequests, transactional_id: str | None, batches: Sequence[Batch]
     ) -> bool:
-        allows, session = services.authorizer.allows, self.route.session
-        for batch in batches:
-            name = batch.topic
-            if not isinstance(name, str):
-                if (topic := services.metadata.state.topics.get(name)) is None:
-                    return False
-                name = topic.name
-            if not allows(session, Operation.WRITE, ResourceType.TOPIC, name):
-                return False
-        return transactional_id is None or allows(
-            session, Operation.WRITE, ResourceType.TRANSACTIONAL_ID, transactional_id
-        )
+        """Let the dispatcher authorize a request that names the same resources."""
+        request = ProduceRequest(transactional_id)
+        for topic in {batch.topic for batch in batches}:
+            if isinstance(topic, str):
+                request.topic_data.append(TopicProduceData(name=topic))
+            elif topic in shared.services.metadata.state.topics:
+                request.topic_data.append(TopicProduceData(topic_id=topic))
+            else:
+                return False  # the handler waits for the topic's name
+        return shared.is_permitted(self.route, request)
 
     def _respond(self, produce: Produce) -> None:
         self._produce = None

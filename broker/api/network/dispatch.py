@@ -112,7 +112,7 @@ class Dispatcher:
         self._rows: dict[int, Row] = {}
         self._intercepted: dict[int, Row] = {}  # the original rows
         self._fetch_row: Row | None = None
-        self._direct = DirectRequests(services, self._finish_fetch)
+        self._direct = DirectRequests(services, self._is_permitted, self._finish_fetch)
         self.errors = services.errors
         self._authorizer = None if services.authorizer.allows_all else services.authorizer
         self.unexpected_errors = 0
@@ -180,8 +180,10 @@ class Dispatcher:
             raise DecodeError(f"a request of {end - start} bytes is too short for its header")
         kind, correlation_id = _KIND_AND_CORRELATION_ID.unpack_from(frame, start)
         route = session.routes.get(kind)
-        if route is None or not route.matches(frame, start, end) or checked.is_on:
+        if route is None or not route.matches(frame, start, end):
             route = self._resolve(session, kind, frame[start:end])
+        elif checked.is_on:
+            self._compare_route(route)
         body = frame[start + route.header_bytes : end]
         if direct and route.direct is not None:
             exchange: DirectProduce | DirectFetch = route.direct(route, correlation_id)
@@ -200,20 +202,25 @@ class Dispatcher:
             body = _skip_tags(request, body, len(request))
         route = Route(session, row, version, request[:body])
         route.is_logged = logger.isEnabledFor(logging.DEBUG)
-        route.direct = None if route.is_logged else self._direct_kind(route)
+        route.direct = self._direct_kind(route)
         route.has_quota = self._has_quota(route)
-        kept: Route | None = session.routes.get(kind)
-        if kept is not None and kept.matches(request, 0, len(request)):
-            checked.compare(session, kept.decisions(), route.decisions())
-            return kept
         if len(session.routes) >= _ROUTES_MAX:
             session.routes.clear()
         if body <= _ROUTED_HEADER_BYTES_MAX:
             session.routes[kind] = route
         return route
 
+    def _compare_route(self, route: Route) -> None:
+        """For the checked mode."""
+        checked.compare(route.session, id(route.row), id(self._rows[route.row.spec.api_key]))
+        checked.compare(route.session, route.is_logged, logger.isEnabledFor(logging.DEBUG))
+        checked.compare(route.session, route.direct, self._direct_kind(route))
+        checked.compare(route.session, route.has_quota, self._has_quota(route))
+
     def _direct_kind(self, route: Route) -> type[DirectProduce | DirectFetch] | None:
         """None if a wrapper of the handler has to see the request, such as the fault of a test."""
+        if route.is_logged:
+            return None
         if route.row.spec is produce.HANDLER and route.version in direct_produce.VERSIONS:
             return DirectProduce
         if route.row is self._fetch_row and route.version in wire.VERSIONS:
@@ -278,17 +285,16 @@ class Dispatcher:
         try:
             if authorizer is not None and row.is_forwarded:
                 return self._handle_forwarded(authorizer, exchange, context)
-            if authorizer is None or may_do_all(
-                authorizer,
-                exchange.route.session,
-                row.access_checks[version],
-                request,
-                self._topic_name,
-            ):
+            if authorizer is None or self._is_permitted(exchange.route, request):
                 return row.spec.handle(self._services, context, request)
             return self._handle_permitted(authorizer, exchange, context)
         except Exception as error:
             return self.failure(exchange, error)
+
+    def _is_permitted(self, route: Route, request: Message) -> bool:
+        """Whether the client has all rights that the handler declares for this request."""
+        authorizer, checks = self._services.authorizer, route.row.access_checks[route.version]
+        return may_do_all(authorizer, route.session, checks, request, self._topic_name)
 
     def _first_request(self, key: int) -> Row:
         handler = self._handlers.get(key)

@@ -96,10 +96,6 @@ class Route:
         found = frame[start + CLIENT_ID_LENGTH_AT : min(start + self.header_bytes, end)]
         return found == self._header_end and self._generation == resolved.generation
 
-    def decisions(self) -> tuple[object, ...]:
-        """What the checked mode compares."""
-        return id(self.row), self.direct, self.has_quota, self.is_logged
-
     def context(self, correlation_id: int) -> RequestContext:
         key = self.row.spec.api_key
         return RequestContext(key, self.version, correlation_id, self.client_id, self.session)

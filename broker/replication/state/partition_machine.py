@@ -154,7 +154,7 @@ class PartitionMachine:
         counted = (self.followers.get(one, _UNKNOWN) for one in sorted(maximal - {self.node_id}))
         return maximal, len(self.isr_state.members) >= required, tuple(counted)
 
-    def check_resolved(self) -> None:
+    def compare_resolved(self) -> None:
         kept = self.maximal_isr, self.enough_replicas, self._counted
         checked.compare("the ISR", kept, self._compute())
 
@@ -643,7 +643,7 @@ class PartitionMachine:
                 return
             lowest = min(lowest, follower.log_end_offset)
         if checked.is_on:
-            self.check_resolved()
+            self.compare_resolved()
         if len(self.followers) > len(self._counted):
             lowest = min(lowest, self._end_of_joining(now_ms))
         if lowest <= self.high_watermark or not (self.role is Role.LEADER and self.enough_replicas):

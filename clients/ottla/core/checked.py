@@ -2,7 +2,10 @@
 
 Logs, partitions and connections keep the answers to questions that rarely change, such as "may this
 client write here?". A missed invalidation would leave a stale answer. With the environment variable
-CHECK_OTTLA_STATE=1, each use computes the answer anew and compares. The tests set it.
+CHECK_OTTLA_STATE=1, each use computes the answer anew and compares.
+
+The mode only adds assertions. It never changes which branch runs, and never renews the kept state.
+Otherwise the tests would not run the code that users run (tests/unit/test_checked_mode.py).
 """
 
 from __future__ import annotations

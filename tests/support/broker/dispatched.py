@@ -1,9 +1,8 @@
-"""A request on its whole way through the broker, without a connection."""
+"""A request on the way through the broker that a connection chooses for it."""
 
 from __future__ import annotations
 
 import asyncio
-import inspect
 import struct
 from typing import Any
 
@@ -32,12 +31,17 @@ def ask(
     dispatcher = Dispatcher(handlers(telemetry=True), services, audit=audit)
 
     async def answered() -> bytes:
-        exchange = dispatcher.dispatch(session, frame, 0, len(frame))
-        if inspect.isawaitable(exchange.reply):
-            try:
-                exchange.reply = await exchange.reply
-            except ProtocolError as error:
-                exchange.reply = dispatcher.failure(exchange, error)
+        exchange = dispatcher.dispatch(session, frame, 0, len(frame), direct=True)
+        if not exchange.is_done:
+            done = asyncio.Event()
+            exchange.on_done = lambda _: done.set()
+            if exchange.reply is not None:
+                exchange.wait_for(asyncio.ensure_future(exchange.reply))
+            await done.wait()
+        if isinstance(exchange.reply, ProtocolError):
+            exchange.reply = dispatcher.failure(exchange, exchange.reply)
+        elif isinstance(exchange.reply, Exception):
+            raise exchange.reply
         out = bytearray()
         assert dispatcher.encode(exchange, out) is None
         return bytes(out)

@@ -377,6 +377,16 @@ def test_any_other_fault_takes_the_directory_offline(also_the_cut: bool) -> None
         log.read(0, 1, end_offset=1)
 
 
+def test_a_log_of_an_offline_directory_appends_nothing() -> None:
+    log = Disk().open()
+    fill(log, 2)
+    log.directory.fail(OSError(errno.EIO, "a fault of another log"))
+    assert code_of(log, batch()) is ErrorCode.KAFKA_STORAGE_ERROR
+    with pytest.raises(ProtocolError, match="is offline"):
+        log.append_as_follower(replicated(batch(), base_offset=2))
+    assert log.log_end_offset == 2
+
+
 def test_a_full_disk_that_cannot_be_cut_takes_the_directory_offline() -> None:
     disk = Disk()
     log = disk.open()

@@ -85,8 +85,8 @@ def test_a_topic_that_the_broker_does_not_know_needs_the_same_right(
     broker.forget_topic()
     dispatch = Dispatcher.dispatch
 
-    def dispatch_and_learn(*arguments: Any) -> Any:
-        exchange = dispatch(*arguments)
+    def dispatch_and_learn(*arguments: Any, **named: Any) -> Any:
+        exchange = dispatch(*arguments, **named)
         broker.learn_topic()
         return exchange
 

@@ -310,3 +310,14 @@ def test_the_direct_decoder_accepts_only_what_the_codec_reads_alike(version):
             for one in topic.partitions
         ]
     assert accepted > len(body)
+
+
+@on_still_time
+async def test_each_fetch_of_a_connection_has_its_own_options():
+    broker = Broker({"busy": 1})
+    consumer = await caught_up(broker, has_session=False, min_bytes=10_000)
+    fill(broker.replicas[BUSY], b"little")
+    consumer.fields["min_bytes"] = 1
+    consumer.send()
+    await settle()
+    assert b"little" in bytes(consumer.receive()[BUSY].records)
