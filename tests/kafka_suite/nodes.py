@@ -1,6 +1,7 @@
 """Starts and stops the nodes of Ottla that Kafka's tests take for Kafka's servers."""
 
 import json
+import os
 import re
 import signal
 import socket
@@ -12,6 +13,7 @@ from pathlib import Path
 
 from broker.common.settings.toml_text import assignment
 from broker.server.settings.kafka.conversion import convert
+from ottla.core import checked
 from ottla.tools.local import processes
 from ottla.tools.local.control import KEPT_FILE, socket_path
 from ottla.tools.local.launcher import shared_launcher
@@ -25,16 +27,15 @@ DEFAULTS = {
     "allow.plaintext": "true",
     # Kafka's default. With Ottla's 10 s, leaders move while a test still looks at them.
     "leader.imbalance.check.interval.seconds": "300",
-    # A busy machine then fences no broker. A broker that stops is still fenced at once.
-    "broker.session.timeout.ms": "30000",
 }
 WAIT_SECONDS_MAX = 90
 _FILES_OF_KAFKAS_FORMATTER = ("meta.properties", "bootstrap.checkpoint")
 _ports_lock = threading.Lock()
 
 
-def use_server_with_commands():
-    """From now on, this process starts server.py in place of `ottla-server`."""
+def prepare_process():
+    """Let this process start server.py in place of `ottla-server`, never in the checked mode."""
+    os.environ.pop(checked.VARIABLE, None)
     processes.server_command = lambda: [
         sys.executable,
         "-I",
@@ -109,7 +110,7 @@ class Node:
 
 
 class Nodes:
-    """The nodes of one run of a test. The JVM calls the public methods, from several threads."""
+    """The nodes of one run or job. The JVM calls the public methods, from several threads."""
 
     def __init__(self, folder, principals_socket):
         self._folder = folder

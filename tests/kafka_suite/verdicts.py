@@ -2,9 +2,7 @@
 
 import tomllib
 from dataclasses import dataclass
-from pathlib import Path
 
-LEFT_OUT_FILE = Path(__file__).with_name("left_out.toml")
 KINDS = ("internals", "differs", "not_run")
 
 
@@ -78,9 +76,10 @@ def is_to_run(method_name, excuses):
 
 
 def unmatched(excuses, method_names, runs):
-    """The entries of left_out.toml that name no method and no run."""
+    """The entries of left_out.toml for these methods' classes that name no method and no run."""
+    classes = {name.partition("#")[0] for name in method_names}
     names = {*method_names, *(run.name for run in runs)}
-    return sorted(set(excuses) - names)
+    return sorted(name for name in excuses.keys() - names if name.partition("#")[0] in classes)
 
 
 @dataclass(frozen=True)

@@ -8,12 +8,14 @@ Each call is one connection to host.sock, with one JSON object in each direction
 
 import contextlib
 import json
+import math
 import os
 import shutil
 import socketserver
 import subprocess
 import threading
 import time
+from collections import Counter
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -36,24 +38,43 @@ class Method:
     @property
     def name(self):
         """`Class#method`, without the package."""
-        return f"{self.class_name.rpartition('.')[2]}#{self.method_name}"
+        return f"{simple_name(self.class_name)}#{self.method_name}"
 
 
-def java_command(*options):
-    """The adapter's classes come first, and so replace Kafka's of the same names."""
-    class_path = [BUILT / "classes", Path(__file__).with_name("resources"), BUILT / "jars" / "*"]
-    return [
-        "java",
-        *("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx2g"),
-        "-Djdk.attach.allowAttachSelf",
-        *("-cp", os.pathsep.join(map(str, class_path))),
-        *options,
-        "ottla.suite.Runner",
-    ]
+def simple_name(class_name):
+    return class_name.rpartition(".")[2]
+
+
+@dataclass(frozen=True)
+class Setup:
+    """How a suite runs its tests."""
+
+    main_class: str = "Runner"
+    java_options: tuple[str, ...] = ()
+    shares_cluster: bool = False
+    """Whether nodes live until the end of their job, and not only of one run."""
+    job_seconds_max: float = math.inf
+    is_kafka: bool = False
+    """Whether Kafka's own servers run, inside the JVM."""
+
+    def java_command(self, *options):
+        # If the adapter's classes come first, they replace Kafka's of the same names.
+        adapter, kafka = BUILT / "classes", BUILT / "jars" / "*"
+        code = (kafka, adapter) if self.is_kafka else (adapter, kafka)
+        return [
+            "java",
+            *("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx2g"),
+            "-Djdk.attach.allowAttachSelf",
+            f"-Dottla.suite.kafka={self.is_kafka}",
+            *("-cp", os.pathsep.join(map(str, (Path(__file__).with_name("resources"), *code)))),
+            *self.java_options,
+            *options,
+            f"ottla.suite.{self.main_class}",
+        ]
 
 
 def methods_of(classes):
-    listing = subprocess.check_output([*java_command(), *classes], text=True)
+    listing = subprocess.check_output([*Setup().java_command(), *classes], text=True)
     methods = [Method(*line.split(" ", 2)) for line in listing.splitlines()]
     if empty := set(classes) - {method.class_name for method in methods}:
         raise ValueError(f"JUnit finds no test in {', '.join(sorted(empty))}")
@@ -61,29 +82,34 @@ def methods_of(classes):
 
 
 class Worker:
-    """Takes methods from the deque `waiting`, and passes each finished `Run` to `report`.
+    """Takes jobs from the deque `waiting`, and passes each finished `Run` to `report`.
 
-    The logs of a failed run are copied to a folder in `failures`.
+    A job is a list of methods of one class. The logs of a failed run are copied to `failures`.
     """
 
-    def __init__(self, folder, waiting, report, failures):
+    def __init__(self, setup, folder, waiting, report, failures):
+        self._setup = setup
         self._folder = folder
         self._waiting = waiting
         self._report = report
         self._failures = failures
-        self._method = None
-        self._run_count = 0
+        self._job = None
+        self._job_deadline = math.inf
+        self._run_counts = Counter()  # by method, within the job
         self._jvm = None
+        self._nodes = None
+        self._replace_nodes()
         self._begin_run()
 
     def work(self):
-        """Return when no method waits. A JVM that ends or hangs is replaced."""
+        """Return when no job waits. A JVM that ends or hangs is replaced."""
         with _serving(self._folder / "host.sock", self._call):
             while self._waiting:
                 exit_code = self._run_jvm()
-                if self._method is not None:
-                    self.end_run("FAILED", "", f"the JVM hung, or ended with {exit_code}")
-                    self.end_method()
+                if self._job is not None:
+                    trace = f"the JVM exceeded its time, or ended with {exit_code}"
+                    self.end_run(None, "FAILED", "", trace)
+                    self.end_job()
                 elif exit_code:
                     raise RuntimeError((self._folder / "java.log").read_text())
 
@@ -91,43 +117,54 @@ class Worker:
         if self._jvm is not None:
             self._jvm.kill()
 
-    def next_method(self):
+    def next_job(self):
         try:
-            self._method = self._waiting.popleft()
+            self._job = self._waiting.popleft()
         except IndexError:
             return None
-        self._run_count = 0
+        self._run_counts.clear()
         self._started = time.monotonic()
-        return self._method.unique_id
+        self._job_deadline = self._started + self._setup.job_seconds_max
+        return [method.unique_id for method in self._job]
 
-    def end_run(self, status, title, trace, has_other_wording=False):
-        self._nodes.kill_all()
-        self._run_count += 1
+    def end_run(self, method_name, status, title, trace, has_other_wording=False):
+        """`method_name` is None if the job has failed as a whole."""
+        first, *others = self._job
+        method_name = method_name or ("*" if others else first.method_name)
+        self._run_counts[method_name] += 1
         run = Run(
-            method=self._method.name,
-            number=self._run_count,
+            method=f"{simple_name(first.class_name)}#{method_name}",
+            number=self._run_counts[method_name],
             title=title,
             status=status,
             trace=trace,
             seconds=round(time.monotonic() - self._started, 1),
-            has_cluster=self._nodes.count > 0,
+            has_cluster=self._nodes.count > 0 or self._setup.is_kafka,
             has_other_wording=has_other_wording,
         )
         if run.has_failed:
             self._keep_logs(run)
         self._report(run)
+        if not self._setup.shares_cluster:
+            self._replace_nodes()
         self._begin_run()
 
-    def end_method(self):
-        self._method = None
+    def end_job(self):
+        self._job = None
+        self._job_deadline = math.inf
+        self._replace_nodes()
         for left in (self._folder / "tmp").glob("kafka-*"):
             shutil.rmtree(left, ignore_errors=True)
 
-    def _begin_run(self):
+    def _replace_nodes(self):
+        if self._nodes is not None:
+            self._nodes.kill_all()
         shutil.rmtree(self._folder / "nodes", ignore_errors=True)
+        self._nodes = Nodes(self._folder / "nodes", self._folder / "principals.sock")
+
+    def _begin_run(self):
         (self._folder / "tmp").mkdir(parents=True, exist_ok=True)
         (self._folder / "java.log").write_bytes(b"")
-        self._nodes = Nodes(self._folder / "nodes", self._folder / "principals.sock")
         self._started = time.monotonic()
 
     def _keep_logs(self, run):
@@ -141,7 +178,7 @@ class Worker:
 
     def _run_jvm(self):
         (self._folder / "principals.sock").unlink(missing_ok=True)
-        command = java_command(
+        command = self._setup.java_command(
             f"-Dottla.suite.folder={self._folder}", f"-Djava.io.tmpdir={self._folder / 'tmp'}"
         )
         self._started = time.monotonic()
@@ -155,7 +192,7 @@ class Worker:
                 start_new_session=True,  # Linux divides the CPU among sessions
             )
         while self._jvm.poll() is None:
-            if time.monotonic() - self._started > RUN_SECONDS_MAX:
+            if time.monotonic() > min(self._started + RUN_SECONDS_MAX, self._job_deadline):
                 self._jvm.kill()
             time.sleep(0.2)
         return self._jvm.returncode

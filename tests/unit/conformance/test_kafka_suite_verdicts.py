@@ -1,9 +1,10 @@
-"""The stage kafka-suite accepts exactly the failures that its list explains."""
+"""The stages kafka-suite and streams-suite accept exactly the failures that their lists explain."""
+
+import tomllib
 
 import pytest
 
 from tests.kafka_suite.verdicts import (
-    LEFT_OUT_FILE,
     Counts,
     Run,
     fault_of,
@@ -11,6 +12,7 @@ from tests.kafka_suite.verdicts import (
     read_left_out,
     unmatched,
 )
+from tests.support.paths import ROOT
 
 LISTED = """
 [[internals]]
@@ -63,6 +65,10 @@ def test_an_entry_without_a_test_is_reported():
     assert unmatched(EXCUSES, names, [run("A#interval")]) == ["A#interval[2]", "A#metric"]
 
 
+def test_the_entries_of_another_part_are_not_reported():
+    assert unmatched(EXCUSES, ["B#works"], [run("B#works")]) == []
+
+
 def test_unit_tests_and_tests_of_internals_do_not_count():
     runs = [
         run("A#works"),
@@ -79,7 +85,13 @@ def test_a_test_that_is_listed_twice_is_refused():
         read_left_out(LISTED * 2)
 
 
-def test_every_listed_test_has_a_reason_and_the_way_in_which_it_fails():
-    for name, excuse in read_left_out(LEFT_OUT_FILE.read_text()).items():
+@pytest.mark.parametrize("suite", ["kafka_suite", "streams_suite"])
+def test_every_listed_test_has_one_part_a_reason_and_the_way_in_which_it_fails(suite):
+    folder = ROOT / "tests" / suite
+    listed = tomllib.loads((folder / "classes.toml").read_text())
+    parts = listed["parts"].values() if "parts" in listed else [listed["classes"]]
+    classes_of_parts = [{name.rpartition(".")[2] for name in part} for part in parts]
+    for name, excuse in read_left_out((folder / "left_out.toml").read_text()).items():
+        assert sum(name.partition("#")[0] in classes for classes in classes_of_parts) == 1, name
         assert excuse.reason.endswith("."), name
         assert bool(excuse.fails_with) == (excuse.kind != "not_run"), name

@@ -58,6 +58,7 @@ public final class Broker {
         properties.put("log.dirs", String.join(",", logDirs().stream().map(File::getPath).toList()));
         PemFiles.replaceKeyStores(properties);
         ports = Host.call("start_broker", "cluster_id", cluster.id(), "properties", properties);
+        ports.forEach(port -> OwnPorts.allow(port.asInt()));
         cluster.format(this);
         state = BrokerState.RUNNING;
         long offset = cluster.highestMetadataOffset();

@@ -5,13 +5,12 @@ import java.io.IOException;
 import java.io.PrintWriter;
 import java.io.StringWriter;
 import java.util.List;
+import java.util.Map;
 import org.apache.kafka.common.test.api.DetectThreadLeak;
-import org.junit.platform.engine.DiscoverySelector;
 import org.junit.platform.engine.TestExecutionResult;
 import org.junit.platform.engine.discovery.DiscoverySelectors;
 import org.junit.platform.engine.support.descriptor.MethodSource;
 import org.junit.platform.launcher.Launcher;
-import org.junit.platform.launcher.LauncherDiscoveryRequest;
 import org.junit.platform.launcher.TestExecutionListener;
 import org.junit.platform.launcher.TestIdentifier;
 import org.junit.platform.launcher.TestPlan;
@@ -20,7 +19,7 @@ import org.junit.platform.launcher.core.LauncherFactory;
 
 /**
  * With names of classes as arguments, prints their test methods. Without arguments, runs the
- * methods that the host names, one after another.
+ * jobs that the host names, one after another.
  */
 public final class Runner {
     private static final Launcher JUNIT = LauncherFactory.create();
@@ -35,13 +34,17 @@ public final class Runner {
             EligibleLeaders.install();
             ReusedKeys.install();
             Principals.serve();
-            runMethods();
+            runJobs(Map.of("junit.jupiter.extensions.autodetection.enabled", "true"), () -> {
+                ReusedKeys.endRun();
+                Cluster.forgetAll();
+            });
         }
         Runtime.getRuntime().halt(0); // Kafka's tests leave threads and shutdown hooks
     }
 
     private static void printMethods(String className) {
-        TestPlan plan = JUNIT.discover(request(DiscoverySelectors.selectClass(className)));
+        var request = LauncherDiscoveryRequestBuilder.request().selectors(DiscoverySelectors.selectClass(className));
+        TestPlan plan = JUNIT.discover(request.build());
         for (TestIdentifier test : plan.getDescendants(plan.getRoots().iterator().next())) {
             if (test.getSource().orElse(null) instanceof MethodSource method) {
                 System.out.printf("%s %s %s%n", className, method.getMethodName(), test.getUniqueId());
@@ -50,28 +53,24 @@ public final class Runner {
     }
 
     /** Returns early if a test leaves a client running, since later tests would fail by it. */
-    private static void runMethods() {
+    static void runJobs(Map<String, String> junitSettings, Runnable afterRun) {
         DetectThreadLeak clients = DetectThreadLeak.of(thread -> thread.getName().matches("(kafka|consumer)[-_].*"));
         while (clients.newThreads().isEmpty()) {
-            JsonNode uniqueId = Host.call("next_method");
-            if (uniqueId.isNull()) {
+            JsonNode uniqueIds = Host.call("next_job");
+            if (uniqueIds.isNull()) {
                 return;
             }
-            JUNIT.execute(request(DiscoverySelectors.selectUniqueId(uniqueId.asText())), new Reporter());
+            var request = LauncherDiscoveryRequestBuilder.request().configurationParameters(junitSettings);
+            uniqueIds.forEach(id -> request.selectors(DiscoverySelectors.selectUniqueId(id.asText())));
+            JUNIT.execute(request.build(), new Reporter(afterRun));
             // Otherwise JaasUsers would add this test's users to the clusters of later tests.
             System.clearProperty("java.security.auth.login.config");
-            Host.call("end_method");
+            OwnPorts.forgetAll();
+            Host.call("end_job");
         }
     }
 
-    private static LauncherDiscoveryRequest request(DiscoverySelector selector) {
-        return LauncherDiscoveryRequestBuilder.request()
-                .selectors(selector)
-                .configurationParameter("junit.jupiter.extensions.autodetection.enabled", "true")
-                .build();
-    }
-
-    private static final class Reporter implements TestExecutionListener {
+    private record Reporter(Runnable afterRun) implements TestExecutionListener {
         @Override
         public void executionFinished(TestIdentifier test, TestExecutionResult result) {
             boolean hasFailed = result.getStatus() == TestExecutionResult.Status.FAILED;
@@ -80,12 +79,13 @@ public final class Runner {
                 result.getThrowable().ifPresent(failure -> failure.printStackTrace(new PrintWriter(trace)));
                 Host.call(
                         "end_run",
+                        "method_name",
+                        test.getSource().orElse(null) instanceof MethodSource method ? method.getMethodName() : null,
                         "status", result.getStatus(),
                         "title", test.getDisplayName(),
                         "trace", trace.toString(),
                         "has_other_wording", Wording.endRun());
-                ReusedKeys.endRun();
-                Cluster.forgetAll();
+                afterRun.run();
             }
         }
     }
