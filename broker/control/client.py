@@ -445,6 +445,8 @@ class ControllerClient:
         """
         if self.broker_epoch is None:
             return True  # it never led anything
+        if not timeout_ms:
+            return False  # the operator has turned the handover off
         command = pb.Command(
             shut_down_broker=pb.ShutDownBroker(
                 broker_id=self._identity.broker_id, broker_epoch=self.broker_epoch

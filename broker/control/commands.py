@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import random
 from collections import Counter
-from collections.abc import Awaitable, Iterable, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final, TypeVar
 
@@ -30,6 +31,8 @@ PART_ITEMS_MAX: Final = 1_000
 _MARGIN_MS = 500
 """The broker waits this much longer than the controller, whose own timeout error says more."""
 WAIT_MS_MAX: Final = 120_000
+DECISION_MS: Final = 10_000
+"""For a command with a time-out of 0. It outlasts a failover of the controller."""
 _GRACE_MS: Final = 1_000
 """The broker waits this much longer than the controller, which reports one error per partition."""
 
@@ -94,11 +97,14 @@ class Commands:
         """Return the controller's response. `topic_ids` and `seen` accompany a registration.
         After a lost response, the error `done_if` means that an earlier attempt succeeded.
 
+        A time-out of 0 skips the wait for the brokers, but not the controller's decision (KIP-4).
+        In the background, the command could fail unseen, or follow the client's next request.
+
         ProtocolError: the controller refuses the whole command, the command exceeds a bound
         (controller/decisions/bounds.py), or no controller responds in time (REQUEST_TIMED_OUT).
         """
         check_bounds(command)
-        deadline_ms = self._clock.now_ms() + timeout_ms
+        deadline_ms = self._clock.now_ms() + decision_ms(timeout_ms)
         is_registration = command.HasField("register_broker")
         software = THIS_RELEASE.message() if is_registration else None
         repeated = False
@@ -110,7 +116,7 @@ class Commands:
                 cluster_id=self._cluster_id,
                 command=command,
                 timeout_ms=left_ms,
-                wait_for_brokers=wait_for_brokers,
+                wait_for_brokers=wait_for_brokers and timeout_ms > 0,
                 software=software,
                 topic_ids=topic_ids,
                 seen=seen,
@@ -191,12 +197,30 @@ def bounded_timeout(timeout_ms: int) -> int:
     return min(max(timeout_ms, 0), WAIT_MS_MAX)
 
 
-async def ask(call: Awaitable[Result], timeout_ms: int) -> Result:
-    """Return the controller's response, or raise REQUEST_TIMED_OUT if none arrives in time."""
+def decision_ms(timeout_ms: int) -> int:
+    """Return how long a request with this bounded time-out waits for the controller."""
+    return timeout_ms or DECISION_MS
+
+
+@contextlib.asynccontextmanager
+async def time_limit(timeout_ms: int, message: str, grace_ms: int = 0) -> AsyncIterator[None]:
+    """Limit a wait for the controller. Raises REQUEST_TIMED_OUT with `message`.
+
+    With a time-out of 0, the code is NOT_CONTROLLER, since librdkafka would report success.
+    """
+    code = ErrorCode.REQUEST_TIMED_OUT if timeout_ms else ErrorCode.NOT_CONTROLLER
     try:
-        async with asyncio.timeout((timeout_ms + _GRACE_MS) / 1000):
-            return await call
+        async with asyncio.timeout((decision_ms(timeout_ms) + grace_ms) / 1000):
+            yield
     except TimeoutError:
-        raise ProtocolError(
-            ErrorCode.REQUEST_TIMED_OUT, "the controller did not respond in time"
-        ) from None
+        raise ProtocolError(code, message) from None
+    except ProtocolError as error:
+        if error.code is ErrorCode.REQUEST_TIMED_OUT:
+            raise ProtocolError(code, error.message) from None
+        raise
+
+
+async def ask(call: Awaitable[Result], timeout_ms: int) -> Result:
+    """Return the controller's response, or raise the error of `time_limit`."""
+    async with time_limit(timeout_ms, "the controller did not respond in time", _GRACE_MS):
+        return await call

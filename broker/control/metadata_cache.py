@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
-from broker.control.commands import Commands
+from broker.control.commands import Commands, decision_ms, time_limit
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.mirror_state import (
     MirroredTopic,
@@ -361,20 +361,17 @@ class CatchUp:
         """The number of the latest command whose offset the image has reached."""
 
     async def wait(self, timeout_ms: int) -> None:
-        """Return once the image has all changes from before this call. REQUEST_TIMED_OUT."""
+        """Return once the image has all changes from before this call. Errors: `time_limit`."""
         sent_before = self._sent
-        try:
-            async with asyncio.timeout(timeout_ms / 1000), self._lock:
-                if self._reached > sent_before:
-                    return
-                self._sent += 1
-                command = pb.Command(create_partitions=pb.CreatePartitions(validate_only=True))
-                response = await self._commands.execute(command, timeout_ms, wait_for_brokers=False)
-                await self._cache.wait_offset(response.offset, timeout_ms)
-                self._reached = self._sent
-        except TimeoutError:
-            raise ProtocolError(
-                ErrorCode.REQUEST_TIMED_OUT,
-                "this broker did not receive the current metadata from the active controller in "
-                "time, and changed nothing: try again, or run 'ottla doctor'",
-            ) from None
+        too_slow = (
+            "this broker did not receive the current metadata from the active controller in "
+            "time, and changed nothing: try again, or run 'ottla doctor'"
+        )
+        async with time_limit(timeout_ms, too_slow), self._lock:
+            if self._reached > sent_before:
+                return
+            self._sent += 1
+            command = pb.Command(create_partitions=pb.CreatePartitions(validate_only=True))
+            response = await self._commands.execute(command, timeout_ms, wait_for_brokers=False)
+            await self._cache.wait_offset(response.offset, decision_ms(timeout_ms))
+            self._reached = self._sent

@@ -8,7 +8,7 @@ from typing import Final, TypeVar
 
 import grpc.aio
 
-from broker.control.commands import Commands
+from broker.control.commands import Commands, decision_ms
 from broker.control.locator import KnownController
 from controller.generated import control_pb2 as pb
 from ottla.core.addresses import Address
@@ -156,7 +156,7 @@ class VoterAdmin:
         self, ask: Callable[[KnownController, int], Awaitable[Response]], timeout_ms: int
     ) -> tuple[Response, bool]:
         """Return the response, and whether an earlier attempt may already have succeeded."""
-        deadline_ms = self._clock.now_ms() + timeout_ms
+        deadline_ms = self._clock.now_ms() + decision_ms(timeout_ms)
         repeated = False
         while True:
             controller = await self._commands.wait_controller(deadline_ms)

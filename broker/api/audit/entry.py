@@ -46,6 +46,7 @@ DENIED: Final = frozenset(
 _UNKNOWN: Final = frozenset(
     {
         ErrorCode.REQUEST_TIMED_OUT,
+        ErrorCode.NOT_CONTROLLER,
         ErrorCode.UNKNOWN_SERVER_ERROR,
         ErrorCode.NOT_LEADER_OR_FOLLOWER,
         ErrorCode.NOT_ENOUGH_REPLICAS_AFTER_APPEND,

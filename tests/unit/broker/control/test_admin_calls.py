@@ -27,7 +27,7 @@ def test_an_answer_passes_and_silence_is_a_time_out(monkeypatch: pytest.MonkeyPa
 
         assert await ask(answer(), 60_000) == 7
         with pytest.raises(ProtocolError) as caught:
-            await ask(asyncio.Event().wait(), 0)
+            await ask(asyncio.Event().wait(), 1)
         assert caught.value.code == ErrorCode.REQUEST_TIMED_OUT
 
     asyncio.run(test())

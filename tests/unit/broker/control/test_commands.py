@@ -6,14 +6,16 @@ from collections.abc import Callable
 
 import pytest
 
-from broker.control.commands import Commands
+from broker.control.commands import Commands, ask
 from broker.control.locator import KnownController
+from broker.control.metadata_cache import CatchUp, MetadataCache
 from broker.control.settings import ControlSettings
 from controller.generated import control_pb2 as pb
 from controller.generated import control_pb2_grpc, metadata_pb2
 from ottla.core.clock import SystemClock
 from ottla.core.errors import ErrorCode, ProtocolError
 from tests.support.broker.fake_controller import CLUSTER, FakeController, unavailable
+from tests.support.in_loop import in_loop
 from tests.support.waiting import async_wait_until
 
 SETTINGS = ControlSettings((), retry_ms_min=1, retry_ms_max=2)
@@ -130,3 +132,27 @@ def test_who_waits_for_a_lost_controller_asks_the_next_one() -> None:
         assert new.requests[0].command.controller_epoch == 2
 
     asyncio.run(test())
+
+
+@in_loop
+async def test_a_time_out_of_zero_skips_only_the_wait_for_brokers() -> None:
+    controller, asking = FakeController(), commands()
+    controller.answer = answers(unavailable(), DONE)
+    asyncio.get_running_loop().call_soon(asking.set_controller, active(controller))
+    outcome = await ask(asking.execute(metadata_pb2.Command(), 0, wait_for_brokers=True), 0)
+    assert outcome.offset == 7
+    assert [request.wait_for_brokers for request in controller.requests] == [False, False]
+
+
+@in_loop
+async def test_a_time_out_of_zero_fails_with_a_code_that_no_client_reads_as_success(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("broker.control.commands.DECISION_MS", 1)
+    for call in (
+        ask(commands().execute(metadata_pb2.Command(), 0, wait_for_brokers=True), 0),
+        CatchUp(commands(), MetadataCache()).wait(0),
+    ):
+        with pytest.raises(ProtocolError) as raised:
+            await call
+        assert raised.value.code is ErrorCode.NOT_CONTROLLER
