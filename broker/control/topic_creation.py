@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 from collections.abc import Awaitable, Callable, Collection, Iterable
 from typing import TYPE_CHECKING, Final
 
@@ -23,6 +24,7 @@ logger = logging.getLogger(__name__)
 WAIT_MS: Final = 2_000
 NAMES_MAX: Final = 1_000
 """How many topics are created at once. Requests for more get LEADER_NOT_AVAILABLE."""
+WARNING_INTERVAL_SECONDS: Final = 60
 
 Reserved = Callable[[Collection[str]], Awaitable[Collection[str]]]
 """Returns those of the names that wait for a restore (broker/archive/restore/reservations.py)."""
@@ -124,6 +126,35 @@ class TopicCreation:
                     result.message,
                 )
         return {r.name: ProtocolError(ErrorCode(r.code), r.message) for r in results if r.code}
+
+
+class CreationWarning:
+    """Logs why one internal topic cannot be created, at most once a minute.
+
+    Clients retry many times a second, and most of them never report the error.
+    """
+
+    __slots__ = ("_silent_until_s",)
+
+    def __init__(self) -> None:
+        self._silent_until_s = -math.inf
+
+    def log(self, cause_and_remedy: str) -> None:
+        now_s = asyncio.get_running_loop().time()
+        if now_s >= self._silent_until_s:
+            self._silent_until_s = now_s + WARNING_INTERVAL_SECONDS
+            logger.warning("clients wait for an internal topic: %s", cause_and_remedy)
+
+
+def too_few_brokers(topic: str, needed: int, registered: int, setting: str) -> str:
+    return (
+        f"{topic} needs {needed} brokers, but {registered} are registered: start more, or set "
+        f"{setting}"
+    )
+
+
+def not_created(topic: str, cause: object) -> str:
+    return f"{topic} could not be created: {cause}; run 'ottla doctor'"
 
 
 def reserved_error() -> ProtocolError:

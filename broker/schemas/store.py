@@ -9,7 +9,13 @@ from collections.abc import Awaitable, Callable, Collection, Sequence
 from typing import TYPE_CHECKING, Final
 
 from broker.control.requests import NewTopic
-from broker.control.topic_creation import Reserved, reserved_error
+from broker.control.topic_creation import (
+    CreationWarning,
+    Reserved,
+    not_created,
+    reserved_error,
+    too_few_brokers,
+)
 from broker.generated.gateway_pb2 import SchemaRecord, SchemasRequest, SchemasResponse
 from broker.schemas.leader import SchemasLeader, read_only
 from controller.metadata.rules import level_fault
@@ -87,6 +93,7 @@ class SchemaStore:
         self._call_other = call
         self._leader = SchemasLeader(clock, self._check_alone)
         self._alone_until_ms = -math.inf
+        self._warning = CreationWarning()
 
     async def end(self) -> tuple[bytes, int]:
         """The position behind every acknowledged write."""
@@ -211,11 +218,20 @@ class SchemaStore:
         return await self._call_other(broker_id, request)
 
     async def _create_topic(self) -> None:
-        possible = min(_REPLICAS_WANTED, len(self._metadata.state.brokers))
-        count = max(self._replica_count_min, possible)
+        broker_count = len(self._metadata.state.brokers)
+        count = max(self._replica_count_min, min(_REPLICAS_WANTED, broker_count))
         new = NewTopic(self.topic, partition_count=1, replication_factor=count, configs=CONFIGS)
-        [result] = await self._controller.create_topics([new], timeout_ms=_TIMEOUT_MS)
+        try:
+            [result] = await self._controller.create_topics([new], timeout_ms=_TIMEOUT_MS)
+        except ProtocolError as error:
+            self._warning.log(not_created(self.topic, error))
+            raise
         if result.code not in (ErrorCode.NONE, ErrorCode.TOPIC_ALREADY_EXISTS):
+            self._warning.log(
+                too_few_brokers(self.topic, count, broker_count, "default.replication.factor")
+                if broker_count < count
+                else not_created(self.topic, result.message)
+            )
             is_passing = result.code == ErrorCode.INVALID_REPLICATION_FACTOR
             code = ErrorCode.NOT_ENOUGH_REPLICAS if is_passing else ErrorCode(result.code)
             raise ProtocolError(code, f"topic '{self.topic}' cannot be created: {result.message}")

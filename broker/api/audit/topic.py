@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 
 from broker.control.requests import NewPartitions, NewTopic
+from broker.control.topic_creation import too_few_brokers
 from controller.metadata.rules import rules_of
 from controller.metadata.state import TopicMetadata
 from controller.partitions.demotion import drained_brokers
@@ -169,7 +170,7 @@ class AuditTopic:
         if len(others) + 1 < count:
             raise ProtocolError(
                 ErrorCode.INVALID_REPLICATION_FACTOR,
-                f"it needs {count} brokers, but {len(others) + 1} are registered",
+                too_few_brokers(self._name, count, len(others) + 1, "default.replication.factor"),
             )
         return [self._node_id, *(broker_id for *_, broker_id in others[: count - 1])]
 

@@ -11,6 +11,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Final, Protocol
 
 from broker.control.requests import NewTopic, TopicResult
+from broker.control.topic_creation import CreationWarning, not_created, too_few_brokers
 from broker.coordinators.runtime.topic_settings import MIN_ISR, OFFSETS, MetadataSource, settings_of
 from controller.metadata.state import TopicMetadata
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -54,6 +55,7 @@ class InternalTopic:
         "_replication_setting",
         "_running",
         "_settings",
+        "_warning",
         "name",
     )
 
@@ -79,6 +81,7 @@ class InternalTopic:
         self._metadata = metadata
         self._controller = controller
         self._running: asyncio.Future[None] | None = None
+        self._warning = CreationWarning()
 
     @property
     def metadata(self) -> TopicMetadata | None:
@@ -103,7 +106,9 @@ class InternalTopic:
         else:
             self._running = asyncio.get_running_loop().create_future()
             try:
-                await self._create()
+                if (fault := await self._create()) is not None:
+                    self._warning.log(fault)
+                    raise ProtocolError(ErrorCode.COORDINATOR_NOT_AVAILABLE, fault)
             finally:
                 running, self._running = self._running, None
                 running.set_result(None)
@@ -116,37 +121,30 @@ class InternalTopic:
             )
         return topic
 
-    async def _create(self) -> None:
-        brokers = self._metadata.state.brokers
-        if len(brokers) < self._replication_factor:
-            raise ProtocolError(
-                ErrorCode.COORDINATOR_NOT_AVAILABLE,
-                f"{self.name} needs {self._replication_factor} brokers, but {len(brokers)} are "
-                f"registered: start more, or set {self._replication_setting}",
-            )
-        wanted = NewTopic(
-            self.name,
-            self._partition_count,
-            self._replication_factor,
-            None,
-            self.first_settings,
-        )
+    async def _create(self) -> str | None:
+        """Return the cause and the remedy if the topic cannot be created."""
+        factor, broker_count = self._replication_factor, len(self._metadata.state.brokers)
+        if broker_count < factor:
+            return too_few_brokers(self.name, factor, broker_count, self._replication_setting)
+        wanted = NewTopic(self.name, self._partition_count, factor, None, self.first_settings)
         try:
             async with asyncio.timeout(2 * CREATE_TIMEOUT_MS / 1000):
                 results = await self._controller.create_topics(
                     [wanted], validate_only=False, timeout_ms=CREATE_TIMEOUT_MS
                 )
         except ProtocolError as error:
-            raise ProtocolError(
-                ErrorCode.COORDINATOR_NOT_AVAILABLE, f"{self.name} could not be created: {error}"
-            ) from error
-        except TimeoutError as error:
-            raise ProtocolError(
-                ErrorCode.COORDINATOR_NOT_AVAILABLE,
-                f"{self.name} could not be created: the controller did not respond in time",
-            ) from error
+            return not_created(self.name, error)
+        except TimeoutError:
+            return not_created(self.name, "the controller did not respond in time")
         for result in results:
             if result.code not in (ErrorCode.NONE, ErrorCode.TOPIC_ALREADY_EXISTS):
-                message = f"{self.name} could not be created: {result.message or result.code.name}"
-                logger.warning("%s", message)
-                raise ProtocolError(ErrorCode.COORDINATOR_NOT_AVAILABLE, message)
+                return not_created(self.name, result.message or result.code.name)
+            if result.code is ErrorCode.NONE and factor == 1 < broker_count:
+                logger.warning(
+                    "%s has one replica (%s), although the cluster has %d brokers; "
+                    "'ottla doctor --production' shows how to add more",
+                    self.name,
+                    self._replication_setting,
+                    broker_count,
+                )
+        return None

@@ -20,7 +20,6 @@ from broker.server.settings.kafka.draft import Draft
 from broker.server.settings.kafka.listeners import convert_listeners
 from broker.server.settings.kafka.quorum import convert_quorum
 from broker.server.settings.kafka.security import convert_security
-from broker.server.settings.kafka.variables import ONE_BROKER
 from ottla.core.errors import ConfigError
 from ottla.core.identifiers import NIL_UUID, uuid_text
 from ottla.core.text.redaction import without_secrets
@@ -70,7 +69,7 @@ def convert(
     source leaves open, and `overrides` replace the source's. With `guesses_lone_broker`, a broker
     of ZooKeeper that shows no sign of other brokers becomes a cluster of one node.
     """
-    draft = Draft({name: value.strip() for name, value in (properties or ONE_BROKER).items()})
+    draft = Draft({name: value.strip() for name, value in properties.items()})
     _convert_names_and_units(draft)
     _convert_special_values(draft)
     draft.values = {**(defaults or {}), **draft.values, **(overrides or {})}

@@ -16,6 +16,7 @@ from broker.common.addresses import Address, is_loopback, is_wildcard, parse_add
 from broker.common.settings.addresses import AddressSettings
 from broker.server.settings.kafka.draft import Draft
 from broker.server.settings.kafka.listeners import Listeners
+from broker.server.settings.kafka.variables import ONE_BROKER
 from ottla.core.errors import ConfigError
 
 _USUAL_CONTROLLER_PORT: Final = 9093
@@ -167,7 +168,19 @@ def _lone_voter(
     draft.notes.append(
         f"this node forms a cluster of its own; if it is one of several, set {_VOTERS} on each"
     )
+    if not bootstrap:  # the source names no address at which another broker could join
+        _default_to_one_replica(draft)
     return own
+
+
+def _default_to_one_replica(draft: Draft) -> None:
+    """With the default of three replicas, one broker serves no group and no transaction."""
+    minimums = [name for name in draft.values if name.endswith(("min.isr", "min.insync.replicas"))]
+    if any(draft.number(name, 1) > 1 for name in minimums):
+        return
+    if added := {name: value for name, value in ONE_BROKER.items() if name not in draft.values}:
+        draft.values |= added
+        draft.notes.append(f"for a cluster of one node, these settings are 1: {', '.join(added)}")
 
 
 def _check_settings_of_controllers(draft: Draft) -> None:

@@ -115,3 +115,33 @@ async def test_another_broker_was_faster() -> None:
     cluster = Cluster(brokers=3)
     cluster.code = ErrorCode.TOPIC_ALREADY_EXISTS
     assert (await topic_of(cluster).ensure()).name == NAME
+
+
+@pytest.mark.parametrize(
+    ("brokers", "code", "remedy"),
+    [
+        (1, ErrorCode.NONE, "start more, or set offsets.topic.replication.factor"),
+        (3, ErrorCode.REQUEST_TIMED_OUT, "no controller; run 'ottla doctor'"),
+        (3, ErrorCode.POLICY_VIOLATION, "why; run 'ottla doctor'"),
+    ],
+)
+@pytest.mark.parametrize(("interval_seconds", "line_count"), [(60, 1), (0, 3)])
+@in_loop
+async def test_a_failure_is_logged_once_in_an_interval(
+    brokers, code, remedy, interval_seconds, line_count, caplog, monkeypatch
+) -> None:
+    monkeypatch.setattr("broker.control.topic_creation.WARNING_INTERVAL_SECONDS", interval_seconds)
+    cluster = Cluster(brokers)
+    cluster.code = code
+    topic = topic_of(cluster)
+    for _ in range(3):
+        with pytest.raises(ProtocolError):
+            await topic.ensure()
+    assert caplog.text.count(remedy) == line_count
+
+
+@pytest.mark.parametrize(("brokers", "warns"), [(1, False), (2, True)])
+@in_loop
+async def test_one_replica_among_several_brokers_is_logged(brokers, warns, caplog) -> None:
+    await topic_of(Cluster(brokers), replication_factor=1).ensure()
+    assert ("has one replica" in caplog.text) is warns

@@ -285,3 +285,27 @@ def test_bitnamis_stores_are_found_by_their_usual_names():
     assert found["ssl.key.location"].endswith("/certs/kafka.keystore.jks")
     assert found["ssl.ca.location"].endswith("/certs/kafka.truststore.jks")
     assert found["ssl.keystore.password"] == found["ssl.truststore.password"] == "pw"
+
+
+@pytest.mark.parametrize("text", ["", "log.retention.hours=24", ZOOKEEPER])
+def test_a_cluster_of_one_node_has_internal_topics_with_one_replica(text: str) -> None:
+    found = settings(text)
+    assert found["offsets.topic.replication.factor"] == "1"
+    assert found["transaction.state.log.replication.factor"] == "1"
+    assert found["internal.listener"].startswith("127.0.0.1:")
+    assert any("these settings are 1" in note for note in converted(text).notes)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        QUORUM,
+        f"{QUORUM}{VOTERS}=1@here:9093",
+        f"{QUORUM}{VOTERS}=1@localhost:9093",
+        f"{QUORUM}{VOTERS}=\ncontroller.quorum.bootstrap.servers=here:9093",
+        "min.insync.replicas=2",
+        "transaction.state.log.min.isr=2",
+    ],
+)
+def test_a_node_that_may_expect_other_brokers_keeps_three_replicas(text: str) -> None:
+    assert not [name for name in settings(text) if name.endswith("replication.factor")]
