@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from broker.common.settings.declared import declared, text_of
+from broker.common.settings.kafka import RAISED_TO_MINIMUM
 from broker.server.settings import NodeSettings
 from docs.generator.tables import NOTICE, table
 from ottla.core.configs.broker_configs import (
@@ -56,6 +57,14 @@ Ottla accepts these settings of Kafka, but only with Kafka's default value.
 
 """
 
+RAISED = """## Values below the minimum
+
+Kafka admits lower values for these settings. In a node's file or variables, such a value counts as
+the minimum. A change at run time must be within the range. A few other
+[ranges are narrower than Kafka's](kafka-import.md#ranges-that-are-narrower).
+
+"""
+
 
 def settings() -> str:
     topics = _supported(TOPIC_CONFIGS.values())
@@ -70,6 +79,8 @@ def settings() -> str:
             table(head, map(_row, _supported(GROUP_CONFIGS.values()))),
             "\n## Metrics subscriptions\n\n",
             table(head, map(_row, CLIENT_METRICS_CONFIGS.values())),
+            "\n" + RAISED,
+            *(f"- `{name}`\n" for name in sorted(RAISED_TO_MINIMUM)),
             "\n" + DEFAULT_ONLY,
             table(("setting", "of", "default", "meaning"), _without_effect()),
         )

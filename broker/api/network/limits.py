@@ -16,6 +16,7 @@ from storage.setting_fields import run_time_setting, setting
 
 AUTOMATIC: Final = -1
 """As the size of a socket buffer: the system grows the buffer as the connection needs."""
+_NODE_BYTES: Final = 256 * 1024 * 1024
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,16 +32,17 @@ class NetworkLimits:
     """One frame without its length field."""
     node_bytes_max: int = setting(
         "queued.max.request.bytes",
-        268_435_456,
-        "The bytes of waiting requests that a node holds. Above them it reads no further requests.",
-        minimum=1,
+        _NODE_BYTES,
+        "The bytes of waiting requests that a node holds. Above them it reads no further requests. "
+        "With 0 or -1, the default applies: there is always a limit.",
+        minimum=-1,
     )
     """Of the large frames and the waiting requests of all connections."""
     idle_ms_max: int = setting(
         "connections.max.idle.ms",
         600_000,
-        "A connection on which nothing happens for this time is closed.",
-        minimum=1,
+        "A connection on which nothing happens for this time is closed. -1: never.",
+        minimum=-1,
     )
     """A connection is idle while it receives no byte and has no request in flight."""
     send_buffer_bytes: int = setting(
@@ -89,6 +91,8 @@ class NetworkLimits:
     """How long a closing server waits for the responses to requests in flight."""
 
     def __post_init__(self) -> None:
+        if self.node_bytes_max <= 0:
+            object.__setattr__(self, "node_bytes_max", _NODE_BYTES)
         if (fault := MAX_CONNECTIONS_PER_IP_OVERRIDES.fault(self.connections_by_host)) is not None:
             raise ConfigError(fault)
         if 0 in (self.send_buffer_bytes, self.receive_buffer_bytes):

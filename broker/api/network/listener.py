@@ -419,7 +419,8 @@ class Server:
             self.socket_buffers.prepare(listening)
 
     def _sweep_ms(self) -> float:
-        shortest = min(self.limits.idle_ms_max, self.limits.partial_frame_ms_max)
+        limits_ms = (self.limits.idle_ms_max, self.limits.partial_frame_ms_max)
+        shortest = min(limit_ms for limit_ms in limits_ms if limit_ms >= 0)
         return min(_SWEEP_MS_MAX, max(shortest / 4, 1))
 
     def _sweep(self) -> None:
@@ -433,7 +434,7 @@ class Server:
             elif connection.has_partial_frame:
                 if now_ms - since_ms > self.limits.partial_frame_ms_max:
                     connection.end("the rest of a request did not arrive")
-            elif now_ms - since_ms > self.limits.idle_ms_max:
+            elif 0 <= self.limits.idle_ms_max < now_ms - since_ms:
                 connection.end(None)  # clients expect this, so it needs no log line
 
     async def _drain(self) -> None:

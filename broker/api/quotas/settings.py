@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from ottla.core.configs.config_spec import INT_MAX
 from storage.setting_fields import setting
 
 
@@ -16,26 +17,26 @@ class QuotaSettings:
         11,
         "How many windows of time the rate of a client is measured over.",
         minimum=1,
-        maximum=1000,
+        maximum=INT_MAX,
     )
     window_seconds: int = setting(
         "quota.window.size.seconds",
         1,
         "The length of each window of quota.window.num.",
         minimum=1,
-        maximum=3600,
+        maximum=INT_MAX,
     )
     mutation_windows: int = setting(
         "controller.quota.window.num",
         11,
         "How many windows of a client's controller_mutation_rate the client may use up at once.",
         minimum=1,
-        maximum=3600,
+        maximum=INT_MAX,
     )
     mutation_window_seconds: int = setting(
         "controller.quota.window.size.seconds",
         1,
         "The length of each window of controller.quota.window.num.",
         minimum=1,
-        maximum=3600,
+        maximum=INT_MAX,
     )

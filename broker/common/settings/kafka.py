@@ -1,4 +1,4 @@
-"""Settings of Apache Kafka that Ottla does not have, each with the reason."""
+"""Settings of Apache Kafka that Ottla does not have, each with the reason, and wider ranges."""
 
 from __future__ import annotations
 
@@ -10,6 +10,27 @@ from broker.common.settings.listener_names import spec_of
 from broker.common.settings.toml_text import is_toml
 from ottla.core.text.properties import parse_properties
 from storage.setting_fields import SettingSpec
+
+RAISED_TO_MINIMUM: Final = frozenset(
+    {
+        "connections.max.idle.ms",
+        "connections.max.reauth.ms",
+        "group.initial.rebalance.delay.ms",
+        "group.min.session.timeout.ms",
+        "log.cleaner.backoff.ms",
+        "log.cleaner.dedupe.buffer.size",
+        "log.retention.bytes",
+        "log.retention.ms",
+        "log.roll.jitter.ms",
+        "queued.max.request.bytes",
+        "sasl.oauthbearer.jwks.endpoint.refresh.ms",
+        "sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms",
+        "sasl.oauthbearer.jwks.endpoint.retry.backoff.ms",
+        "share.coordinator.state.topic.segment.bytes",
+    }
+)
+"""Kafka admits lower values of these. A node reads such a value as the minimum, which has the same
+meaning, or is the shortest pause or the smallest size that works."""
 
 _NODES: Final = (
     "nodes speak with each other on internal.listener and raft.listener, which need no names"

@@ -8,6 +8,7 @@ variable, and the allowed values.
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import re
 from collections.abc import Iterable, Mapping
@@ -24,7 +25,7 @@ from broker.common.settings.declared import (
     typed_fields,
     values,
 )
-from broker.common.settings.kafka import missing_effect
+from broker.common.settings.kafka import RAISED_TO_MINIMUM, missing_effect
 from broker.common.settings.listener_names import OwnSetting
 from ottla.core.configs.broker_configs import TOPIC_DEFAULTS
 from ottla.core.configs.config_spec import ConfigType
@@ -162,6 +163,11 @@ def read_with_unit(spec: SettingSpec, value: Any, where: str) -> Any:
         value = setting_value(spec.name, value) if isinstance(value, str) else value
     except ConfigError as error:
         raise ConfigError(f"{where}: {error}") from None
+    if spec.name in RAISED_TO_MINIMUM and spec.minimum is not None:
+        with contextlib.suppress(ValueError):  # read_value reports it
+            value = max(convert(value, spec.config_type), spec.minimum)
+    if isinstance(value, str) and value.lower() in spec.choices:
+        value = value.lower()
     return read_value(spec, value, where)
 
 

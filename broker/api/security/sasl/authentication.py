@@ -25,6 +25,9 @@ from broker.api.security.sasl.settings import SaslSettings
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey
 
+LIFETIME_MS_MAX: Final = 100 * 365 * 86_400_000
+"""The longest session that is reported. Clients overflow from 292 years on (KAFKA-14604)."""
+
 
 class SaslListener:
     """What the connections of one SASL listener share: its mechanisms, limits and counters.
@@ -213,7 +216,7 @@ class Authentication:
         self.state = State.AUTHENTICATED
         self._exchange = None
         self.listener.outcomes[self._mechanism, True] += 1
-        return lifetime_ms or 0
+        return min(lifetime_ms or 0, LIFETIME_MS_MAX)
 
     def on_failure(self, error: AuthenticationFailed) -> None:
         """The mechanism refused the client."""

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from typing import Final
 from urllib.parse import urlsplit
 
+from ottla.core.configs.config_spec import INT_MAX
 from storage.setting_fields import NOTHING, OAUTH_LISTENER, section, setting
 
 MECHANISMS: Final = ("SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN", "OAUTHBEARER")
@@ -108,7 +109,7 @@ class OAuthSettings:
         30,
         "How far the clocks of the broker and of the issuer may differ.",
         minimum=0,
-        maximum=3600,
+        maximum=INT_MAX,
         per_listener=True,
     )
     refresh_ms: int = setting(
@@ -170,7 +171,7 @@ class SaslSettings:
         100,
         "How long the response to a failed authentication is held back.",
         minimum=0,
-        maximum=10_000,
+        maximum=INT_MAX,
         per_listener=True,
     )
     receive_bytes_max: int = setting(

@@ -178,6 +178,17 @@ def test_an_idle_connection_is_closed_after_its_time_and_not_before() -> None:
     assert connection.ended == [None]
 
 
+def test_an_idle_time_of_minus_one_closes_nothing_and_sweeps_no_more_often() -> None:
+    node, clock = server(idle_ms_max=-1)
+    connection = FakeConnection()
+    admit(node, connection, "a")
+    node._sweep()
+    clock.advance(10**9)
+    node._sweep()
+    assert connection.ended == []
+    assert node._sweep_ms() == server()[0]._sweep_ms()
+
+
 def test_a_connection_that_was_active_or_waits_for_a_response_starts_anew() -> None:
     node, clock = server(idle_ms_max=1_000)
     active, waiting = FakeConnection(), FakeConnection()

@@ -90,7 +90,7 @@ min.cleanable.ratio = 0.25
 @pytest.mark.parametrize(
     ("line", "message"),
     [
-        ("log.retention.ms = -2", "line 3: Invalid value -2 for configuration log.retention.ms"),
+        ("log.roll.ms = -2", "line 3: Invalid value -2 for configuration log.roll.ms"),
         ('log.cleanup.policy = "shred"', "'shred' is not known; allowed is a list of compact and"),
         (
             "log.retention.mss = 1",

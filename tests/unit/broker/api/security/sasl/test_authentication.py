@@ -95,3 +95,9 @@ def test_neither_the_mechanism_nor_the_user_of_a_connection_changes(
     with pytest.raises(AuthenticationFailed, match=message):
         sasl.on_proof(Proof(principal), 1_000, 0)
     assert (session.principal, session.mechanism) == ("User:alice", "PLAIN")
+
+
+def test_a_reported_lifetime_fits_the_nanoseconds_of_a_client() -> None:
+    sasl, _ = authentication(reauth_ms_max=2**63 - 1)
+    sasl.on_handshake("PLAIN", 1, 0)
+    assert 0 < sasl.on_proof(ALICE, 0, 0) * 10**6 < 2**62
