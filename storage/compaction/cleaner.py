@@ -16,7 +16,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from ottla.core.errors import DecodeError
 from ottla.record.batch import BatchHeader, crc_matches, read_header
-from ottla.record.compression import Buffer
+from ottla.record.compression import Buffer, RewriteError
 from storage import names
 from storage.compaction.filter import BatchFilter, TransactionFilter, note_keys
 from storage.compaction.job import CleanedSegment, CompactionJob, Damaged, Finished, Outcome, Source
@@ -38,8 +38,8 @@ _CHUNK_BYTES = 1 << 20
 def clean(vfs: Vfs, job: CompactionJob) -> Iterator[Outcome]:
     """Yield each cleaned segment when it is done, and then Finished.
 
-    If the log is damaged, the last outcome is Damaged instead. Raises OSError if the disk fails, or
-    if a source segment was deleted meanwhile.
+    If the log is damaged, the last outcome is Damaged instead. Raises OSError if the disk fails,
+    if a source segment was deleted meanwhile, or if a rebuilt batch is wrong.
     """
     reader = _Reader(vfs, job)
     try:
@@ -64,7 +64,16 @@ def clean(vfs: Vfs, job: CompactionJob) -> Iterator[Outcome]:
             bytes_after += cleaned.content.size
             yield cleaned
         records = batches.records_before, batches.records_after
-        yield Finished(keys_end, bytes_before, bytes_after, *records, batches.pending)
+        yield Finished(
+            keys_end,
+            bytes_before,
+            bytes_after,
+            *records,
+            batches.pending,
+            batches.unreadable_offset,
+        )
+    except RewriteError as error:
+        raise OSError(str(error)) from error
     except DecodeError as error:
         source, is_foreign = reader.source, isinstance(error, _OtherBatches)
         yield Damaged(str(error), source.base_offset, source.next_offset, is_foreign)

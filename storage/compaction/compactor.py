@@ -342,6 +342,13 @@ class Compactor:
         counts.compaction_bytes_read += outcome.bytes_before
         counts.compaction_bytes_written += outcome.bytes_after
         log.note_clean_offset(min(outcome.clean_offset, log.log_end_offset))
+        if outcome.unreadable_offset is not None:
+            logger.warning(
+                "compaction of %s cannot read the records of the batch at offset %d, so it keeps "
+                "that batch and all later tombstones; run 'ottla log verify --deep'",
+                log.folder,
+                outcome.unreadable_offset,
+            )
         logger.info(
             "compacted %s, offsets %d to %d: %d bytes to %d, %d records to %d, in %.1f s",
             log.folder,

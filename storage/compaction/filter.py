@@ -13,6 +13,13 @@ The rules are Kafka's, with KIP-534 for delete horizons:
 - A batch without records is removed. The last batch of an active producer keeps its header, because
   the producer's sequence would otherwise be forgotten. When the producer expires, that header
   waits for the other replicas.
+
+Two rules are Ottla's own:
+
+- A rebuilt batch is read back and compared with the original.
+- A batch that decompresses to *unreadable* records stays as it is, and replaces no other record.
+  Its CRC is valid, so no repair would help. All later tombstones stay too: consumers may read a
+  part of the batch, and its deleted keys would return.
 """
 
 from __future__ import annotations
@@ -26,10 +33,11 @@ from ottla.record.batch import (
     HEADER_SIZE,
     BatchHeader,
     iter_records,
+    read_header,
     read_varint,
 )
 from ottla.record.build import append_varint, empty_batch, pack_batch
-from ottla.record.compression import Buffer, Compression, compress, decompress
+from ottla.record.compression import Buffer, Compression, RewriteError, compress, decompress
 from ottla.record.control import ControlRecordType, control_record_type
 from ottla.record.spans import RecordSpan, iter_spans
 from storage.compaction.job import LastBatch
@@ -102,6 +110,7 @@ class BatchFilter:
         "records_after",
         "records_before",
         "removed_offset",
+        "unreadable_offset",
     )
 
     def __init__(
@@ -128,12 +137,14 @@ class BatchFilter:
         self.pending = Pending()
         self.removed_offset = 0
         """The offset after the last batch that has lost an expired tombstone or marker."""
+        self.unreadable_offset: int | None = None
+        """The base offset of the last batch with unreadable records."""
 
     def apply(self, batch: bytes, header: BatchHeader, *, must_stay: bool) -> Buffer | None:
         """Return what stays of a batch: the batch itself, a smaller copy, or None.
 
         With `must_stay`, at least an empty batch keeps its offsets and its leader epoch. Raises
-        DecodeError if the batch is damaged.
+        DecodeError if it cannot be decompressed, and RewriteError if the copy is wrong.
         """
         self.records_before += header.record_count
         keeps_header = must_stay and (header.is_control or header.producer_id < 0)
@@ -156,8 +167,11 @@ class BatchFilter:
         if self._transactions.is_aborted(header):
             return self._emptied(batch, header, must_stay)
         data, spans = _spans(batch, header)
+        if header.record_count and not spans:
+            self.unreadable_offset = header.base_offset
+            return batch
         kept = [span for span in spans if self._is_latest(span, header.base_offset)]
-        if not all(span[5] for span in kept):
+        if self.unreadable_offset is None and not all(span[5] for span in kept):
             if self._removes_deletions(header):
                 kept = [span for span in kept if span[5]]
             elif header.delete_horizon_ms is None:
@@ -180,7 +194,8 @@ class BatchFilter:
             return None
         if header.delete_horizon_ms is not None:
             return batch
-        return self._rebuilt(header, *_spans(batch, header), self._new_horizon_ms())
+        data, spans = _spans(batch, header)
+        return self._rebuilt(header, data, spans, self._new_horizon_ms()) if spans else batch
 
     def _is_latest(self, span: RecordSpan, base_offset: int) -> bool:
         offset, key = base_offset + span[2], span[4]
@@ -267,7 +282,7 @@ class BatchFilter:
             attributes |= DELETE_HORIZON_BIT
         if header.compression is not Compression.NONE:
             records = compress(records, header.compression)
-        return pack_batch(
+        rebuilt = pack_batch(
             records,
             base_offset=header.base_offset,
             leader_epoch=header.leader_epoch,
@@ -280,6 +295,12 @@ class BatchFilter:
             base_sequence=header.base_sequence,
             record_count=len(spans),
         )
+        if not _reads_back(rebuilt, header, data, spans):
+            raise RewriteError(
+                f"the compacted batch at offset {header.base_offset} differs from the original; "
+                "check the machine's memory, and report this as a bug"
+            )
+        return rebuilt
 
 
 def note_keys(keys: LatestOffsets, batch: bytes, header: BatchHeader, first_offset: int) -> bool:
@@ -296,11 +317,46 @@ def note_keys(keys: LatestOffsets, batch: bytes, header: BatchHeader, first_offs
     return True
 
 
-def _spans(batch: bytes, header: BatchHeader) -> tuple[bytes, list[RecordSpan]]:
+def _spans(batch: Buffer, header: BatchHeader) -> tuple[bytes, list[RecordSpan]]:
+    """Return the decompressed records and their spans. Unreadable records have no spans.
+
+    An error of the codec is raised instead: it may be temporary, and both readings of a pass must
+    find the same keys.
+    """
     if not header.record_count:
         return b"", []
     data = decompress(memoryview(batch)[HEADER_SIZE:], header.compression)
-    return data, list(iter_spans(data, header))
+    try:
+        return data, list(iter_spans(data, header))
+    except DecodeError:
+        return data, []
+
+
+def _reads_back(
+    rebuilt: Buffer, header: BatchHeader, data: bytes, spans: Sequence[RecordSpan]
+) -> bool:
+    """Whether `rebuilt` has exactly the records at `spans` in `data`, the batch of `header`."""
+    try:
+        new_header = read_header(rebuilt)
+        new_data, new_spans = _spans(rebuilt, new_header)
+    except DecodeError:
+        return False
+    if new_header.base_offset != header.base_offset or len(new_spans) != len(spans):
+        return False
+    pairs = zip(spans, new_spans, strict=True)
+    if shift_ms := new_header.base_timestamp - header.base_timestamp:
+        return all(
+            old[3] == new[3] + shift_ms
+            and _after_timestamp(data, old) == _after_timestamp(new_data, new)
+            for old, new in pairs
+        )
+    return all(data[old[0] : old[1]] == new_data[new[0] : new[1]] for old, new in pairs)
+
+
+def _after_timestamp(data: bytes, span: RecordSpan) -> bytes:
+    """The offset delta, key, value and headers of a record."""
+    _, body = read_varint(data, span[0])
+    return data[read_varint(data, body + 1)[1] : span[1]]
 
 
 def _control_type(batch: bytes, header: BatchHeader) -> ControlRecordType | None:

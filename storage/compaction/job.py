@@ -109,6 +109,8 @@ class Finished:
     records_before: int
     records_after: int
     pending: Pending = field(default_factory=Pending)
+    unreadable_offset: int | None = None
+    """The base offset of the last batch that stays because its records cannot be read."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,7 +135,9 @@ _OUTCOMES: Mapping[str, type[CleanedSegment] | type[Finished] | type[Damaged]] =
 def encode_outcome(outcome: Outcome) -> str:
     """Return one line of JSON, without the line break."""
     (kind,) = (name for name, found in _OUTCOMES.items() if found is type(outcome))
-    return json.dumps({"kind": kind, **asdict(outcome)})
+    # After an upgrade in place, a running older broker starts this worker, and rejects new fields.
+    fields = {name: value for name, value in asdict(outcome).items() if value is not None}
+    return json.dumps({"kind": kind, **fields})
 
 
 def decode_outcome(line: str | bytes) -> Outcome:

@@ -63,18 +63,14 @@ def _has_valid_sequence(header: BatchHeader) -> bool:
 
 
 def record_faults(header: BatchHeader, data: Buffer) -> Iterator[str]:
-    """Decompress a batch, and yield the faults of its records."""
+    """Decompress a batch, and yield the faults of its records. DecodeError: they are unreadable."""
     last_offset = header.base_offset - 1
     largest = -1
-    try:
-        for record in iter_records(data, 0, header):
-            if record.offset <= last_offset:
-                yield f"its record with offset {record.offset} comes after offset {last_offset}"
-            last_offset = record.offset
-            largest = max(largest, record.timestamp)
-    except DecodeError as error:
-        yield f"its records cannot be read: {error}"
-        return
+    for record in iter_records(data, 0, header):
+        if record.offset <= last_offset:
+            yield f"its record with offset {record.offset} comes after offset {last_offset}"
+        last_offset = record.offset
+        largest = max(largest, record.timestamp)
     if header.record_count and not header.log_append_time and largest != header.max_timestamp:
         yield f"its largest timestamp is {largest}; the header says {header.max_timestamp}"
 

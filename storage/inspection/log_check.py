@@ -345,7 +345,14 @@ class LogCheck:
             if batch.data is None:
                 faults.append(f"its {header.size} bytes are too many to read its records")
             else:
-                faults += record_faults(header, batch.data)
+                try:
+                    faults += record_faults(header, batch.data)
+                except DecodeError as error:  # no start repairs this, even if it is not synced
+                    message = (
+                        f"the batch with offsets {header.base_offset} to {header.last_offset} has "
+                        f"a valid CRC, but its records cannot be read: {error}"
+                    )
+                    self._note(Severity.ERROR, path, message, batch.position, header.base_offset)
         for fault in faults:
             self._fault(path, batch.position, header.base_offset, f"a batch is damaged: {fault}")
 

@@ -1,4 +1,4 @@
-"""Checks that a topic's settings require for a client's batch, beyond the batch format. Pure.
+"""Checks that a topic's settings require for a client's batch, beyond the batch format.
 
 Kafka reads every record of every batch. In Ottla the batch header is enough for most topics, and
 the records are read only if the topic's settings require it (SAFETY.md, rule 19):
@@ -13,7 +13,7 @@ the records are read only if the topic's settings require it (SAFETY.md, rule 19
 The records are decompressed, up to `decompressed_bytes_max`, and each record costs about a
 microsecond. Compressing them again takes 4 to 30 ms per MB at the default levels, depending on the
 codec. The Produce handler therefore calls `prepare` before the append, where other
-requests may run meanwhile.
+requests may run meanwhile. If the result does not read back, the batch keeps its codec.
 
 Reading also checks what Kafka always checks: the number of records, the offset deltas 0, 1, 2 …,
 every length, and the header's max timestamp, which is corrected. For other topics the broker trusts
@@ -25,8 +25,9 @@ records (KIP-467).
 
 from __future__ import annotations
 
+import logging
 from dataclasses import dataclass
-from functools import partial
+from functools import lru_cache, partial
 from itertools import islice
 
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError, RecordsRefused
@@ -37,12 +38,20 @@ from ottla.record.batch import (
     patch_max_timestamp,
 )
 from ottla.record.build import recompress
-from ottla.record.compression import DECOMPRESSED_BYTES_MAX, Buffer, Compression, TooLarge
+from ottla.record.compression import (
+    DECOMPRESSED_BYTES_MAX,
+    Buffer,
+    Compression,
+    RewriteError,
+    TooLarge,
+)
 from ottla.record.spans import iter_spans
 from ottla.record.walk import NO_TIMESTAMP, walk_records
 from storage.config import LogConfig, TimestampType
 from storage.log.validation import CHECKED_BYTES_MAX, check_size, needs_records, validate_batch
 from storage.runtime.threads import codecs, unpacked
+
+logger = logging.getLogger(__name__)
 
 _COMPRESSED_BYTES_MAX = 8 << 10
 """More bytes of records are compressed in a thread."""
@@ -143,17 +152,34 @@ def _check_records(
     if untimely or (walk.without_key and config.compacts):
         raise _refused(data, header, config, timestamp_ms, pace)
     codec = config.codec
-    if codec is None or codec == header.compression:
-        if create_time and header.max_timestamp != walk.max_timestamp:
-            patch_max_timestamp(batch, 0, header, walk.max_timestamp)
-        return batch
+    sent_timestamp = header.max_timestamp
+    if codec is not None and codec != header.compression:
+        header.max_timestamp = walk.max_timestamp
+        try:
+            return _recompressed(header, data, codec, config, pace)
+        except RewriteError as error:
+            header.max_timestamp = sent_timestamp
+            _log_once(str(error), minute=timestamp_ms // 60_000)
+    if create_time and sent_timestamp != walk.max_timestamp:
+        patch_max_timestamp(batch, 0, header, walk.max_timestamp)
+    return batch
+
+
+def _recompressed(
+    header: BatchHeader, data: Buffer, codec: Compression, config: LogConfig, pace: Pace
+) -> memoryview:
     if codec is Compression.NONE:
         check_size(HEADER_SIZE + len(data), config)  # before the records are copied
-    header.max_timestamp = walk.max_timestamp
     compress = partial(recompress, header, data, codec, _level(codec, config))
     packed = pace.in_thread(codecs, compress) if len(data) > _COMPRESSED_BYTES_MAX else compress()
     check_size(header.size, config)
     return memoryview(packed)
+
+
+@lru_cache(maxsize=len(Compression))
+def _log_once(reason: str, *, minute: int) -> None:
+    """The cache drops the repeats of one minute."""
+    logger.error("batches are stored as they were sent, despite compression.type: %s", reason)
 
 
 def decompressed_bytes_max(config: LogConfig) -> int:

@@ -251,10 +251,12 @@ def recompress(
     """Rebuild the batch of `header` from its decompressed records `data`, compressed with `codec`.
 
     All other fields are kept. Size, codec and CRC are updated in `header`. `level`: see `compress`.
+    After a RewriteError, `header` is unchanged.
     """
+    records = data if codec is Compression.NONE else compress(data, codec, level)
     header.attributes = header.attributes & ~COMPRESSION_MASK | codec
     batch = pack_batch(
-        data if codec is Compression.NONE else compress(data, codec, level),
+        records,
         base_offset=header.base_offset,
         leader_epoch=header.leader_epoch,
         attributes=header.attributes,

@@ -4,6 +4,8 @@ Output goes into a buffer that never grows beyond the caller's limit. So a decom
 reaches 40,000 : 1) uses at most that much memory before it ends in `DecodeError`. Formats that
 declare their size (snappy) are checked before any memory is allocated.
 
+`compress` reads its result back. A wrong result would receive a valid CRC and reach every replica.
+
 Framing, as the Java client writes and reads it:
 - gzip: RFC 1952, level 6; several members in a row are read as one.
 - snappy: written in xerial's framing. Raw snappy, which has no framing, is read too. Xerial::
@@ -19,12 +21,13 @@ from __future__ import annotations
 
 import mmap
 from enum import IntEnum
+from functools import cache
 from struct import Struct
 from typing import TypeAlias
 
 import cramjam
 
-from ottla.core.errors import DecodeError
+from ottla.core.errors import DecodeError, InvariantError
 
 Buffer: TypeAlias = bytes | bytearray | memoryview
 
@@ -38,7 +41,10 @@ _LZ4_LEVEL_MAX = 9  # above it, the library's output is made for fast readers, a
 _LZ4_HEADER = bytes.fromhex("04224d18604082")  # independent blocks of 64 KiB without checksums
 _LZ4_BLOCK_BYTES = 64 * 1024
 _LZ4_HAS_SIZE = 8  # a flag of the header, which then has 8 bytes more
-_LZ4_LENGTH_MASK = (1 << 31) - 1  # the highest bit marks a block that is not compressed
+_LZ4_HAS_BLOCK_CHECKSUMS = 16  # another flag: 4 bytes follow each block
+_LZ4_UNCOMPRESSED = 1 << 31  # a flag in the length of a block
+_LZ4_END = bytes(4)
+_COMPARED_BYTES = 64 * 1024  # at a time, since a comparison holds the GIL
 _ZEROED_BYTES_MAX = 2 * 1024 * 1024
 _FIRST_GUESS_BYTES = 64 * 1024
 _GROWTH = 4
@@ -47,9 +53,10 @@ _XERIAL_HEADER = _XERIAL_MAGIC + b"\x00\x00\x00\x01\x00\x00\x00\x01"
 _XERIAL_BLOCK_BYTES = 32 * 1024
 _SNAPPY_RATIO_MAX = 22  # a copy element turns 3 bytes into 64
 _INT32 = Struct(">i")
-# The text of Rust's std::io::ErrorKind::WriteZero: the output buffer was full, the input may be
-# sound. Every other text means damage, and growing the buffer would only help an attacker.
-_OUTPUT_FULL = "whole buffer"
+
+
+class RewriteError(InvariantError):
+    """Compressed or rebuilt records differ from the original, which the caller must keep."""
 
 
 class TooLarge(DecodeError):
@@ -80,7 +87,33 @@ def compress(data: Buffer, codec: Compression, level: int | None = None) -> byte
 
     `level`: 1–9 for gzip, 1–17 for lz4, -131072–22 for zstd; None: the codec's default in this
     module. As in Kafka, lz4's level 9 selects the fast compressor, and all others the thorough one.
+
+    RewriteError: the result does not decompress to `data`.
     """
+    packed = _compress(data, codec, level)
+    if codec is not Compression.NONE and not _reads_back(packed, codec, data):
+        raise RewriteError(
+            f"records that were compressed with {codec.name.lower()} do not decompress to the "
+            f"original; install another version of cramjam than {cramjam.__version__}, and check "
+            "the machine's memory"
+        )
+    return packed
+
+
+def _reads_back(packed: bytes, codec: Compression, data: Buffer) -> bool:
+    size = len(data)
+    try:
+        found = decompress_to_view(packed, codec, size, expected_bytes=size)
+    except DecodeError:
+        return False
+    for start in range(0, size, _COMPARED_BYTES):
+        end = start + _COMPARED_BYTES
+        if bytes(found[start:end]) != bytes(data[start:end]):  # views compare far more slowly
+            return False
+    return True
+
+
+def _compress(data: Buffer, codec: Compression, level: int | None) -> bytes:
     match codec:
         case Compression.NONE:
             return bytes(data)
@@ -103,7 +136,9 @@ def decompress(data: Buffer, codec: Compression, limit: int = DECOMPRESSED_BYTES
     return bytes(decompress_to_view(data, codec, limit))
 
 
-def decompress_to_view(data: Buffer, codec: Compression, limit: int) -> Buffer:
+def decompress_to_view(
+    data: Buffer, codec: Compression, limit: int, *, expected_bytes: int = _FIRST_GUESS_BYTES
+) -> Buffer:
     """Like `decompress`, without a copy of the output, which would hold the GIL."""
     try:
         match codec:
@@ -116,7 +151,7 @@ def decompress_to_view(data: Buffer, codec: Compression, limit: int) -> Buffer:
                     return _decompress_xerial(memoryview(data), limit)
                 return _decompress_snappy(data, limit)
             case _:
-                return _decompress_growing(data, codec, limit)
+                return _decompress_growing(data, codec, limit, expected_bytes)
     except cramjam.DecompressionError as error:
         raise DecodeError(f"damaged {codec.name.lower()} data: {error}") from error
 
@@ -135,31 +170,45 @@ def _too_large(limit: int) -> TooLarge:
     return TooLarge(f"the records decompress to more than {limit} bytes")
 
 
-def _decompress_growing(data: Buffer, codec: Compression, limit: int) -> memoryview:
+def _decompress_growing(
+    data: Buffer, codec: Compression, limit: int, expected_bytes: int
+) -> memoryview:
     """Decompress a format that does not declare its output size. Grow the buffer up to the limit.
 
     Each attempt starts from the beginning. Since the size grows by a factor of 4, all attempts
     together cost at most 4/3 of the last.
     """
-    if codec is Compression.GZIP:
-        decompress_into = cramjam.gzip.decompress_into
-    elif codec is Compression.LZ4:
-        decompress_into = cramjam.lz4.decompress_into
-    else:
-        decompress_into = cramjam.zstd.decompress_into
-    size = min(limit, max(_FIRST_GUESS_BYTES, len(data) * _GROWTH))
+    size = min(limit, max(1, expected_bytes, len(data) * _GROWTH))
     while True:
         output = new_buffer(size)
         try:
-            written = decompress_into(data, output)
+            written = _decompress_into(data, codec, output)
         except cramjam.DecompressionError as error:
-            if _OUTPUT_FULL not in str(error):
+            if str(error) != _output_full_message(codec):  # more memory cannot mend damage
                 raise
             if size >= limit:
                 raise _too_large(limit) from None
             size = min(limit, size * _GROWTH)
             continue
         return output[:written]
+
+
+def _decompress_into(data: Buffer, codec: Compression, output: memoryview) -> int:
+    if codec is Compression.GZIP:
+        return cramjam.gzip.decompress_into(data, output)
+    if codec is Compression.LZ4:
+        return cramjam.lz4.decompress_into(data, output)
+    return cramjam.zstd.decompress_into(data, output)
+
+
+@cache
+def _output_full_message(codec: Compression) -> str:
+    """Provoke the error for a full output buffer. Only its undocumented text sets it apart."""
+    try:
+        _decompress_into(_compress(b"ab", codec, None), codec, new_buffer(1))
+    except cramjam.DecompressionError as error:
+        return str(error)
+    raise InvariantError(f"cramjam {cramjam.__version__} cuts its output; install another version")
 
 
 def _snappy_size(block: Buffer, limit: int) -> int:
@@ -179,19 +228,31 @@ def _decompress_snappy(data: Buffer, limit: int) -> memoryview:
 
 
 def _compress_lz4(data: memoryview, level: int | None) -> bytes:
-    """Make each block as a frame of its own, and join the blocks.
-
-    The library's writer of independent blocks holds the GIL. Its function that releases the GIL
-    links the blocks.
-    """
+    """Join independent blocks. The library's own writer of such blocks holds the GIL."""
     level = min(_LZ4_LEVELS.get(level) or level or 0, _LZ4_LEVEL_MAX)
     parts: list[Buffer] = [_LZ4_HEADER]
     for start in range(0, len(data), _LZ4_BLOCK_BYTES):
-        plain = data[start : start + _LZ4_BLOCK_BYTES]
-        frame = memoryview(cramjam.lz4.compress(plain, level=level))
-        block = frame[len(_LZ4_HEADER) + (frame[4] & _LZ4_HAS_SIZE) :]
-        parts.append(block[: 4 + (int.from_bytes(block[:4], "little") & _LZ4_LENGTH_MASK)])
-    return b"".join((*parts, bytes(4)))
+        parts.append(_lz4_block(data[start : start + _LZ4_BLOCK_BYTES], level))
+    return b"".join((*parts, _LZ4_END))
+
+
+def _lz4_block(plain: memoryview, level: int) -> Buffer:
+    """Return one block with its length field.
+
+    `compress_block` ignores the level in cramjam 2.14 and older, so the block is taken from a
+    frame. That works only if the frame has a single block, because further ones are linked.
+    cramjam 2.13 and older begin a new block every 8 KiB.
+    """
+    frame = memoryview(cramjam.lz4.compress(plain, level=level))
+    blocks = frame[len(_LZ4_HEADER) + (frame[4] & _LZ4_HAS_SIZE) :]
+    end = 4 + (int.from_bytes(blocks[:4], "little") & ~_LZ4_UNCOMPRESSED)
+    following = end + (4 if frame[4] & _LZ4_HAS_BLOCK_CHECKSUMS else 0)
+    if blocks[following : following + 4] == _LZ4_END:
+        return blocks[:end]
+    block = bytes(cramjam.lz4.compress_block(plain, store_size=False))
+    if len(block) < len(plain):
+        return len(block).to_bytes(4, "little") + block
+    return (len(plain) | _LZ4_UNCOMPRESSED).to_bytes(4, "little") + plain
 
 
 def _compress_xerial(data: Buffer) -> bytes:

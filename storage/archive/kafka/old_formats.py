@@ -14,9 +14,16 @@ import zlib
 from typing import Final, NamedTuple
 
 from ottla.core.errors import DecodeError
-from ottla.record.batch import COMPRESSION_MASK, LENGTH_OVERHEAD, LOG_APPEND_TIME_BIT
+from ottla.record.batch import (
+    COMPRESSION_MASK,
+    LENGTH_OVERHEAD,
+    LOG_APPEND_TIME_BIT,
+    Record,
+    iter_records,
+    read_header,
+)
 from ottla.record.build import BatchBuilder
-from ottla.record.compression import Compression, decompress
+from ottla.record.compression import Compression, RewriteError, decompress
 
 _START: Final = struct.Struct(">qiIbb")
 _MAGIC_POSITION: Final = 16
@@ -42,13 +49,30 @@ def upgrade(data: bytes) -> bytearray:
         first = messages[0].offset
         for one in messages:
             builder.append(one.key, one.value, (), one.timestamp, offset_delta=one.offset - first)
-        return builder.build(
+        batch = builder.build(
             base_offset=first + (outer.offset - messages[-1].offset if outer.magic else 0),
             compression=codec,
             log_append_time=outer.timestamp if outer.attributes & LOG_APPEND_TIME_BIT else None,
         )
     except (struct.error, ValueError, IndexError) as error:
         raise DecodeError(f"a message of an old format is not valid: {error}") from error
+    if not _reads_back(batch, messages):
+        raise RewriteError(
+            f"the converted batch at offset {outer.offset} differs from the original; "
+            "check the machine's memory, and report this as a bug"
+        )
+    return batch
+
+
+def _reads_back(batch: bytearray, messages: list[_Message]) -> bool:
+    header = read_header(batch)
+    header.base_offset = messages[0].offset
+    header.attributes &= ~LOG_APPEND_TIME_BIT  # reveals the timestamp of each record
+    expected = [Record(one.offset, one.timestamp, one.key, one.value, ()) for one in messages]
+    try:
+        return list(iter_records(batch, 0, header)) == expected
+    except DecodeError:
+        return False
 
 
 def _messages(data: bytes) -> list[_Message]:

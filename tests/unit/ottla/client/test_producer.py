@@ -9,8 +9,9 @@ from ottla.client.producing.accumulator import Delivery
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.hashing import partition_for_key
 from ottla.protocol.api import ApiKey
-from ottla.record.compression import Compression
+from ottla.record.compression import Compression, RewriteError
 from tests.support.client.fake_kafka import FakeKafka
+from tests.support.storage.cut_batches import cut_lz4_blocks
 
 
 @pytest.fixture
@@ -277,3 +278,14 @@ def test_an_error_leaves_without_a_flush(kafka: FakeKafka) -> None:
     with pytest.raises(KeyboardInterrupt):
         interrupt()
     assert values(kafka) == []
+
+
+def test_a_wrongly_compressed_batch_is_kept_and_not_sent(kafka: FakeKafka) -> None:
+    with producer_of(kafka, compression=Compression.LZ4) as producer:
+        producer.send("t", bytes(9_000))
+        with pytest.MonkeyPatch.context() as patch:
+            cut_lz4_blocks(patch)
+            with pytest.raises(RewriteError, match="cramjam"):
+                producer.flush()
+        assert values(kafka) == []
+    assert values(kafka) == [bytes(9_000)]

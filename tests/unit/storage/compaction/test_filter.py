@@ -184,9 +184,9 @@ def test_keys_are_taken_until_there_is_no_room() -> None:
     assert (long.last_offset(b"x" * 100), long.last_offset(b"x" * 101)) == (1, 2)
 
 
-def test_damage_is_told() -> None:
-    batch = bytearray(stored(keyed((b"a", b"1"), (b"b", b"2"))))
-    batch[61] = 0x7E  # the first record's length
+def test_an_error_of_the_codec_is_raised() -> None:
+    batch = bytearray(stored(keyed((b"a", b"1"), compression=Compression.GZIP)))
+    batch[61] = 0x7E  # gzip's magic number
     with pytest.raises(DecodeError):
         apply(filter_of({}), bytes(batch))
 

@@ -1,0 +1,85 @@
+"""librdkafka reads what the broker compresses. The stage `lowest` repeats this with old codecs."""
+
+import random
+import time
+
+import confluent_kafka
+import pytest
+
+from ottla.client import Producer
+from ottla.client.producing.accumulator import Batch
+from ottla.testing import Cluster
+from tests.support.client.command_line import run_in_process
+from tests.support.storage.cut_batches import PAIRS, cut_batch
+from tests.support.waiting import SECONDS_MAX, attempts
+
+EAGER = {"cleanup.policy": "compact", "segment.ms": 100, "min.cleanable.dirty.ratio": "0"}
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    with Cluster(brokers=1, settings={"log.cleaner.backoff.ms": 100}) as cluster:
+        yield cluster
+
+
+def write(cluster, topic, pairs):
+    producer = confluent_kafka.Producer({**cluster.client_config, "linger.ms": 10_000})
+    producer.list_topics(topic, SECONDS_MAX)
+    errors = []
+    for key, value in pairs:
+        producer.produce(topic, value, key, on_delivery=lambda error, _: errors.append(error))
+    producer.flush(SECONDS_MAX)
+    assert errors == [None] * len(pairs)
+
+
+def read(cluster, topic, offset=confluent_kafka.OFFSET_BEGINNING):
+    """The key and the value at each offset."""
+    settings = {"group.id": "g", "enable.auto.commit": False, "enable.partition.eof": True}
+    found = {}
+    with confluent_kafka.Consumer(
+        cluster.client_config | settings | {"fetch.wait.max.ms": 10}
+    ) as consumer:
+        consumer.assign([confluent_kafka.TopicPartition(topic, 0, offset)])
+        while not (record := consumer.poll(SECONDS_MAX)).error():
+            found[record.offset()] = record.key(), record.value()
+    assert record.error().code() == confluent_kafka.KafkaError._PARTITION_EOF
+    return found
+
+
+@pytest.mark.parametrize("codec", ["gzip", "snappy", "lz4", "zstd"])
+def test_every_key_survives_recompression_and_compaction(cluster, codec):
+    topic = cluster.fresh_topic(partitions=1, settings={**EAGER, "compression.type": codec})
+    pairs = [*PAIRS, (b"incompressible", random.Random(1).randbytes(150_000))]
+    write(cluster, topic, pairs)
+    for _ in attempts("the first record is compacted"):
+        found = read(cluster, topic)
+        assert dict(found.values()) == dict(pairs)
+        if 0 not in found:
+            break
+        write(cluster, topic, pairs[:1])
+    assert "cramjam" not in cluster.log(1)
+
+
+def test_the_manuals_procedure_finds_and_removes_a_cut_batch(cluster):
+    def ottla(line):
+        return run_in_process(*line.split(), "--bootstrap", cluster.bootstrap, code=0)
+
+    topic = cluster.fresh_topic(partitions=1)
+    cut = bytearray(cut_batch(timestamp_ms=int(time.time() * 1000)))
+    with pytest.MonkeyPatch.context() as patch, Producer(cluster.bootstrap) as producer:
+        patch.setattr(Batch, "encode", lambda *_, **__: cut)
+        producer.send(topic, b"")
+    verify = ("log", "verify", "--deep", "--verbose", f"{cluster.directory}/node-1/log/{topic}-0")
+    assert "offsets 0 to 199 has a valid CRC, but" in str(run_in_process(*verify, code=1))
+
+    ottla(f"config set --topic {topic} " + " ".join(f"{k}={v}" for k, v in EAGER.items()))
+    for _ in attempts("compaction passes the batch"):
+        write(cluster, topic, PAIRS)
+        if 200 not in read(cluster, topic, 200):
+            break
+    assert "cannot read the records of the batch at offset 0," in cluster.log(1)
+
+    ottla(f"config set --topic {topic} retention.ms=-1 retention.bytes=-1 cleanup.policy+=delete")
+    ottla(f"topic delete-records {topic} --partition 0 --before 200")
+    ottla(f"config set --topic {topic} cleanup.policy-=delete")
+    assert dict(read(cluster, topic).values()) == dict(PAIRS)
