@@ -27,7 +27,6 @@ def loaded() -> list[str]:
         "cryptography",
         "joserfc",
         "prometheus_client",
-        "scramp",
         "starlette",
         "uvicorn",
         "jinja2",

@@ -3,35 +3,43 @@
 from __future__ import annotations
 
 import re
-from base64 import b64encode
+import secrets
+from base64 import b64decode, b64encode
 from dataclasses import dataclass
 from typing import Final
 
-import scramp
-
 from broker.api.security.sasl.credentials import Credentials, TokenCredential
 from broker.api.security.sasl.exchange import AuthenticationFailed, CannotCheck, Challenge, Proof
-from ottla.core.security.scram import ScramCredential, ScramMechanism
+from ottla.core.security.scram import (
+    BASE64_PATTERN,
+    EXTENSIONS_PATTERN,
+    NONCE_PATTERN,
+    ScramCredential,
+    ScramMechanism,
+)
 
 _FIRST: Final = re.compile(
-    r"(?P<header>(?P<flag>[^,]*),(?:a=(?P<acts_as>[^,]+))?,)"
-    r"(?P<bare>n=(?P<name>(?:[^=,\0]|=2C|=3D)+),(?P<nonce>r=[^,]+)"
+    r"(?P<header>[ny],(?:a=(?P<acts_as>[^,]+))?,)"
+    rf"(?P<bare>n=(?P<name>(?:[^=,\0]|=2C|=3D)+),r=(?P<nonce>{NONCE_PATTERN})"
     r"(?P<extensions>(?:,[A-Za-z]+=[^,]+)*))"
+)
+_FINAL: Final = re.compile(
+    rf"(?P<signed>c=(?P<header>{BASE64_PATTERN}),r=(?P<nonce>[^,]+){EXTENSIONS_PATTERN})"
+    rf",p=(?P<proof>{BASE64_PATTERN})"
 )
 MESSAGE_BYTES_MAX: Final = 8_192
 """A message is parsed in one step. Those of real clients have a few hundred bytes."""
-_ANY_SALT: Final = bytes(16)
 _TOKEN: Final = "tokenauth=true"
 
 
 @dataclass(frozen=True, slots=True)
-class _Header:
-    """The header of the first message, for scramp. The last message has to repeat it."""
+class _Challenged:
+    """What the client's last message must repeat and prove."""
 
-    text: str
-
-    def make_cbind_input(self, _binding: None) -> bytes:
-        return self.text.encode()
+    header: bytes
+    nonce: str
+    messages: str
+    credential: ScramCredential
 
 
 class ScramExchange:
@@ -42,39 +50,45 @@ class ScramExchange:
         client  c=biws,r=nonce and ours,p=proof
         broker  v=signature, which proves that the broker knows the credential
 
-    The library scramp computes and compares. Unlike Kafka, it changes names by SASLprep, and
-    refuses short salts, authorization ids and attributes whose names have several letters. This
-    module therefore reads the first message, and scramp sees none of them. The proof covers the
-    whole messages.
+    As in Kafka, there is no SASLprep and no channel binding. A salt may be short, and the name of
+    an attribute may have several letters. General SCRAM libraries reject these.
     """
 
     def __init__(self, mechanism: ScramMechanism, credentials: Credentials) -> None:
         self._mechanism = mechanism
         self._credentials = credentials
-        self._server: scramp.ScramServer | None = None
+        self._challenged: _Challenged | None = None
         self.user = ""
         self._token: TokenCredential | None = None
         self._cause = ""
 
     async def step(self, token: bytes) -> Challenge | Proof:
+        if len(token) > MESSAGE_BYTES_MAX:
+            raise self._refusal()
         try:
-            if len(token) > MESSAGE_BYTES_MAX:
-                raise scramp.ScramException("the message is too long")
             text = token.decode()
-            return await self._challenge(text) if self._server is None else self._proof(text)
-        except (UnicodeDecodeError, scramp.ScramException):
-            raise AuthenticationFailed(
-                "Authentication failed during authentication due to invalid credentials with SASL "
-                f"mechanism {self._mechanism.sasl_name}",
-                self._cause or "its SCRAM message is malformed",
-            ) from None
+        except UnicodeDecodeError:
+            raise self._refusal() from None
+        challenged, self._challenged = self._challenged, None  # a challenge allows one attempt
+        if challenged is not None:
+            return self._proof(challenged, text)
+        if self.user:  # the exchange has ended
+            raise self._refusal()
+        return await self._challenge(text)
+
+    def _refusal(self) -> AuthenticationFailed:
+        return AuthenticationFailed(
+            "Authentication failed during authentication due to invalid credentials with SASL "
+            f"mechanism {self._mechanism.sasl_name}",
+            self._cause or "its SCRAM message is malformed",
+        )
 
     async def _challenge(self, text: str) -> Challenge:
         if not self._credentials.are_known:
             raise CannotCheck("this node has not received the cluster's metadata")
         first = _FIRST.fullmatch(text)
         if first is None:
-            raise scramp.ScramException("the first message is malformed")
+            raise self._refusal()
         if first["acts_as"] not in (None, first["name"]):
             raise AuthenticationFailed(
                 "Authentication failed: Client requested an authorization id that is different "
@@ -83,14 +97,11 @@ class ScramExchange:
             )
         self.user = name = first["name"].replace("=2C", ",").replace("=3D", "=")
         expected = await self._expected(name, _TOKEN in first["extensions"].split(","))
-        self._server = server = scramp.ScramMechanism(self._mechanism.sasl_name).make_server(
-            lambda _: (_ANY_SALT, expected.stored_key, expected.server_key, expected.iterations)
-        )
-        server.set_client_first(f"{first['flag']},,n=user,{first['nonce']}")
-        server.gs2_header = _Header(first["header"])
-        server.client_first_bare = first["bare"]
-        server.salt = b64encode(expected.salt).decode()
-        return Challenge(server.get_server_first().encode())
+        nonce = first["nonce"] + secrets.token_hex(32)
+        challenge = f"r={nonce},s={b64encode(expected.salt).decode()},i={expected.iterations}"
+        messages = f"{first['bare']},{challenge}"
+        self._challenged = _Challenged(first["header"].encode(), nonce, messages, expected)
+        return Challenge(challenge.encode())
 
     async def _expected(self, name: str, is_token: bool) -> ScramCredential:
         """What the proof is compared with, and who the client is if it fits."""
@@ -112,16 +123,21 @@ class ScramExchange:
         )
         return decoy
 
-    def _proof(self, text: str) -> Proof:
-        server = self._server
-        assert server is not None
-        if f",r={server.nonce}," not in text:
+    def _proof(self, challenged: _Challenged, text: str) -> Proof:
+        final = _FINAL.fullmatch(text)
+        if final is None or b64decode(final["header"]) != challenged.header:
+            raise self._refusal()
+        if final["nonce"] != challenged.nonce:
             self._cause = (
                 "its SCRAM message repeats another nonce; librdkafka does this before 2.6.1: use a "
                 "later version, or PLAIN over TLS"
             )
-        server.set_client_final(text)
-        last, token = server.get_server_final().encode(), self._token
+            raise self._refusal()
+        credential, token = challenged.credential, self._token
+        transcript = f"{challenged.messages},{final['signed']}".encode()
+        if not credential.accepts(self._mechanism, transcript, b64decode(final["proof"])):
+            raise self._refusal()
+        last = b"v=" + b64encode(credential.server_proof(self._mechanism, transcript))
         if token is None:
             return Proof(f"User:{self.user}", last)
         return Proof(

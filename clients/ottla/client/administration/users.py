@@ -5,6 +5,8 @@ Kafka's controller refuses a request that changes two mechanisms of a user, so e
 
 from __future__ import annotations
 
+import stringprep
+import unicodedata
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
@@ -108,13 +110,26 @@ def delete_user(cluster: Cluster, name: str) -> None:
 def is_portable(password: str) -> bool:
     """Whether every client can use a password. Some clients change it by SASLprep (RFC 5802) before
     they hash it, and Kafka's do not."""
-    from scramp import ScramException
-    from scramp.utils import saslprep
-
-    try:
-        return bool(saslprep(password) == password)
-    except ScramException:
-        return False
+    if any(map(stringprep.in_table_d1, password)):  # right-to-left text (RFC 3454, section 6)
+        ends = password[0] + password[-1]
+        if any(map(stringprep.in_table_d2, password)) or not all(map(stringprep.in_table_d1, ends)):
+            return False
+    changed_or_refused = (  # RFC 4013, section 2
+        stringprep.in_table_a1,
+        stringprep.in_table_b1,
+        stringprep.in_table_c12,
+        stringprep.in_table_c21_c22,
+        stringprep.in_table_c3,
+        stringprep.in_table_c4,
+        stringprep.in_table_c5,
+        stringprep.in_table_c6,
+        stringprep.in_table_c7,
+        stringprep.in_table_c8,
+        stringprep.in_table_c9,
+    )
+    return unicodedata.is_normalized("NFKC", password) and not any(
+        in_table(character) for character in password for in_table in changed_or_refused
+    )
 
 
 def _alter(

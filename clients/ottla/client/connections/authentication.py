@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+import hmac
+import re
+import secrets
+from base64 import b64decode, b64encode
 from collections.abc import Callable, Generator
 from contextlib import suppress
 from dataclasses import replace
@@ -12,6 +16,7 @@ from ottla.client.options import ClientOptions
 from ottla.client.security import PASSWORD_MECHANISM, Security
 from ottla.core.addresses import Address
 from ottla.core.errors import ConfigError, DecodeError, ErrorCode
+from ottla.core.security import scram
 from ottla.protocol.api import ApiKey
 from ottla.protocol.message import Message
 from ottla.protocol.messages.sasl_authenticate_request import SaslAuthenticateRequest
@@ -25,6 +30,11 @@ Response = TypeVar("Response", bound=Message)
 Exchange: TypeAlias = Generator[bytes, bytes, None]
 
 _SEPARATOR = "\x01"
+_ITERATIONS_MAX = 10_000_000  # bounds the CPU time that a broker can demand
+_CHALLENGE = (
+    rf"r=(?P<nonce>{scram.NONCE_PATTERN}),s=(?P<salt>{scram.BASE64_PATTERN}),"
+    rf"i=(?P<iterations>[1-9][0-9]{{0,9}}){scram.EXTENSIONS_PATTERN}"
+)
 
 
 class Connection(Protocol):
@@ -136,26 +146,34 @@ def _plain(user: str, password: str) -> Exchange:
     yield f"\0{user}\0{password}".encode()
 
 
-def _scram(mechanism: str, user: str, password: str) -> Exchange:
+def _scram(sasl_name: str, user: str, password: str) -> Exchange:
     """RFC 5802. The broker proves that it knows the user too: nobody else can pretend to be it.
 
-    The library scramp changes names and passwords by SASLprep. Kafka does not, so the client is
-    created with placeholders, and receives the real user and password afterwards.
+    As in Kafka, SASLprep changes neither the name nor the password.
     """
-    from scramp import ScramClient, ScramException
-
-    client = ScramClient([mechanism], "user", "password")
-    header = client.get_client_first().removesuffix(client.client_first_bare)
-    name = user.replace("=", "=3D").replace(",", "=2C")
-    client.client_first_bare = client.client_first_bare.replace("n=user,", f"n={name},", 1)
-    client.password = password.encode()
-    try:
-        server_first = yield f"{header}{client.client_first_bare}".encode()
-        client.set_server_first(_text(server_first))
-        server_final = yield client.get_client_final().encode()
-        client.set_server_final(_text(server_final))
-    except ScramException as error:
-        raise SaslError(f"its proof is wrong ({error})") from None
+    mechanism = scram.ScramMechanism[sasl_name.replace("-", "_")]
+    nonce = secrets.token_hex(32)
+    first = f"n={user.replace('=', '=3D').replace(',', '=2C')},r={nonce}"
+    challenge = re.fullmatch(_CHALLENGE, _text((yield f"n,,{first}".encode())))
+    if challenge is None or not challenge["salt"]:
+        raise SaslError("its challenge is malformed")
+    if challenge["nonce"] == nonce or not challenge["nonce"].startswith(nonce):
+        raise SaslError("its challenge does not extend the client's nonce")
+    salt, iterations = b64decode(challenge["salt"]), int(challenge["iterations"])
+    if not scram.ITERATIONS <= iterations <= _ITERATIONS_MAX:
+        raise SaslError(
+            f"its challenge has {iterations} iterations, outside "
+            f"{scram.ITERATIONS} to {_ITERATIONS_MAX}"
+        )
+    salted = scram.salted_password(mechanism, password, salt, iterations)
+    final = f"c=biws,r={challenge['nonce']}"  # biws is "n,," in base64
+    transcript = f"{first},{challenge[0]},{final}".encode()
+    proof = scram.client_proof(mechanism, salted, transcript)
+    response = yield f"{final},p=".encode() + b64encode(proof)
+    credential = scram.ScramCredential.from_salted_password(mechanism, salted, salt, iterations)
+    expected = b"v=" + b64encode(credential.server_proof(mechanism, transcript))
+    if not hmac.compare_digest(bytes(response).partition(b",")[0], expected):
+        raise SaslError("its proof is wrong")
 
 
 def _bearer(token: str | Callable[[], str]) -> Exchange:

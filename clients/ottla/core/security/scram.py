@@ -1,8 +1,12 @@
-"""What a cluster stores of a user's password (RFC 5802, KIP-554).
+"""What a cluster stores of a user's password, and how both sides prove it (RFC 5802, KIP-554).
 
     salted password = PBKDF2(password, salt, iterations)      what Kafka's AdminClient sends
     stored key      = H(HMAC(salted password, "Client Key"))
     server key      = HMAC(salted password, "Server Key")
+    client proof    = HMAC(salted password, "Client Key") XOR HMAC(stored key, transcript)
+    server proof    = HMAC(server key, transcript)
+
+The *transcript* is the RFC's AuthMessage: the first three messages, without header and proof.
 
 Passwords are hashed as they are typed, in UTF-8, as Kafka and librdkafka do. RFC 5802 asks for
 SASLprep first, and a password that it changes would then fail in these clients.
@@ -19,6 +23,11 @@ from typing import Final
 
 ITERATIONS: Final = 4096
 """How often a password is hashed: Kafka's default, and the least that it allows."""
+NONCE_PATTERN: Final = r"[!-+\--~]+"
+"""Printable ASCII without the comma."""
+BASE64_PATTERN: Final = r"(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?"
+EXTENSIONS_PATTERN: Final = r"(?:,(?!m=)[A-Za-z]+=[^,]+)*"
+"""Attributes that a peer may ignore. `m` announces one that it must understand."""
 
 
 class ScramMechanism(IntEnum):
@@ -64,6 +73,29 @@ class ScramCredential:
             hmac.digest(salted_password, b"Server Key", mechanism.hash_name),
             iterations,
         )
+
+    def accepts(self, mechanism: ScramMechanism, transcript: bytes, proof: bytes) -> bool:
+        """Whether a client's proof is right. The comparison takes constant time."""
+        signature = hmac.digest(self.stored_key, transcript, mechanism.hash_name)
+        if len(proof) != len(signature):
+            return False
+        stored_key = hashlib.new(mechanism.hash_name, _xor(proof, signature)).digest()
+        return hmac.compare_digest(stored_key, self.stored_key)
+
+    def server_proof(self, mechanism: ScramMechanism, transcript: bytes) -> bytes:
+        """Shows a client that the broker knows the credential."""
+        return hmac.digest(self.server_key, transcript, mechanism.hash_name)
+
+
+def client_proof(mechanism: ScramMechanism, salted_password: bytes, transcript: bytes) -> bytes:
+    """Shows a broker that the client knows the password."""
+    client_key = hmac.digest(salted_password, b"Client Key", mechanism.hash_name)
+    stored_key = hashlib.new(mechanism.hash_name, client_key).digest()
+    return _xor(client_key, hmac.digest(stored_key, transcript, mechanism.hash_name))
+
+
+def _xor(left: bytes, right: bytes) -> bytes:
+    return bytes(a ^ b for a, b in zip(left, right, strict=True))
 
 
 def salted_password(

@@ -15,6 +15,7 @@ from ottla.client import (
     Producer,
     Security,
 )
+from ottla.client.connections.authentication import SaslError, _scram
 from ottla.client.options import ClientOptions
 from ottla.core.errors import ConfigError, ErrorCode, OttlaError
 from ottla.protocol.api import ApiKey
@@ -203,3 +204,26 @@ def test_messages_of_a_strange_broker_are_errors(
         monkeypatch.setattr(kafka, "_scram", lambda name, strange=strange: strange())
         with pytest.raises(OttlaError, match="cannot be trusted"):
             topics(kafka, ALICE)
+
+
+@pytest.mark.parametrize(
+    "challenge",
+    [
+        "r={}x,s=YWJj,i=4095",
+        "r={}x,s=YWJj,i=10000001",
+        "r={},s=YWJj,i=4096",
+        "r=x{},s=YWJj,i=4096",
+        "r={}x,s=,i=4096",
+        "r={}x,s=YWJ,i=4096",
+        "r={}x,s=YWJj,i=4096,m=mandatory",
+        "e=other-error",
+    ],
+)
+def test_a_wrong_scram_challenge_receives_no_proof(challenge: str) -> None:
+    def respond(text: str) -> bytes:
+        exchange = _scram("SCRAM-SHA-256", "alice", "secret")
+        return exchange.send(text.format(next(exchange).decode().partition(",r=")[2]).encode())
+
+    assert b",p=" in respond("r={}x,s=YWJj,i=4096")  # Kafka allows so short a salt
+    with pytest.raises(SaslError, match="its challenge"):
+        respond(challenge)

@@ -38,7 +38,15 @@ def test_a_name_may_have_any_characters(name: str) -> None:
     assert converse(exchange, client).principal == f"User:{name}"
 
 
-async def with_header(name: str, header: str, repeated: str) -> Challenge | Proof:
+async def with_header(
+    name: str,
+    header: str,
+    repeated: str,
+    *,
+    before_nonce: str = "",
+    after_nonce: str = "",
+    proof_bytes: int = 32,
+) -> Challenge | Proof:
     """An exchange by hand, since scramp sends no authorization id."""
     exchange = ScramExchange(SHA_256, credentials({name: "secret"}))
     first = f"n={name.replace(',', '=2C')},r=abc"
@@ -46,11 +54,35 @@ async def with_header(name: str, header: str, repeated: str) -> Challenge | Proo
     given = dict(part.split("=", 1) for part in challenge.split(","))
     salted = hashlib.pbkdf2_hmac("sha256", b"secret", base64.b64decode(given["s"]), int(given["i"]))
     key = hmac.digest(salted, b"Client Key", "sha256")
-    last = f"c={base64.b64encode(repeated.encode()).decode()},r={given['r']}"
+    nonce = before_nonce + given["r"] + after_nonce
+    last = f"c={base64.b64encode(repeated.encode()).decode()},r={nonce}"
     signed = f"{first},{challenge},{last}".encode()
     signature = hmac.digest(hashlib.sha256(key).digest(), signed, "sha256")
-    proof = base64.b64encode(bytes(a ^ b for a, b in zip(key, signature, strict=True)))
-    return await exchange.step(f"{last},p={proof.decode()}".encode())
+    proof = bytes(a ^ b for a, b in zip(key, signature, strict=True)) + b"?"
+    return await exchange.step(f"{last},p=".encode() + base64.b64encode(proof[:proof_bytes]))
+
+
+@pytest.mark.parametrize(
+    "fault",
+    [
+        {"before_nonce": "abc"},
+        {"after_nonce": "x"},
+        {"after_nonce": ",m=mandatory"},
+        *({"proof_bytes": size} for size in (0, 31, 33)),
+    ],
+    ids=str,
+)
+def test_the_right_password_does_not_excuse_a_wrong_last_message(fault: dict) -> None:
+    assert isinstance(asyncio.run(with_header("a", "n,,", "n,,", after_nonce=",x=optional")), Proof)
+    with pytest.raises(AuthenticationFailed, match="invalid credentials"):
+        asyncio.run(with_header("a", "n,,", "n,,", **fault))
+
+
+def test_an_exchange_cannot_begin_again() -> None:
+    exchange = ScramExchange(SHA_256, credentials({"alice": "secret"}))
+    converse(exchange, scram_client(SHA_256, "alice", "secret"))
+    with pytest.raises(AuthenticationFailed):
+        asyncio.run(exchange.step(b"n,,n=alice,r=abc"))
 
 
 @pytest.mark.parametrize(
