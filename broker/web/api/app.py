@@ -133,7 +133,7 @@ def _query(kind: type | None, query_string: bytes) -> Any:
             else:
                 values[name] = text
         return msgspec.convert(values, kind, strict=False)
-    except ValueError as error:
+    except (msgspec.DecodeError, ValueError) as error:
         raise Problem(400, f"the query is not valid: {error}") from None
 
 
@@ -165,5 +165,5 @@ def _body(kind: type, data: bytes) -> Any:
             return msgspec.json.decode(data, type=kind, strict=False)  # in JSON, 2.0 is an integer
     except RecursionError:
         raise Problem(400, "the body is not valid: it is nested too deeply") from None
-    except ValueError as error:
+    except (msgspec.DecodeError, ValueError) as error:
         raise Problem(400, f"the body is not valid: {error}") from None

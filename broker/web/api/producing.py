@@ -196,12 +196,12 @@ def _is_for_proxy(call: Call[Any, Any]) -> bool:
 
 def _wraps_records(body: bytes) -> bool:
     body = body.removeprefix(b"\xef\xbb\xbf")
-    with contextlib.suppress(ValueError, RecursionError):
+    with contextlib.suppress(msgspec.DecodeError, ValueError, RecursionError):
         if b'"records"' in body:
             first = msgspec.json.decode(body, type=_ProxyV2).records[0]
             names = msgspec.json.decode(first, type=dict[str, Raw]).keys()
             return bool(names) and names <= {*Item.__struct_fields__}
-    with contextlib.suppress(ValueError, RecursionError):
+    with contextlib.suppress(msgspec.DecodeError, ValueError, RecursionError):
         return b'"data"' in body and bool(msgspec.json.decode(body, type=_ProxyV3))
     return False
 

@@ -125,7 +125,7 @@ def reset(request: PageRequest) -> Redirect:
     try:
         given = request.form.get("offsets", "")
         planned = msgspec.json.decode(given, type=dict[str, list[tuple[int, int]]])
-    except ValueError:
+    except (msgspec.DecodeError, ValueError):
         raise Problem(400, "the form has no plan; show the plan again") from None
     offsets = {(name, index): offset for name, some in planned.items() for index, offset in some}
     if not all(0 <= offset < 2**63 for offset in offsets.values()):

@@ -134,7 +134,7 @@ class Call:
         except RecursionError:
             message = f"The body has more than {EXTRAS_NESTING_MAX} levels."
             raise RegistryError(Code.UNPROCESSABLE, message) from None
-        except ValueError as error:
+        except (msgspec.DecodeError, ValueError) as error:
             raise RegistryError(Code.BAD_REQUEST, f"The body is not JSON: {error}") from None
 
 
