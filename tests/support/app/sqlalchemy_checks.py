@@ -20,6 +20,9 @@ async_engine = create_async_engine("postgresql+asyncpg:///bank")
 scoped, lasting = scoped_session(sessionmaker(engine)), AsyncSession(async_engine)
 observer = psycopg.connect(dbname="bank", autocommit=True)
 PID = text("SELECT pg_backend_pid()")
+# asyncpg may report a dropped connection with this error. If SQLAlchemy is too old to know it, it
+# notices the loss only at the next attempt.
+ASYNC_RETRY = [0] if hasattr(async_engine.dialect.dbapi, "InternalClientError") else [0, 0]
 
 app, only_outbox, metadata = App("sqlalchemy-checks"), App("only-outbox"), MetaData()
 outbox, async_outbox = Outbox(only_outbox, small, metadata), Outbox(app, async_engine, metadata)
@@ -39,7 +42,9 @@ def plain(number: int) -> None:
     note(plain_topic, number, scoped.scalar(PID))
 
 
-@app.listener(async_topic, retry=[0], pause_on_outage=False, group="sqlalchemy-checks-async")
+@app.listener(
+    async_topic, retry=ASYNC_RETRY, pause_on_outage=False, group="sqlalchemy-checks-async"
+)
 async def awaited(number: int) -> None:
     note(async_topic, number, await lasting.scalar(PID))
 
