@@ -156,8 +156,8 @@ def check(
         if topic_arrives != "never":
             broker.learn_topic()
 
-    def dispatch_and_learn(*arguments: Any) -> Any:
-        exchange = dispatch(*arguments)
+    def dispatch_and_learn(*arguments: Any, **named: Any) -> Any:
+        exchange = dispatch(*arguments, **named)
         if topic_arrives == "after dispatch":
             broker.learn_topic()
         return exchange
