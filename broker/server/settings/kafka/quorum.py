@@ -117,6 +117,8 @@ def _place_controller(
             draft.notes.append(
                 "this node is the only controller, and accepts nodes only on loopback"
             )
+            if draft.number(_OFFSETS_FACTOR, 3) == 1:  # Testcontainers lowers only this factor
+                _default_to_one_replica(draft)
     bound = _listen(draft, bound, own)
     draft.values.setdefault("raft.listener", str(_beside(bound)))
     draft.values[_VOTERS] = ",".join(f"{one}@{_beside(at)}" for one, at in voters.items())
@@ -175,8 +177,8 @@ def _lone_voter(
 
 def _default_to_one_replica(draft: Draft) -> None:
     """With the default of three replicas, one broker serves no group and no transaction."""
-    minimums = [name for name in draft.values if name.endswith(("min.isr", "min.insync.replicas"))]
-    if any(draft.number(name, 1) > 1 for name in minimums):
+    counts = ("replication.factor", "min.isr", "min.insync.replicas")
+    if any(draft.number(name, 1) > 1 for name in draft.values if name.endswith(counts)):
         return
     if added := {name: value for name, value in ONE_BROKER.items() if name not in draft.values}:
         draft.values |= added

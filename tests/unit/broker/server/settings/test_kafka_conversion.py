@@ -29,6 +29,7 @@ sasl.enabled.mechanisms=PLAIN
 """
 TLS = "listeners=SSL://:9093\nssl.keystore.type=PEM\nssl.keystore.location=/node.pem\n"
 ZOOKEEPER = "zookeeper.connect=zk:2181\noffsets.topic.replication.factor=1\n"
+ONE_COPY_OF_OFFSETS = f"{QUORUM}offsets.topic.replication.factor=1\n{VOTERS}="
 PLAIN = "org.apache.kafka.common.security.plain.PlainLoginModule required"
 
 
@@ -287,7 +288,9 @@ def test_bitnamis_stores_are_found_by_their_usual_names():
     assert found["ssl.keystore.password"] == found["ssl.truststore.password"] == "pw"
 
 
-@pytest.mark.parametrize("text", ["", "log.retention.hours=24", ZOOKEEPER])
+@pytest.mark.parametrize(
+    "text", ["", "log.retention.hours=24", ZOOKEEPER, ONE_COPY_OF_OFFSETS + "1@localhost:9093"]
+)
 def test_a_cluster_of_one_node_has_internal_topics_with_one_replica(text: str) -> None:
     found = settings(text)
     assert found["offsets.topic.replication.factor"] == "1"
@@ -303,9 +306,12 @@ def test_a_cluster_of_one_node_has_internal_topics_with_one_replica(text: str) -
         f"{QUORUM}{VOTERS}=1@here:9093",
         f"{QUORUM}{VOTERS}=1@localhost:9093",
         f"{QUORUM}{VOTERS}=\ncontroller.quorum.bootstrap.servers=here:9093",
+        ONE_COPY_OF_OFFSETS + "1@here:9093",
+        ONE_COPY_OF_OFFSETS + "1@localhost:9093\ndefault.replication.factor=2",
         "min.insync.replicas=2",
         "transaction.state.log.min.isr=2",
     ],
 )
 def test_a_node_that_may_expect_other_brokers_keeps_three_replicas(text: str) -> None:
-    assert not [name for name in settings(text) if name.endswith("replication.factor")]
+    added = settings(text).keys() - parse_properties(text).keys()
+    assert not [name for name in added if name.endswith("replication.factor")]
