@@ -13,13 +13,9 @@ name: ottla
 
 x-node: &node
   image: ${OTTLA_IMAGE:-ottla:latest}
-  build:
-    context: .
-    dockerfile: deploy/Dockerfile
-    args:
-      PIP_INDEX_URL: ${PIP_INDEX_URL:-}
-      PIP_EXTRA_INDEX_URL: ${PIP_EXTRA_INDEX_URL:-}
-      PIP_TRUSTED_HOST: ${PIP_TRUSTED_HOST:-}
+  extends:
+    file: deploy/compose/pull.yml
+    service: default${OTTLA_IMAGE:+-replaced}
   restart: unless-stopped
   # A drain takes seconds: leaders move, the log is flushed.
   stop_grace_period: 60s
@@ -117,6 +113,15 @@ services:
   # Creates the certificates of the nodes, and keeps them.
   certificates:
     <<: *node
+    # Every node depends on this service, so it alone builds the image. Parallel builds of one tag
+    # fail with "image already exists" on newer engines.
+    build:
+      context: .
+      dockerfile: deploy/Dockerfile
+      args:
+        PIP_INDEX_URL: ${PIP_INDEX_URL:-}
+        PIP_EXTRA_INDEX_URL: ${PIP_EXTRA_INDEX_URL:-}
+        PIP_TRUSTED_HOST: ${PIP_TRUSTED_HOST:-}
     restart: "no"
     user: "0:0"
     cap_add: &prepares-volumes

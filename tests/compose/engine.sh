@@ -7,6 +7,7 @@
 #   engine.sh down   stops it if it is ours, and puts the firewall back as it was
 set -euo pipefail
 home=${OTTLA_TEST_ENGINE:-/tmp/ottla-test-engine}
+group=ottla-test-engine
 here=$(cd "$(dirname "$0")" && pwd)
 
 is_complete() { docker info && docker compose version && docker buildx version; } >/dev/null 2>&1
@@ -35,7 +36,14 @@ start_engine() {
   docker info >/dev/null 2>&1 && return 0
   iptables-save >"$home/firewall"
   cat /proc/sys/net/ipv4/ip_forward >"$home/ip_forward"
+  # On a busy machine, six nodes need the share of six processes. A new cgroup has that of one.
+  for tree in $(findmnt -nlo TARGET -t cgroup,cgroup2); do
+    mkdir -p "$tree/$group"
+    [ ! -e "$tree/$group/cpu.shares" ] || echo 6144 >"$tree/$group/cpu.shares"
+    [ ! -e "$tree/$group/cpu.weight" ] || echo 600 >"$tree/$group/cpu.weight"
+  done
   setsid dockerd --data-root "$home/data" --exec-root "$home/exec" --pidfile "$home/pid" \
+    --exec-opt native.cgroupdriver=cgroupfs --cgroup-parent "/$group" \
     --host "$DOCKER_HOST" >"$home/engine.log" 2>&1 </dev/null &
   for _ in $(seq 300); do
     docker info >/dev/null 2>&1 && return 0
@@ -152,6 +160,7 @@ down() {
   cat "$home/ip_forward" >/proc/sys/net/ipv4/ip_forward
   ip link del docker0 2>/dev/null || true
   umount "$home/exec/netns/default" 2>/dev/null || true
+  find /sys/fs/cgroup -depth -type d -path "*/$group*" -delete || true
   rm -f "$home/pid"
 }
 

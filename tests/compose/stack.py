@@ -56,7 +56,6 @@ class Stack:
         self.image = f"{project}:test"
         self._environment = {
             **{name: value for name, value in os.environ.items() if not name.startswith("OTTLA_")},
-            **environment,
             "COMPOSE_PROJECT_NAME": project,
             "OTTLA_IMAGE": self.image,
             "OTTLA_PORT_1": str(ports[0]),
@@ -64,6 +63,7 @@ class Stack:
             "OTTLA_PORT_3": str(ports[2]),
             "PROMETHEUS_PORT": str(ports[3]),
             **{f"OTTLA_HTTP_PORT_{n}": str(port) for n, port in enumerate(ports[4:], 1)},
+            **environment,
         }
 
     @property
@@ -113,9 +113,9 @@ class Stack:
     def compose(self, *arguments: str, seconds_max: float = 120.0) -> str:
         return self.docker("compose", *arguments, seconds_max=seconds_max)
 
-    def build(self) -> None:
+    def build(self, *services: str) -> None:
         """Build the image, which all nodes share."""
-        self.compose("build", "-q", BROKERS[0], seconds_max=_BUILD_SECONDS_MAX)
+        self.compose("build", "-q", *services, seconds_max=_BUILD_SECONDS_MAX)
 
     def remove(self) -> None:
         """Kill the containers, and remove them with their volumes and the image."""

@@ -45,7 +45,7 @@ def released(engine: Mapping[str, str], tmp_path: Path) -> Iterator[Stack]:
     subprocess.run(["tar", "-x", "-C", tmp_path], input=archive.stdout, check=True)
     stack = Stack(f"ottla-upgrade-{os.getpid()}", tuple(free_ports(7)), engine, folder=tmp_path)
     try:
-        stack.build()
+        stack.build(BROKERS[0])  # in this release, every service builds the same tag
         stack.docker(*START, seconds_max=STEP_SECONDS_MAX)
         yield stack
     finally:

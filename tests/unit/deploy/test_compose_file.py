@@ -247,3 +247,9 @@ def test_prometheus_scrapes_every_node() -> None:
         for target in group["targets"]
     }
     assert {f"{name}:9404" for name in (*BROKERS, *CONTROLLERS)} <= targets
+
+
+def test_one_service_builds_the_image_before_any_node_needs_it() -> None:
+    assert [name for name, one in services().items() if "build" in one] == ["certificates"]
+    assert all("certificates" in services()[name]["depends_on"] for name in CONTROLLERS)
+    assert all(CONTROLLERS[0] in services()[name]["depends_on"] for name in BROKERS)
