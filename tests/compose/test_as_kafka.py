@@ -14,6 +14,8 @@ import yaml
 
 from tests.compose.kafka_services import PLAIN, SETUPS, Setup, only_zookeeper
 from tests.compose.stack import START, Stack
+from tests.support.cluster import foreign_client
+from tests.support.cluster.foreign_client import check_group_and_transaction
 from tests.support.paths import ROOT
 
 JAVA = Path(__file__).with_name("java")
@@ -63,6 +65,20 @@ class Project(Stack):
         self.run(f"echo one | kafka-console-producer {to}")
         assert self.records("kept") == ["one"]
 
+    def check_foreign_client(self, image: str) -> None:
+        """The client shares the container's network, so `localhost:9092` needs no free port."""
+        settings = {"bootstrap.servers": self.setup.bootstrap}
+        if self.setup.needs_login:
+            settings |= {
+                "security.protocol": "SASL_PLAINTEXT",
+                "sasl.mechanism": "PLAIN",
+                "sasl.username": "ann",
+                "sasl.password": "pw-of-ann",
+            }
+        run = ("run", "--rm", "--network", f"container:{self.container('kafka')}", image)
+        program = Path(foreign_client.__file__).read_text("utf-8")
+        self.docker(*run, "python", "-c", program, json.dumps(settings), seconds_max=300)
+
     def check_keeps_data(self) -> None:
         assert self.stop("kafka") == 0
         self.compose("down")
@@ -83,15 +99,32 @@ def project(engine, image, tmp_path):
     project.compose("down", "-v", "--timeout", "0")
 
 
+@pytest.fixture(scope="module")
+def client_image(engine):
+    """Python with confluent-kafka."""
+    stack = Stack(f"ottla-client-{os.getpid()}", (0,) * 4, engine)
+    index = ("PIP_INDEX_URL", "PIP_EXTRA_INDEX_URL", "PIP_TRUSTED_HOST")
+    lines = [
+        "FROM python:3.14-slim",
+        *(f"ARG {name}" for name in index),
+        f"RUN python -m pip install -q confluent-kafka=={confluent_kafka.__version__}",
+    ]
+    options = (f"--build-arg={name}" for name in index)
+    stack.docker("build", *options, "-t", stack.image, "-", stdin="\n".join(lines), seconds_max=300)
+    yield stack.image
+    stack.docker("image", "rm", stack.image)
+
+
 def one_service(**fields) -> Setup:
     return Setup({"kafka": only_zookeeper().services["kafka"] | fields})
 
 
 @pytest.mark.parametrize("setup", SETUPS)
-def test_a_service_for_kafka_runs_with_only_the_image_changed(project, setup):
+def test_a_service_for_kafka_runs_with_only_the_image_changed(project, setup, client_image):
     project.write(setup())
     project.up()
     project.check_serves()
+    project.check_foreign_client(client_image)
     assert "pw-of-ann" not in project.compose("logs")
     if "init" in project.setup.services:
         assert project.docker("wait", project.container("init")).strip() == "0", project.logs()
@@ -100,21 +133,23 @@ def test_a_service_for_kafka_runs_with_only_the_image_changed(project, setup):
         project.check_keeps_data()
 
 
-def test_the_service_of_the_manual_keeps_its_data_as_any_user(project):
+def test_the_service_of_the_manual_keeps_its_data_as_any_user(project, client_image):
     page = (ROOT / "docs/deploy/containers.md").read_text("utf-8")
     service = yaml.safe_load(re.findall(r"(?s)```yaml\n(.*?)```", page)[0])["services"]["kafka"]
     project.write(Setup({"kafka": service | {"ports": [], "user": "1000670000:0"}}))
     assert "log.retention.ms = 86400000" in project.compose("run", "--rm", "kafka", "--check")
     project.up()
     project.check_serves()
+    project.check_foreign_client(client_image)
     project.check_keeps_data()
 
 
-def test_a_container_without_settings_is_a_broker_on_localhost(project):
+def test_a_container_without_settings_is_a_broker_on_localhost(project, client_image):
     project.write(Setup({"kafka": {"user": "1000"}}))
     project.up()
     listed = project.run("kafka-broker-api-versions.sh --bootstrap-server=127.0.0.1:9092")
     assert listed.startswith("localhost:9092 (id: 1 ")
+    project.check_foreign_client(client_image)
 
 
 def test_the_advice_for_a_folder_of_another_user_works(project):
@@ -167,14 +202,7 @@ def test_testcontainers_for_python_runs_the_image(testcontainers, image, kraft, 
         subprocess.run(["docker", "tag", image, tagged], check=True, timeout=60)
         request.addfinalizer(lambda: subprocess.run(["docker", "rmi", tagged], timeout=60))
     with KafkaContainer(tagged).with_kraft() if kraft else KafkaContainer(image) as kafka:
-        settings = {"bootstrap.servers": kafka.get_bootstrap_server()}
-        producer = confluent_kafka.Producer(settings)
-        producer.produce("orders", b"one")
-        assert producer.flush(60) == 0
-        group = {"group.id": "readers", "auto.offset.reset": "earliest"}
-        with confluent_kafka.Consumer(settings | group) as consumer:
-            consumer.subscribe(["orders"])
-            assert consumer.poll(60).value() == b"one"
+        check_group_and_transaction(kafka.get_bootstrap_server())
 
 
 @pytest.mark.needs("java", "mvn")

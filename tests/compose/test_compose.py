@@ -17,6 +17,7 @@ import httpx2
 import pytest
 
 from tests.compose.stack import BROKERS, CONTROLLERS, START, Stack
+from tests.support.cluster.foreign_client import check_group_and_transaction
 from tests.support.cluster.ledger import SteadyProducer, account, read_all
 from tests.support.cluster.topics import create_topic
 from tests.support.http import web
@@ -148,6 +149,10 @@ def test_outside_and_inside_read_what_the_other_wrote(healthy: Stack) -> None:
 
     wait_until(all_are_read, lambda: f"all is read, not {len(outside)}")
     consumer.close()
+
+
+def test_a_foreign_client_has_a_group_and_a_transaction(healthy: Stack) -> None:
+    check_group_and_transaction(healthy.outside)
 
 
 def test_the_service_apply_creates_the_topics_and_schemas_of_a_file(

@@ -9,6 +9,7 @@ from types import SimpleNamespace
 from ottla.tools.local.ports import free_ports
 from tests.compose.stack import BROKERS, CONTROLLERS, START, Stack
 from tests.support.archive.running_clients import outlive_cluster
+from tests.support.cluster.foreign_client import check_group_and_transaction
 from tests.support.cluster.operating import ottla
 
 START_SECONDS_MAX = 300.0
@@ -43,5 +44,6 @@ def test_the_steps_of_the_manual_bring_every_record_back(engine: Mapping[str, st
         stack.build()
         start()
         outlive_cluster(stack.outside, f"http://127.0.0.1:{ports[4]}", lose_cluster, run)
+        check_group_and_transaction(stack.outside)
     finally:
         stack.remove()

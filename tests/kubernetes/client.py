@@ -18,6 +18,12 @@ TOPIC, PARTITION_COUNT = "orders", 12
 PAUSE_SECONDS = 0.05
 SECONDS_MAX = 180
 ACKNOWLEDGED = Path("/tmp/acknowledged")
+LOGIN = {
+    "security.protocol": "SASL_SSL",
+    "ssl.ca.location": "/tmp/ca.crt",
+    "sasl.mechanism": "SCRAM-SHA-512",
+    "sasl.username": "admin",
+}
 QUICK_FAILOVER = {  # docs/develop/clients.md
     "socket.timeout.ms": 3000,
     "socket.connection.setup.timeout.ms": 3000,
@@ -72,12 +78,8 @@ def read(connection):
 
 
 if __name__ == "__main__":
-    connection = {
+    connection = LOGIN | {
         "bootstrap.servers": sys.argv[1],
-        "security.protocol": "SASL_SSL",
-        "ssl.ca.location": "/tmp/ca.crt",
-        "sasl.mechanism": "SCRAM-SHA-512",
-        "sasl.username": "admin",
         "sasl.password": Path("/tmp/password").read_text(),
     }
     values, (seconds, ended), errors = write(connection)

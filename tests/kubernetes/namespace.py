@@ -8,6 +8,8 @@ import sys
 from pathlib import Path
 
 from deploy.helm.render import CHART
+from tests.kubernetes.client import LOGIN
+from tests.support.cluster import foreign_client
 from tests.support.paths import ROOT
 from tests.support.waiting import wait_until
 
@@ -113,6 +115,13 @@ class Namespace:
     def start_client(self):
         self.kubectl("create -f", HERE / "client.yaml")
         self.kubectl(f"wait --for=condition=Ready pod/client --timeout={SECONDS_MAX}s")
+
+    def check_foreign_client(self, bootstrap="ottla:9092", *, pod="client", logs_in=True):
+        settings = {"bootstrap.servers": bootstrap}
+        if logs_in:
+            settings |= LOGIN | {"sasl.password": self.kubectl(f"exec {pod} -- cat /tmp/password")}
+        program = Path(foreign_client.__file__).read_text("utf-8")
+        self.kubectl(f"exec {pod} -- python -c", program, json.dumps(settings))
 
     @contextlib.contextmanager
     def writing(self, bootstrap="ottla:9092"):

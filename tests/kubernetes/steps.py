@@ -47,6 +47,7 @@ def install(space):
     space.start_client()
     _write_briefly(space)
     _write_briefly(space, "outside.test:31090")
+    space.check_foreign_client()
     assert [one["rack"] for one in _brokers(space).values()] == ["north"] * 3
     assert "shop" in space.ottla("user list")
     assert "names-value" in space.ottla("schema list")
@@ -185,6 +186,7 @@ def second_release(space):
     with space.writing():
         space.helm("install other --wait", CHART, "-f", HELM / "small.yaml", "--set", values)
         assert "orders" not in space.kubectl("exec deployment/other-admin -- ottla topic list")
+        space.check_foreign_client("other:9092", logs_in=False)
         space.helm("uninstall other")
         space.wait_ready()
 
@@ -219,6 +221,23 @@ def _apply_overlay(space, folder, base, tag):
     )
     space.kubectl("apply -k", folder / "own")
     space.wait_ready()
+
+
+def kustomize(space):
+    """`base` and `secure`, each as a new cluster. It needs no other step."""
+    folder = shutil.copytree(KUSTOMIZE, STATE / "present", dirs_exist_ok=True)
+    for base in ("base", "secure"):
+        space.create()
+        run(folder / "certificates.sh", space.name, folder / "certs")
+        if base == "secure":
+            run(folder / "secure/secrets.sh", space.name, folder / "listener-certs")
+        _apply_overlay(space, folder, base, "present")
+        if base == "secure":
+            space.start_client()
+            space.check_foreign_client()
+        else:
+            space.check_foreign_client(pod="ottla-broker-1", logs_in=False)
+        space.kubectl("delete --timeout=900s namespace", space.name)
 
 
 def install_released(space):
@@ -272,6 +291,7 @@ STEPS = {
         second_release,
         reinstall,
         delete_namespace,
+        kustomize,
         install_released,
         upgrade_released,
         move_to_helm,

@@ -15,6 +15,7 @@ from tests.support.machine.deployed import (
     OTTLA,
     PAGE,
     account_for_load,
+    check_foreign_client,
     follow,
     run_of,
     start_load,
@@ -46,6 +47,7 @@ def test_the_page_leads_to_a_cluster_that_grows_and_survives_a_dead_machine(tmp_
         assert "expects a user" in admin.run(f"{stranger} topic list", code=1)
 
         follow("Use it", hosts)
+        check_foreign_client(admin)
         start_load(admin)
         first_run = run_of(first)
         first.run("systemctl reload ottla")

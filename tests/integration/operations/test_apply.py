@@ -14,6 +14,7 @@ from ottla.cli.resources import apply as apply_command
 from ottla.client import Admin
 from ottla.testing import Cluster
 from tests.support.client.command_line import Outcome, run_in_process
+from tests.support.cluster.foreign_client import check_group_and_transaction
 from tests.support.cluster.local_user import user as user
 from tests.support.cluster.shell import User, first_port
 from tests.support.paths import ROOT
@@ -189,10 +190,12 @@ def test_the_settings_of_pytest_name_a_file(pytester: pytest.Pytester) -> None:
 
 def test_up_and_the_command_of_compose_accept_the_same_file(user: User) -> None:
     user.environment["SHOP_PASSWORD"] = "hunter2"
-    up = ("up", "--detach", "-n", "1", "--port", first_port(1), "--apply", "ottla.yaml")
+    port = first_port(1)
+    up = ("up", "--detach", "-n", "1", "--port", port, "--apply", "ottla.yaml")
     assert user.ottla(*up).code == 2
     assert not (user.folder / ".ottla").exists()
     (user.folder / "ottla.yaml").write_text(EXAMPLE)
     assert "+ topic 'orders'" in user.well(*up).output
     service = yaml.safe_load((ROOT / "docker-compose.yml").read_text("utf-8"))["services"]["apply"]
     assert "Nothing to change" in user.well(*service["entrypoint"][1:], *service["command"]).output
+    check_group_and_transaction(f"127.0.0.1:{port}")

@@ -20,6 +20,7 @@ import pytest
 
 from ottla.app.connection import Connection
 from ottla.tools.local.processes import process_started
+from tests.support.cluster.foreign_client import check_group_and_transaction
 from tests.support.cluster.local_user import user as user
 from tests.support.cluster.shell import (
     OTTLA,
@@ -267,12 +268,15 @@ def test_the_foreground_shows_a_table_and_ends_with_ctrl_c(
 ) -> None:
     if not colour:
         user.environment["NO_COLOR"] = "1"
-    terminal = Terminal(user, "up", "--brokers", "1", "--port", first_port(1), *options)
+    port = first_port(1)
+    terminal = Terminal(user, "up", "--brokers", "1", "--port", port, *options)
     terminal.wait_for("Ctrl-C stops")
     pids = user.pids()
     user.well("produce", "orders", stdin="one\ntwo\n")
     terminal.wait_for("orders")
     terminal.wait_for("records/s")
+    if "--secure" not in options:
+        check_group_and_transaction(f"127.0.0.1:{port}")
     terminal.process.send_signal(signal.SIGINT)
     assert terminal.rest() == 0
     assert "Stopped; the data stays in .ottla." in terminal.output

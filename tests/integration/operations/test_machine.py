@@ -14,6 +14,7 @@ from pathlib import Path
 from ottla.client.admin import Admin
 from ottla.tools.local.health import brokers_seen
 from ottla.tools.local.plan import ClusterPlan, plan_ports, to_toml
+from tests.support.cluster.foreign_client import check_group_and_transaction
 from tests.support.cluster.shell import BIN, SECONDS_MAX, User, first_port, wait_gone
 from tests.support.paths import ROOT
 from tests.support.waiting import wait_until
@@ -83,6 +84,7 @@ def test_a_machine_restarts_a_killed_broker_and_stops_cleanly(tmp_path: Path) ->
             found = {(one.port, one.rack) for one in admin.describe_cluster().brokers}
         assert found == {(machine.port + number, "machine-1") for number in range(3)}
         machine.user.well("topic", "create", "orders", "--partitions", "3")
+        check_group_and_transaction(machine.address)
         before = machine.pids()
         os.kill(before[1001], signal.SIGKILL)
         machine.wait_serving(4)

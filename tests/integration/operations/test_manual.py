@@ -30,7 +30,9 @@ from ottla.client import Producer
 from ottla.testing import Cluster
 from ottla.tools.local.plan import ClusterPlan, plan_ports, to_toml
 from tests.support.app.first_application import session
+from tests.support.cluster import foreign_client
 from tests.support.cluster.code_blocks import blocks
+from tests.support.cluster.foreign_client import check_group_and_transaction
 from tests.support.cluster.shell import BIN, INSTALLED, User, first_port
 from tests.support.paths import ROOT, matching
 from tests.support.waiting import SECONDS_MAX
@@ -170,6 +172,10 @@ def test_the_shell_commands_work(file: Path, cluster_of: Cluster, tmp_path: Path
         run(line, tmp_path, OTTLA_BOOTSTRAP=cluster.bootstrap)
 
 
+def test_the_test_cluster_serves_a_foreign_client(cluster: Cluster) -> None:
+    check_group_and_transaction(cluster.client_config)
+
+
 def test_a_beginner_can_follow_the_readme_and_the_concepts(tmp_path: Path) -> None:
     """These pages restart a broker and need empty topics, so they share a cluster of their own."""
     assert shell_lines(README)[:2] == ["make up", "source .venv/bin/activate"]
@@ -177,9 +183,11 @@ def test_a_beginner_can_follow_the_readme_and_the_concepts(tmp_path: Path) -> No
     before, _, after = CONCEPTS.read_text("utf-8").partition("```console\n")
     ((read_partition, shown),) = session(CONCEPTS)
     try:
-        run(f"ottla up --detach --port {first_port(3)}", tmp_path)  # the recipe of `make up`
+        port = first_port(3)
+        run(f"ottla up --detach --port {port}", tmp_path)  # the recipe of `make up`
         lines = [*runnable(README), *commands(before), read_partition, *commands(after)]
         printed = [(line, run(line, tmp_path)) for line in lines]
+        check_group_and_transaction(f"127.0.0.1:{port}")
     finally:
         run("ottla down", tmp_path)
 
@@ -196,11 +204,15 @@ def test_a_beginner_can_follow_the_readme_and_the_concepts(tmp_path: Path) -> No
 
 
 def test_a_lost_cluster_returns_as_the_page_on_backups_says(tmp_path: Path) -> None:
+    printed = []
     try:
-        printed = [
-            run(f"{line} --port {first_port(1)}" if "--brokers" in line else line, tmp_path)
-            for line in runnable(BACKUP)
-        ]
+        for line in runnable(BACKUP):
+            if "--brokers" in line:  # `ottla up` and `ottla restore` start a cluster
+                port = first_port(1)
+                run(f"{line} --port {port}", tmp_path)
+                check_group_and_transaction(f"127.0.0.1:{port}")
+            else:
+                printed.append(run(line, tmp_path))
     finally:
         User(tmp_path).ottla("down")
     assert "hello\n" in printed
@@ -288,10 +300,14 @@ def test_the_settings_file_is_valid(tmp_path: Path) -> None:
 
 def test_the_fixture_works_in_the_project_of_a_user(pytester: pytest.Pytester) -> None:
     pytester.makeini("[pytest]\nottla_brokers = 1\n")
+    pytester.makepyfile(foreign_client=Path(foreign_client.__file__).read_text("utf-8"))
     pytester.makepyfile(
         """
+        from foreign_client import check_group_and_transaction
+
         def test_ready(ottla_cluster):
             assert ottla_cluster.running == [1]
+            check_group_and_transaction(ottla_cluster.client_config)
 
         def test_is_the_same_cluster_for_all(ottla_cluster):
             assert ottla_cluster.bootstrap == ottla_cluster.address(1)

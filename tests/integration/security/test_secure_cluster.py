@@ -17,6 +17,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.load import LOAD_SETTING
 from ottla.testing import Cluster
 from ottla.tools.local.health import observe_for_doctor
+from tests.support.cluster.foreign_client import check_group_and_transaction
 from tests.support.cluster.shell import User, first_port
 from tests.support.waiting import attempts
 
@@ -29,18 +30,7 @@ def cluster():
 
 def test_the_written_settings_serve_admin_client_producer_and_consumer(cluster: Cluster) -> None:
     settings = json.loads((cluster.directory / "clients" / "python.json").read_text())
-    producer = confluent_kafka.Producer(settings)
-    producer.produce("quick", b"one")
-    assert producer.flush(30) == 0
-    assert "quick" in AdminClient(settings).list_topics(timeout=30).topics
-    consumer = confluent_kafka.Consumer(
-        {**settings, "group.id": "quick", "auto.offset.reset": "earliest"}
-    )
-    consumer.subscribe(["quick"])
-    message = consumer.poll(30)
-    consumer.close()
-    assert message is not None
-    assert message.value() == b"one"
+    check_group_and_transaction(settings)
 
 
 def test_the_administrator_can_do_everything(cluster: Cluster) -> None:
@@ -101,6 +91,8 @@ def test_an_open_cluster_becomes_secure_and_keeps_its_records(tmp_path: Path) ->
         assert "clients" in user.well("up", "--detach", "--secure").output
         consumed = user.well("consume", "orders", "--from-beginning", "--max-messages", "1")
         assert consumed.output == "kept\n"
+        written = tmp_path / ".ottla/clients/python.json"
+        check_group_and_transaction(json.loads(written.read_text()))
         assert "admin" in user.well("user", "list").output
         assert "User:admin" in user.well("config", "describe", "--broker", "1").output
         user.well("down")

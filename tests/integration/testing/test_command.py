@@ -12,6 +12,7 @@ from typing import Any
 
 from ottla.client import Admin
 from ottla.tools.local.ports import port_is_free
+from tests.support.cluster.foreign_client import check_group_and_transaction
 from tests.support.waiting import wait_until
 
 COMMAND = [str(Path(sys.executable).with_name("ottla")), "test-cluster", "--json", "-n", "1"]
@@ -38,6 +39,7 @@ def test_it_serves_commands_survives_wrong_ones_and_ends_with_its_input() -> Non
 
         ready = json.loads(process.stdout.readline())
         assert ready["client_config"]["sasl.password"]
+        check_group_and_transaction(ready["client_config"])
         for line, reason in {
             b"\xff{": "not JSON",
             b"[" * 100_000: "not JSON",

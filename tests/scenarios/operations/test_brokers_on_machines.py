@@ -13,6 +13,7 @@ from tests.support.machine.deployed import (
     OTTLA,
     PAGE,
     account_for_load,
+    check_foreign_client,
     follow,
     run_of,
     start_load,
@@ -30,6 +31,7 @@ def create(hosts: dict[str, Machine]) -> None:
     assert "Node 3 is ready, with 2 brokers" in installed
     assert re.fullmatch(r". All is well.*\n", doctor)
     follow("Use it", hosts)
+    check_foreign_client(hosts["admin"])
 
 
 def install(hosts: dict[str, Machine], name: str, options: str = "", code: int = 0) -> str:

@@ -36,6 +36,11 @@ def wait_for_writes(admin: Machine) -> None:
     wait_until(lambda: not mark.exists(), (admin.home / "load.log").read_text)
 
 
+def check_foreign_client(admin: Machine) -> None:
+    settings = '"$(cat ottla-cluster/clients/python.json)"'
+    admin.run(f"python -m tests.support.cluster.foreign_client {settings}")
+
+
 def start_load(admin: Machine) -> None:
     load = "python -m tests.support.cluster.steady_load ottla-cluster/clients/python.json"
     admin.run(f"({load}; touch ended) >load.log 2>&1 &")
