@@ -165,5 +165,7 @@ def _body(kind: type, data: bytes) -> Any:
             return msgspec.json.decode(data, type=kind, strict=False)  # in JSON, 2.0 is an integer
     except RecursionError:
         raise Problem(400, "the body is not valid: it is nested too deeply") from None
+    except UnicodeDecodeError:
+        raise Problem(400, "the body is not valid UTF-8") from None
     except (msgspec.DecodeError, ValueError) as error:
         raise Problem(400, f"the body is not valid: {error}") from None
