@@ -20,13 +20,13 @@ _NO_EXPIRY = {
     "OTTLA_OFFSETS_RETENTION_MINUTES": str(2**31 - 1),
 }
 """The samples grow older, and retention is not the subject here."""
-_MIRROR_SOURCE_PORT = 4817
-"""The mirror link in the sample of 0.4.0 names this port. No cluster may listen there."""
+_MIRROR_SOURCE_PORTS = (4817, 5097)
+"""The mirror links in the samples from 0.4.0 on name these ports. No cluster may listen there."""
 
 
 def sample_ports():
     """The ports are fixed, because the stored metadata contains them."""
-    ports = {_MIRROR_SOURCE_PORT}
+    ports = {*_MIRROR_SOURCE_PORTS}
     for release in RELEASES:
         with _open(release) as sample:
             state = next(one for one in sample if one.name.endswith("data/cluster.json"))
