@@ -136,7 +136,7 @@ class SocketNetwork:
 def _encrypted(context: ssl.SSLContext, connected: socket.socket, host: str) -> ssl.SSLSocket:
     try:
         return context.wrap_socket(connected, server_hostname=host)
-    except ConnectionResetError as error:
+    except (ConnectionResetError, ssl.SSLZeroReturnError) as error:  # the second: Python 3.11.2
         raise ssl.SSLEOFError(error.errno, "closed during the handshake") from error
 
 

@@ -12,9 +12,10 @@ from typing import Final
 
 from ottla.schemas.protobuf_well_known import file_of
 
+# Before Python 3.11.5, `(?:…)++` loses its position after a look-behind. `(?>…)++` keeps it.
 _TOKEN: Final = re.compile(
     r"""//[^\n]*+ | /\*.*?(?:\*/|\Z)
-    | ( "(?:[^"\\\n]|\\.)*+"? | '(?:[^'\\\n]|\\.)*+'? | (?:[\w.]|(?<=\d[eE])[-+])++ | \S )""",
+    | ( "(?:[^"\\\n]|\\.)*+"? | '(?:[^'\\\n]|\\.)*+'? | (?>[\w.]|(?<=\d[eE])[-+])++ | \S )""",
     re.S | re.X,
 )
 _UNKNOWN_OPTION: Final = re.compile(r'Option "([^"]+)" (?:unknown|is resolved to)')

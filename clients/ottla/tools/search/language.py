@@ -28,7 +28,7 @@ TERMS_MAX: Final = 100
 _WORD_END: Final = r"""(?u:(?![^\s()"']))"""
 _NO_KEYWORD: Final = rf"(?!(?:and|or){_WORD_END})"
 _PLAIN: Final = r"""(?u:[^\s()<>=!~&|,"'“”„\u2018])"""
-_PATH: Final = rf"{_NO_KEYWORD}(?:{QUOTED_NAME}|{_PLAIN})++"
+_PATH: Final = rf"{_NO_KEYWORD}(?>{QUOTED_NAME}|{_PLAIN})++"
 _VALUE: Final = rf""""(?:[^"\\]|\\.)*+"|'[^']*'|{_NO_KEYWORD}{_PLAIN}++"""
 _SIGN: Final = rf"[=!<>]=|[=<>]|contains{_WORD_END}"
 _WHERE: Final = re.compile(rf"((?>{QUOTED_NAME}|[^=<>])*+)(?:(?<![!~])==?\s*(.*))?", re.S)
