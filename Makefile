@@ -61,32 +61,33 @@ down: $(READY) ## Stop the brokers; the data stays
 
 ##@ Develop
 
-# Two processes collect half of these tests each. With pytest-xdist, each would collect all.
-HALF := tests/property tests/simulation tests/unit/broker/api tests/unit/controller/quorum tests/unit/storage
+# $(call in_halves,COMMAND,TESTS) runs tests/unit and these other tests. Two processes collect half
+# of them each. With pytest-xdist, each would collect all.
+HALF := tests/unit/controller tests/unit/storage
 in_halves = log=$$(mktemp); \
-  $(1) $(HALF) -p no:cacheprovider >"$$log" 2>&1 & \
+  $(1) $(2) $(HALF) -p no:cacheprovider >"$$log" 2>&1 & \
+  trap 'kill $$!; rm -f "$$log"; exit 130' INT; \
   $(1) tests/unit $(addprefix --ignore=,$(HALF)); \
   one=$$?; wait $$!; other=$$?; cat "$$log"; rm -f "$$log"; exit $$((one | other))
 UNIT = $(PYTEST) -q -p no:xdist
-QUICK = $(UNIT) -m "not process" --hypothesis-profile ottla-quick
-quick: $(GROUP)format $(GROUP)test ## Check format and lint, and run the tests that need no process; TESTS=path
+SHORT_UNIT = $(UNIT) -m "not slow" --hypothesis-profile ottla-quick
+QUICK = $(UNIT) -m "not slow and not process" --hypothesis-profile ottla-quick
+quick: $(GROUP)format $(GROUP)test ## Check format and lint, and run the short tests that need no process; TESTS=path
 	@$(BIN)/ruff format --check . || { echo "Run 'make format'."; exit 1; }
 	$(BIN)/ruff check .
-	@$(if $(TESTS),$(QUICK) $(TESTS),$(call in_halves,$(QUICK)))
+	@$(if $(TESTS),$(QUICK) $(TESTS),$(call in_halves,$(QUICK),tests/property))
 
 # Tests with real processes often wait, so several files run at once.
 WORKERS ?= 4
 PARALLEL = -n $(WORKERS) --dist loadfile
 # Only tests with the same mark xdist_group stay together.
 IN_GROUPS = -n $(WORKERS) --dist loadgroup
-test: unit integration ## Run the unit, property, simulation and integration tests; WORKERS=n
-
-unit: HALF = tests/property tests/simulation
-unit: $(GROUP)test
-	@$(call in_halves,$(UNIT))
-
-integration: $(GROUP)test
-	$(PYTEST) $(PARALLEL) tests/integration
+# The tests that a list in tests/selections/ names.
+selection = $(shell grep '^tests/' tests/selections/$(1).txt)
+SHORT_SIMULATIONS := tests/simulation/test_short_runs.py tests/simulation/test_quorum_campaign.py
+test: $(GROUP)test ## Run the unit tests, short property tests and simulations, and stories on real clusters
+	@$(call in_halves,$(SHORT_UNIT),tests/property $(SHORT_SIMULATIONS))
+	@$(PYTEST) -q $(PARALLEL) $(call selection,stories)
 
 check: $(GROUP)check ## Check format, lint, layers, and types for Linux, macOS and Windows
 	@$(MAKE) --no-print-directory -j 2 check-style check-linux check-darwin check-win32
@@ -134,7 +135,7 @@ install: $(GROUP)dev ## Install the tools of all targets but docs and the benchm
 	@touch $(addprefix $(GROUP),format generate examples test check typing browser package)
 
 clean: ## Remove the virtual environment and caches (never data)
-	rm -rf $(VENV) $(KAFKA_JARS) $(KAFKA_SUITE) $(OBJECT_STORES) .conformance-clients $(SPRING)/target build .mypy_cache .ruff_cache .pytest_cache .hypothesis .test-failures
+	rm -rf $(VENV) $(KAFKA_JARS) $(KAFKA_SUITE) $(OBJECT_STORES) .conformance-clients $(SPRING)/target build .mypy_cache .ruff_cache .pytest_cache .hypothesis .test-failures .ci/passed
 
 ##@ Measure and break
 
@@ -211,6 +212,9 @@ bench-storage: $(GROUP)test #b# Recovery after a crash, and 2,000 partitions
 bench-console: $(GROUP)test #b# The console with 10,000 partitions, its cost for producers, and the HTTP API; ONLY=scale,noise,search,api
 	@$(BENCH).console $(BENCH_OPTIONS)
 
+bench-turns: $(GROUP)test #b# The longest turn of the event loop for a large request of each API
+	$(PYTEST) -q --capture=no tests/benchmark/turns
+
 # Campaigns
 
 LISTENER_CHAOS = tests.chaos.listener --app $(APP) $(if $(PROTOCOL),--protocol $(PROTOCOL)) $(if $(PLANTED),--planted $(PLANTED))
@@ -250,6 +254,9 @@ simulate: $(GROUP)test #c# A cluster on virtual time under faults, everything ch
 simulate-files: $(GROUP)test #c# Every fault of one or two files of a replica; ONLY=plain/usual, or CASE=name
 	@PYTHONPATH=. $(BIN)/python -m tests.simulation.files $(if $(CASE),--case '$(CASE)',--only '$(ONLY)')
 
+$(addprefix simulate-files-,plain transactional compacted tiered): simulate-files-%:
+	@$(MAKE) --no-print-directory simulate-files ONLY=^$*/
+
 simulate-planted: $(GROUP)test #c# Take one rule out at a time: the simulation must find each; NAME=n
 	@PYTHONPATH=. $(BIN)/python -m tests.simulation --planted '$(NAME)'
 
@@ -264,35 +271,83 @@ compatibility: $(GROUP)test $(KAFKA_JARS)/.ready #c# Run every client × scenari
 	  $(if $(CLIENTS),--clients $(CLIENTS)) $(if $(SCENARIOS),--scenarios $(SCENARIOS)) $(if $(FRAMEWORKS),--frameworks $(FRAMEWORKS)) --out clients/COMPATIBILITY.md
 
 # The other stages of .ci/run. Tests that load a cluster and break it run one at a time.
+# A target TARGET-SUBJECT is a part of TARGET, so that no stage takes more than 20 minutes.
+
+# $(call rest,FOLDER,TESTS) is the folder without these tests.
+rest = $(1) $(addprefix --ignore=,$(2))
+LONG_PYTEST = $(PYTEST) -o faulthandler_timeout=900
+
+selected: $(GROUP)test #c# The integration tests and slow unit tests that the gate adds to `make test`
+	@$(PYTEST) -q $(PARALLEL) $(call selection,gate)
+
+unit: $(GROUP)test #c# All unit tests, and the property tests with all their examples
+	@$(call in_halves,$(UNIT),tests/property)
+
+simulation: $(GROUP)test #c# Some seeds of each simulation, and their planted faults
+	$(UNIT) tests/simulation
+
+INTEGRATION_APPS := $(addprefix tests/integration/,app serving testing web)
+integration: integration-apps integration-cluster #c# All tests with real processes that take seconds each
+integration-apps: $(GROUP)test
+	$(PYTEST) $(PARALLEL) $(INTEGRATION_APPS)
+integration-cluster: $(GROUP)test
+	$(PYTEST) $(PARALLEL) $(call rest,tests/integration,$(INTEGRATION_APPS))
 
 acceptance: $(GROUP)test $(GROUP)package $(S3_SERVER) #c# Kills under load, an upgrade, a restore from S3 and the wheels, with a user's defaults; needs micromamba
 	$(PYTEST) -p no:tests.support.plugins.fast_clusters --durations=4 tests/acceptance
 
-scenarios: WORKERS = 3
-scenarios: $(GROUP)test #c# Long procedures of an operator on real clusters: recoveries, rolling changes
-	$(PYTEST) $(PARALLEL) tests/scenarios
+SCENARIOS_APPS := $(addprefix tests/scenarios/,app testing web)
+SCENARIOS_DATA := $(addprefix tests/scenarios/,ageing archive replication)
+scenarios-%: WORKERS = 3
+scenarios: scenarios-apps scenarios-data scenarios-mirror scenarios-operations #c# Long procedures of an operator on real clusters: recoveries, rolling changes
+scenarios-apps: $(GROUP)test
+	$(PYTEST) $(PARALLEL) $(SCENARIOS_APPS)
+scenarios-data: $(GROUP)test
+	$(PYTEST) $(PARALLEL) $(SCENARIOS_DATA)
+scenarios-mirror: $(GROUP)test
+	$(PYTEST) $(PARALLEL) tests/scenarios/mirror
+scenarios-operations: $(GROUP)test
+	$(PYTEST) $(PARALLEL) $(call rest,tests/scenarios,$(SCENARIOS_APPS) $(SCENARIOS_DATA) tests/scenarios/mirror)
 
-chaos-test: $(GROUP)test #c# Failovers under load, and the short form of each chaos campaign
-	$(PYTEST) -o faulthandler_timeout=1800 tests/chaos
+CHAOS = $(PYTEST) -o faulthandler_timeout=1800
+CHAOS_CAMPAIGNS := $(patsubst %,tests/chaos/test_%.py,campaign damage listener_campaign mistakes)
+chaos-test: chaos-test-campaigns chaos-test-failovers chaos-test-year #c# Failovers under load, and the short form of each chaos campaign
+chaos-test-campaigns: $(GROUP)test
+	$(CHAOS) $(CHAOS_CAMPAIGNS)
+chaos-test-failovers: $(GROUP)test
+	$(CHAOS) $(call rest,tests/chaos,$(CHAOS_CAMPAIGNS) tests/chaos/test_year.py)
+chaos-test-year: $(GROUP)test
+	$(CHAOS) tests/chaos/test_year.py
 
 load: $(GROUP)test #c# The tests that need the whole machine: bursts, and requests at the limits
-	$(PYTEST) -o faulthandler_timeout=900 tests/load
+	$(LONG_PYTEST) tests/load
 
-faults: WORKERS = 3
-faults: $(GROUP)test #c# The tests that break real disks and networks; as root
-	@test "$$(id -u)" = 0 || { echo "make faults mounts file systems and makes network namespaces: run it as root"; exit 1; }
-	$(PYTEST) $(IN_GROUPS) tests/faults --ignore=tests/faults/under_load
-	$(PYTEST) -o faulthandler_timeout=900 tests/faults/under_load
+AS_ROOT = @test "$$(id -u)" = 0 || { echo "make $@ mounts file systems or makes network namespaces: run it as root"; exit 1; }
+faults: faults-machines faults-under-load #c# The tests that break real disks and networks; as root
+faults-machines: WORKERS = 3
+faults-machines: $(GROUP)test
+	$(AS_ROOT)
+	$(PYTEST) $(IN_GROUPS) $(call rest,tests/faults,tests/faults/under_load)
+faults-under-load: $(GROUP)test
+	$(AS_ROOT)
+	$(LONG_PYTEST) tests/faults/under_load
 
-distance: $(GROUP)test #c# Clusters and standbys with 100 ms of round trip, also at 1 Mbit/s; as root
-	@test "$$(id -u)" = 0 || { echo "make distance makes network namespaces: run it as root"; exit 1; }
-	$(PYTEST) -o faulthandler_timeout=900 --capture=tee-sys tests/distance
+distance: distance-sites distance-slow-lines #c# Clusters and standbys with 100 ms of round trip, also at 1 Mbit/s; as root
+distance-sites: $(GROUP)test
+	$(AS_ROOT)
+	$(LONG_PYTEST) --capture=tee-sys $(call rest,tests/distance,tests/distance/test_long_messages.py)
+distance-slow-lines: $(GROUP)test
+	$(AS_ROOT)
+	$(LONG_PYTEST) --capture=tee-sys tests/distance/test_long_messages.py
 
 object-stores: $(GROUP)test $(S3_SERVER) $(AZURE_SERVER) #c# Test the archive on SeaweedFS (S3) and Azurite (Azure); needs micromamba and npm
-	$(PYTEST) -o faulthandler_timeout=900 tests/object_stores
+	$(LONG_PYTEST) tests/object_stores
 
-upgrade-test: $(GROUP)test #c# The short form of upgrade
-	$(PYTEST) -o faulthandler_timeout=900 tests/upgrade
+upgrade-test: upgrade-test-formats upgrade-test-rolling #c# The short form of upgrade
+upgrade-test-formats: $(GROUP)test
+	$(LONG_PYTEST) $(call rest,tests/upgrade,tests/upgrade/test_rolling_upgrade.py)
+upgrade-test-rolling: $(GROUP)test
+	$(LONG_PYTEST) tests/upgrade/test_rolling_upgrade.py
 
 typing: $(GROUP)test $(GROUP)typing #c# Check the examples of the manual with strict mypy and pyright
 	$(PYTEST) tests/typing
@@ -315,36 +370,55 @@ oldest: $(READY) #c# The quick tests and a few with a real cluster, on the oldes
 newest: $(READY) #c# The same on the newest supported Python; NEWEST=command
 	@$(call on_python,$(or $(NEWEST),python$(firstword $(VERSIONS))))
 
-quick-and-cluster: HALF := $(filter-out tests/simulation,$(HALF))
 quick-and-cluster: $(GROUP)test
-	@$(call in_halves,$(QUICK))
+	@$(call in_halves,$(UNIT) -m "not process" --hypothesis-profile ottla-quick,tests/property)
 	$(PYTEST) $(MAIN_FAULTS)
 	$(PYTEST) $(PARALLEL) $(patsubst %,tests/integration/%.py,operations/test_http serving/test_hosts \
 	  $(addprefix app/test_,calls group outages outbox sending))
+
+lowest: $(GROUP)test #c# The tests that depend on libraries, with the lowest allowed version of each; TESTS=path; needs python3.11
+	PYTHONPATH=. $(BIN)/python -m tests.lowest $(TESTS)
 
 browser: $(GROUP)test $(GROUP)browser #c# Use the console in headless Chromium; SCREENSHOTS=1 renews those of docs/; needs chromium
 	$(if $(SCREENSHOTS),OTTLA_SCREENSHOTS=docs/screenshots) $(PYTEST) tests/browser
 
 # One stack at a time: beside a second stack and its build, a container gets a twentieth of a core.
-COMPOSE = $(PYTEST) -o faulthandler_timeout=900
-compose: $(GROUP)test #c# Build the image, run docker-compose.yml and break it; as root where no Docker engine answers
-	$(COMPOSE) tests/compose --ignore=tests/compose/test_upgrade.py --ignore=tests/compose/test_lost_volumes.py
-	$(COMPOSE) tests/compose/test_lost_volumes.py
-	$(COMPOSE) tests/compose/test_upgrade.py
+OWN_STACKS := $(patsubst %,tests/compose/test_%.py,first_start lost_volumes upgrade)
+compose: compose-cluster compose-restarts #c# Build the image, run docker-compose.yml and break it; as root where no Docker engine answers
+compose-cluster: $(GROUP)test
+	$(LONG_PYTEST) $(call rest,tests/compose,$(OWN_STACKS))
+compose-restarts: $(GROUP)test
+	$(LONG_PYTEST) tests/compose/test_first_start.py
+	$(LONG_PYTEST) tests/compose/test_lost_volumes.py
+	$(LONG_PYTEST) tests/compose/test_upgrade.py
 
 # More JVMs at once starve each other on two cores.
-conformance: WORKERS = 2
-conformance: $(GROUP)test $(KAFKA_JARS)/.ready $(SPRING)/target/classpath #c# Compare with Apache Kafka itself: its tools, its files; needs java, mvn and go
-	$(WITH_KAFKA) $(PYTEST) -o faulthandler_timeout=900 $(IN_GROUPS) tests/conformance --ignore=tests/conformance/under_load
+conformance-%: WORKERS = 2
+CONFORMANCE_CLIENTS := $(patsubst %,tests/conformance/test_%.py,clients frameworks spring_boot tiered_clients two_shops)
+CONFORMANCE_TOOLS := $(wildcard tests/conformance/test_kafka_*.py)
+conformance: conformance-clients conformance-tools conformance-servers conformance-under-load #c# Compare with Apache Kafka itself: its tools, its files; needs java, mvn and go
+conformance-clients: $(GROUP)test $(KAFKA_JARS)/.ready $(SPRING)/target/classpath
+	$(WITH_KAFKA) $(LONG_PYTEST) $(IN_GROUPS) $(CONFORMANCE_CLIENTS)
+conformance-tools: $(GROUP)test $(KAFKA_JARS)/.ready
+	$(WITH_KAFKA) $(LONG_PYTEST) $(IN_GROUPS) $(CONFORMANCE_TOOLS)
+conformance-servers: $(GROUP)test $(KAFKA_JARS)/.ready
+	$(WITH_KAFKA) $(LONG_PYTEST) $(IN_GROUPS) $(call rest,tests/conformance,$(CONFORMANCE_CLIENTS) $(CONFORMANCE_TOOLS) tests/conformance/under_load)
+conformance-under-load: $(GROUP)test $(KAFKA_JARS)/.ready
 	$(WITH_KAFKA) $(PYTEST) tests/conformance/under_load
 
 # These tests mostly wait.
 kafka-suite kafka-suite-quick: WORKERS = 6
-kafka-suite: $(GROUP)test $(KAFKA_SUITE)/classes/.ready #c# Run Apache Kafka's own integration tests against Ottla; needs java and mvn; ONLY=classes WORKERS=n
-	@PYTHONPATH=. $(BIN)/python -m tests.kafka_suite --workers $(WORKERS) $(if $(ONLY),--only '$(ONLY)')
+kafka-suite: $(GROUP)test $(KAFKA_SUITE)/classes/.ready #c# Run Apache Kafka's own integration tests against Ottla; needs java and mvn; PART=subject ONLY=classes WORKERS=n
+	@PYTHONPATH=. $(BIN)/python -m tests.kafka_suite --workers $(WORKERS) $(if $(PART),--part $(PART)) $(if $(ONLY),--only '$(ONLY)')
+
+$(addprefix kafka-suite-,producers consumers groups shares admin security): kafka-suite-%:
+	@$(MAKE) --no-print-directory kafka-suite PART=$*
 
 kafka-suite-quick: $(GROUP)test $(KAFKA_SUITE)/classes/.ready #c# The part of kafka-suite for daily work
 	@PYTHONPATH=. $(BIN)/python -m tests.kafka_suite --workers $(WORKERS) --quick
+
+streams-suite: $(GROUP)test $(KAFKA_SUITE)/classes/.ready #c# Run Kafka Streams' own integration tests against Ottla; needs java and mvn; ALL=1 ONLY=classes KAFKA=1 WORKERS=n
+	@PYTHONPATH=. $(BIN)/python -m tests.streams_suite --workers $(WORKERS) $(if $(ALL),--all) $(if $(ONLY),--only '$(ONLY)') $(if $(KAFKA),--kafka)
 
 spring: $(GROUP)test $(SPRING)/target/classpath #c# Run the tests of the Spring Boot application on a cluster of their own; needs java and mvn
 	$(PYTEST) --durations=1 tests/conformance/test_spring_boot.py tests/conformance/test_two_shops.py

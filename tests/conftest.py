@@ -8,11 +8,12 @@ from __future__ import annotations
 
 import gc
 import os
-import shutil
 
 import pytest
 
 pytest.register_assert_rewrite("tests.support", "tests.property", "tests.chaos")
+
+from tests.support.programs import require  # noqa: E402  (after its package is registered)
 
 collect_ignore = ["projects"]  # scenarios/testing/test_projects.py runs them
 
@@ -45,12 +46,7 @@ def pytest_collection():
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
     gc.set_threshold(20_000)  # for each test, because a broker in this process sets its own
-    needed = [name for mark in item.iter_markers("needs") for name in mark.args]
-    if missing := [name for name in needed if shutil.which(name) is None]:
-        reason = f"install {' and '.join(missing)} to run this test"
-        if os.environ.get("CI") == "true":
-            pytest.fail(reason, pytrace=False)
-        pytest.skip(reason)
+    require(*(name for mark in item.iter_markers("needs") for name in mark.args))
 
 
 @pytest.fixture(scope="module")

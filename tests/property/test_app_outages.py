@@ -15,6 +15,8 @@ from ottla.app.engine.bookmark import Bookmark
 from ottla.app.engine.scheduler import Scheduler
 from ottla.app.engine.triage import Triage
 
+pytestmark = pytest.mark.slow
+
 TICK_SECONDS = 0.25
 
 

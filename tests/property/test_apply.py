@@ -27,6 +27,8 @@ from ottla.tools.apply.planner import Options, make_plan
 from ottla.tools.apply.reader import parse_declaration
 from ottla.tools.apply.writer import export_document, yaml_text
 
+pytestmark = pytest.mark.slow
+
 DAY_MS = 86_400_000
 TOPICS = ("no", "010", "1.10", "null", "-", "delete")
 NAMES = (*TOPICS, "*", "<<", "a: b #c", "O'Neil", " ü\u2028\x1b", "CN=a,\nO=b", "--prefix", "“a”")

@@ -14,6 +14,8 @@ from broker.server.settings.kafka.report import report
 from ottla.core.errors import ConfigError
 from ottla.core.text.properties import parse_properties
 
+pytestmark = pytest.mark.slow
+
 SECRET = "hunter2"
 UNITS_MS = {
     "log.retention.ms": 1,

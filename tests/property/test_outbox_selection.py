@@ -13,6 +13,7 @@ from ottla.app.relay.tables import Scope, Tables
 from tests.support.app.outbox_shop import TABLES
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [0, 2, 4])
 def test_failing_topics_hold_back_no_other_and_each_key_keeps_its_order(seed):
     draw = random.Random(seed)

@@ -23,6 +23,8 @@ from tests.property.protocol_trees import (
 )
 from tests.support.examples import examples
 
+pytestmark = pytest.mark.slow
+
 _settings = settings(
     max_examples=examples(8, long=100),
     deadline=None,

@@ -5,6 +5,8 @@ import pytest
 from tests.support.mirror.histories import check_history
 from tests.support.mirror.virtual_clusters import with_two_sites
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize("seed", [0])
 @with_two_sites

@@ -27,12 +27,14 @@ def test_nothing_is_violated_and_every_kind_happens() -> None:
     assert [kind for kind in KINDS if not counts[kind]] == []
 
 
+@pytest.mark.slow
 def test_a_seed_is_the_same_run_each_time() -> None:
     one, other = run_seed(3), run_seed(3)
     assert one.events == other.events
     assert one.counts == other.counts
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", PLANTED, ids=lambda fault: fault.name)
 def test_a_planted_fault_is_found(fault: PlantedFault) -> None:
     assert found_in(fault) is not None

@@ -1,7 +1,7 @@
 """How many examples a property test tries, by Hypothesis profile.
 
-    ottla         `make test`: the number that the test states
-    ottla-quick   `make quick`: a tenth of it
+    ottla         `make unit`: the number that the test states
+    ottla-quick   `make test` and `make quick`: a tenth of it
     ottla-long    `make campaign WHAT=property-long`: 10,000 for each state machine
 
 The first two try the same examples each time, so that a failure is the fault of a change. No
@@ -32,12 +32,12 @@ settings.load_profile("ottla")
 
 
 def is_quick() -> bool:
-    """Whether this is a run of `make quick`."""
+    """Whether this is a run of `make test` or `make quick`."""
     return settings.get_current_profile_name() == QUICK_PROFILE
 
 
 def examples(count: int, long: int = EXAMPLES_LONG) -> int:
-    """The number of examples or seeds for a test that tries `count` in `make test`."""
+    """The number of examples or seeds for a test that tries `count` in `make unit`."""
     if is_quick():
         return max(count // 10, _EXAMPLES_MIN)
     return long if settings.get_current_profile_name() == LONG_PROFILE else count

@@ -44,6 +44,7 @@ def anchors(page):
     return {re.sub(r"[^\w -]", "", title.lower()).strip().replace(" ", "-") for title in titles}
 
 
+@pytest.mark.needs("git")
 @pytest.mark.process
 def test_links_between_files_lead_somewhere():
     tracked = subprocess.run(

@@ -32,6 +32,7 @@ def test_every_contract_has_its_package() -> None:
     assert set(listed.split()) == {f"{package}/{name}" for name, package in CONTRACTS.items()}
 
 
+@pytest.mark.slow
 @pytest.mark.process
 @pytest.mark.parametrize(("name", "package"), CONTRACTS.items())
 @pytest.mark.skipif(sys.version_info >= (3, 15), reason="the pinned protoc has no wheel there")

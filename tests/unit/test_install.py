@@ -7,6 +7,7 @@ import pytest
 from deploy import install
 
 
+@pytest.mark.slow
 @pytest.mark.process
 @pytest.mark.parametrize(
     ("variable", "index"), [("", "file:///install"), ("file:///a", "file:///a")]

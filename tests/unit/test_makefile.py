@@ -51,6 +51,7 @@ def test_clean_deletes_nothing_outside_a_clone_with_a_space_in_its_name(tmp_path
     assert {path.name for path in tmp_path.rglob("*")} == {"ottla", "ottla copy", ".ottla"}
 
 
+@pytest.mark.slow
 def test_a_moved_clone_is_installed_again(tmp_path):
     def up(folder, option):
         return make("-C", folder, "-f", ROOT / "Makefile", option, "up", "VENV=.venv").stdout
@@ -84,6 +85,7 @@ def python_that_make_chooses(folder, commands):
     ).stdout.strip()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("commands", "chosen"),
     [

@@ -7,10 +7,14 @@ import pytest
 
 from tests.support.paths import ROOT, matching
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.process, pytest.mark.needs("bash", "git")]
 
-RUN_BY_OTHER_TESTS = {"clients/python-shop/test_shop.py", "tests/projects/*/test_*.py"}
-REPEATING_STAGES = {"check", "macos", "oldest", "newest"}
+RUN_ELSEWHERE = {
+    "clients/python-shop/test_shop.py",
+    "tests/benchmark/turns/test_*.py",
+    "tests/projects/*/test_*.py",
+}
+REPEATING_STAGES = {"check", "test", "selected", "macos", "oldest", "newest", "lowest"}
 """These repeat a part of the other stages."""
 
 
@@ -24,16 +28,16 @@ def files(*patterns):
     return [name for name in listed.splitlines() if (ROOT / name).exists()]
 
 
-def test_every_test_is_in_a_folder_that_a_stage_runs_whole():
-    matching(*RUN_BY_OTHER_TESTS)
+def test_every_test_is_in_a_file_that_a_stage_runs_whole():
+    matching(*RUN_ELSEWHERE)
     stages = set(output("bash", ".ci/run", "list").split()) - REPEATING_STAGES
     commands = re.findall(r"-m pytest ([^;&\n]*)", output("make", "-n", *stages))
     words = {word for command in commands for word in command.split()}
     assert not words & {"-m", "-k", "--deselect"}
     assert {word.partition("=")[2] for word in words if word.startswith("--ignore")} <= words
     folders = tuple(f"{word}/" for word in words if word.startswith("tests/"))
-    tests = set(files("*/test_*.py", "*_test.py")) - set(files(*RUN_BY_OTHER_TESTS))
-    without_stage = sorted(name for name in tests if not name.startswith(folders))
+    tests = set(files("*/test_*.py", "*_test.py")) - set(files(*RUN_ELSEWHERE))
+    without_stage = sorted(name for name in tests if not f"{name}/".startswith(folders))
     assert without_stage == [], (
         "move them to the folder of a stage: see docs/internals/contributing.md"
     )

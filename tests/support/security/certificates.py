@@ -6,6 +6,8 @@ import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 
+from tests.support.programs import require
+
 _CURVE = ("-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes")
 
 
@@ -53,4 +55,5 @@ class Authority:
 
 
 def _openssl(*arguments: str) -> None:
+    require("openssl")
     subprocess.run(["openssl", *arguments], check=True, capture_output=True)

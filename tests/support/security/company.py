@@ -11,6 +11,8 @@ import ssl
 import subprocess
 from pathlib import Path
 
+from tests.support.programs import require
+
 P256 = ("ec", "-pkeyopt", "ec_paramgen_curve:P-256")
 _AUTHORITY = ("basicConstraints=critical,CA:TRUE", "keyUsage=critical,keyCertSign,cRLSign")
 
@@ -69,4 +71,5 @@ class Company:
         return context
 
     def openssl(self, *arguments: str) -> None:
+        require("openssl")
         subprocess.run(["openssl", *arguments], cwd=self.folder, check=True, capture_output=True)

@@ -2,7 +2,7 @@
 
 A case is an asynchronous function of a `Meter`, marked with `@case(api_key)`, in a file
 `*_cases.py` of this folder. It builds the services of a broker, and sends the API's most expensive
-requests. tests/unit/broker/api/test_turns.py runs all cases.
+requests. `make bench WHAT=turns` measures all cases.
 """
 
 from __future__ import annotations

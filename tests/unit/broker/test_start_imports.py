@@ -21,6 +21,7 @@ def loaded() -> list[str]:
     return subprocess.check_output([sys.executable, "-c", program], text=True).split()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "library",
     [
@@ -47,6 +48,7 @@ def test_cryptography_can_be_loaded_after_the_quorum() -> None:
     assert found.stdout == "cryptography.x509\n"
 
 
+@pytest.mark.slow
 def test_the_handler_of_a_rare_api_is_loaded_when_it_is_used() -> None:
     program = (
         f"{ROLES}, broker.api.handlers as h\n"
@@ -60,6 +62,7 @@ def test_the_handler_of_a_rare_api_is_loaded_when_it_is_used() -> None:
     assert found.stdout == "[] broker.api.handlers.elect_leaders\n"
 
 
+@pytest.mark.slow
 def test_nothing_is_left_to_load_when_an_upgrade_replaces_the_files() -> None:
     program = (
         "import asyncio, sys, broker.api.handlers as h\n"
@@ -79,6 +82,7 @@ def test_nothing_is_left_to_load_when_an_upgrade_replaces_the_files() -> None:
     assert found.stdout == "set()\n"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("role", "others"),
     [

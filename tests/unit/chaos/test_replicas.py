@@ -35,6 +35,7 @@ def test_segments_may_be_cut_differently(tmp_path: Path) -> None:
     assert [v.place for v in compare(directories, {"topic": 1})] == [PLACE]
 
 
+@pytest.mark.slow
 @pytest.mark.process
 def test_what_the_servers_own_check_calls_an_error(tmp_path: Path) -> None:
     folder = tmp_path / "log" / "topic-0"

@@ -14,6 +14,7 @@ pytestmark = pytest.mark.process
 PAGE = Path(__file__).parents[3] / "docs/reference/schema-formats.md"
 
 
+@pytest.mark.slow
 def test_the_manual_lists_exactly_the_differences_from_karapace():
     ours = verdicts.by_change({pair: verdicts.of_ottla(pair) for pair in pairs()})
     theirs = verdicts.recorded()

@@ -169,6 +169,7 @@ def reassign(cluster: Cluster) -> pb.Command:
     return pb.Command(reassign_partitions=pb.ReassignPartitions(partitions=partitions))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "maximal",
     [

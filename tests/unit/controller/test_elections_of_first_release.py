@@ -195,6 +195,7 @@ class Story:
         )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("seed", "fingerprint"),
     [

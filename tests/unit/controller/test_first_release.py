@@ -184,6 +184,7 @@ class Story:
         return self._digest.hexdigest()[:16]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("seed", "fingerprint"),
     [

@@ -101,6 +101,7 @@ EQUAL_RACKS = ["...", ".......", "aaaa", "abab", "abbacc", "aaabbb", "abcdabcd",
 UNEQUAL_RACKS = ["aab", "aaabbbc", "aaaabbcc", "aaaaabc", "abbcccdddd"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("racks", EQUAL_RACKS)
 def test_equal_racks_get_equal_shares_of_full_turns_also_after_growth(racks: str) -> None:
     source, broker_ids = random.Random(racks), range(1, len(racks) + 1)
@@ -113,6 +114,7 @@ def test_equal_racks_get_equal_shares_of_full_turns_also_after_growth(racks: str
             assert replica_spread(layout, broker_ids) == leader_spread(layout, broker_ids) == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("racks", EQUAL_RACKS + UNEQUAL_RACKS)
 def test_comparable_brokers_differ_by_one_leader_and_rarely_by_more_than_one_replica(
     racks: str,

@@ -18,7 +18,7 @@ from ottla import __version__
 from tests.support.cluster.kubernetes import FakeApi, release_of
 from tests.support.paths import ROOT
 
-pytestmark = [pytest.mark.process, pytest.mark.needs("helm")]
+pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.needs("helm")]
 
 PAGE = (ROOT / "docs/deploy/kubernetes.md").read_text("utf-8")
 OF_THE_MANUAL = yaml.safe_load(re.search(r"```yaml\n(.*?)```", PAGE, re.S)[1])

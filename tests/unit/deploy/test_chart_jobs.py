@@ -132,6 +132,7 @@ def test_a_certificate_of_another_authority_is_not_overwritten(api):
         issue(api, RELEASE, NOW)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("statuses", "dns_error", "seconds_max", "request_count"),
     [

@@ -79,6 +79,7 @@ def settings_of(
     return loaded.settings
 
 
+@pytest.mark.slow
 @pytest.mark.process
 @pytest.mark.parametrize("name", [*BROKERS, *CONTROLLERS])
 def test_a_node_would_start_with_what_the_file_gives_it(name: str, volumes: Path) -> None:
@@ -90,6 +91,7 @@ def test_a_node_would_start_with_what_the_file_gives_it(name: str, volumes: Path
     assert settings.addresses.allow_plaintext == (kind == "broker")
 
 
+@pytest.mark.slow
 @pytest.mark.process
 def test_certificates_are_created_once_and_each_node_has_its_own(volumes: Path) -> None:
     def contents() -> dict[str, bytes]:

@@ -121,6 +121,7 @@ def running_sidecar(number: int, pod: Path) -> Iterator[None]:
         assert process.wait(SECONDS_MAX) == 0
 
 
+@pytest.mark.slow
 @pytest.mark.process
 @pytest.mark.parametrize("kind", KINDS)
 def test_each_pod_gets_its_own_certificate_and_renewed_ones(

@@ -313,6 +313,7 @@ def test_a_seed_does_not_hide_the_loss_of_later_records() -> None:
     assert broker.replicas.failed == {(TOPIC_ID, 0): ReplicaState.DAMAGED}
 
 
+@pytest.mark.slow
 def test_after_a_power_cut_at_any_step_the_log_is_whole_or_is_built_again() -> None:
     for steps in range(1_000):
         broker = Broker(steps)

@@ -40,6 +40,7 @@ def shared(own, other):
     return shared_generation(own[0], Manifest(), *other)
 
 
+@pytest.mark.slow
 def test_no_more_is_proven_than_is_true(monkeypatch):
     monkeypatch.setattr(ancestry, "TERMS_MAX", 12)
     chance = random.Random(1)

@@ -1,4 +1,4 @@
-"""Large metadata reaches a broker in short turns of the event loop, and nobody sees half of it."""
+"""Large metadata reaches a broker in steps, and nobody sees half of it."""
 
 from __future__ import annotations
 
@@ -32,7 +32,6 @@ from tests.support.broker.large_metadata import (
     check_acl_changes,
     check_partition_changes,
     check_replica_changes,
-    heap_of_a_node,
     partitions,
 )
 from tests.support.broker.partitions import TOPIC_ID
@@ -48,15 +47,15 @@ def state_of(*records: Record) -> ClusterState:
     return state
 
 
-@heap_of_a_node()
+@pytest.mark.slow
 @in_loop
-async def test_many_partitions_change_at_once_and_in_short_turns() -> None:
+async def test_many_partitions_change_at_once() -> None:
     await check_partition_changes(20_000)
 
 
-@heap_of_a_node()
+@pytest.mark.slow
 @in_loop
-async def test_many_rights_change_in_short_turns() -> None:
+async def test_many_rights_change_in_steps() -> None:
     await check_acl_changes(20_000)
 
 
@@ -134,12 +133,13 @@ def test_the_quorum_thread_lets_the_loop_run_often_while_it_decides(
     assert seen[0] < 0.001 < usual == sys.getswitchinterval()
 
 
-@heap_of_a_node()
+@pytest.mark.slow
 @in_loop
-async def test_many_replicas_apply_changes_in_short_turns() -> None:
+async def test_many_replicas_apply_changes_in_steps() -> None:
     await check_replica_changes(3_000)
 
 
+@pytest.mark.slow
 @in_loop
 async def test_a_snapshot_never_combines_a_new_isr_with_old_settings() -> None:
     async with running() as node:

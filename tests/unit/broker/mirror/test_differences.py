@@ -31,6 +31,7 @@ def test_a_right_that_is_revoked_after_a_failover_stays_revoked(east, west):
     assert not east.state.acls
 
 
+@pytest.mark.slow
 @with_two_sites
 def test_setting_a_copy_aside_keeps_wildcards_and_denials(east, west):
     fill(east)
@@ -49,6 +50,7 @@ def test_setting_a_copy_aside_keeps_wildcards_and_denials(east, west):
     assert {*west.state.acls} == entries(*rights, f"deny bob read topic {aside}")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_forgotten", [False, True])
 @with_two_sites
 def test_every_report_names_a_group_that_has_read_at_the_standby(east, west, is_forgotten):

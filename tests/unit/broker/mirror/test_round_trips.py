@@ -33,6 +33,7 @@ def test_500_groups_and_topics_need_as_many_round_trips_as_one(is_old, monkeypat
     assert round_trips[0] == round_trips[1]
 
 
+@pytest.mark.slow
 @with_two_sites
 def test_offsets_and_commands_are_quick_at_100_ms(east, west):
     def round_trips(command):

@@ -360,6 +360,7 @@ def run_until_crash(broker: Broker, operations: int) -> tuple[bool, int]:
     return False, synced
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("power", [False, True])
 def test_a_crash_at_any_operation_loses_nothing(power: bool) -> None:
     operations = 0

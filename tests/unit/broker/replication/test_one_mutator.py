@@ -54,6 +54,7 @@ def writes_in(path: Path, source: str) -> list[str]:
     return [] if path in OWNERS else [*writes(source, through_machine=path not in REPLICATION)]
 
 
+@pytest.mark.slow
 def test_no_other_file_writes_into_the_machine() -> None:
     found = {
         str(path.relative_to(ROOT)): written

@@ -267,6 +267,7 @@ def test_the_full_check_decodes_the_content_and_survives_its_process(registry, v
         validator.worker._process.wait()
 
 
+@pytest.mark.slow
 @pytest.mark.process
 def test_a_check_that_takes_too_long_is_ended(validator, monkeypatch):
     stall = "; import time; serve.__globals__.update(_faults=lambda *_: time.sleep(60))"
@@ -309,6 +310,7 @@ def test_a_time_limit_of_the_format_is_no_verdict(registry, validator, monkeypat
     assert "takes too long" in caplog.text
 
 
+@pytest.mark.slow
 @pytest.mark.process
 def test_the_full_check_accepts_a_large_batch_of_many_kinds_of_event(registry, validator):
     texts = {f"f{n}": {"type": "string"} for n in range(10)}

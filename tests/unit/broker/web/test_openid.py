@@ -13,6 +13,8 @@ from tests.support.security.certificates import Authority
 from tests.support.security.identity_provider import IdentityProvider
 from tests.support.security.openid_provider import CLIENT_ID, CLIENT_SECRET, openid_provider
 
+pytestmark = pytest.mark.slow
+
 BACK = "https://kafka.example/console/login/callback"
 
 

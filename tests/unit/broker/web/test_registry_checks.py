@@ -89,6 +89,7 @@ def test_a_comparison_that_runs_out_of_time_is_no_verdict(broker, monkeypatch):
     assert broker.register("a", **body) == (2, 2)
 
 
+@pytest.mark.slow
 @pytest.mark.process
 def test_a_compilation_that_runs_out_of_time_is_no_verdict_and_is_forgotten(broker, monkeypatch):
     text = P3 + "".join(f"message M{n} {{ int32 a = 1; }}" for n in range(1_000))

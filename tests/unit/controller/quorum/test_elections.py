@@ -208,6 +208,7 @@ def test_the_death_of_a_follower_begins_no_election(clock: Clock) -> None:
     assert leader.running.is_leading()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(12))
 def test_voters_half_a_second_apart_elect_a_leader_and_another_one_when_it_dies(
     clock: Clock, seed: int
@@ -246,6 +247,7 @@ def test_a_promise_that_comes_after_a_leader_was_heard_begins_no_election(clock:
     assert voter.running.raftCurrentTerm == term
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_slow_voters_keep_their_leader_and_are_quick_again_later(clock: Clock, seed: int) -> None:
     simulation = Simulation(clock, seed=seed)

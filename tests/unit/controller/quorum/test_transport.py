@@ -139,6 +139,7 @@ class Receiver(Seen):
                 raise DecodeError("refused")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fragments", [1, 20])
 @pytest.mark.parametrize("end", ["restart", "refusal"])
 def test_a_voter_is_dialed_again_after_a_call_with_fragments(end, fragments):

@@ -135,6 +135,7 @@ def test_the_refusal_of_a_replacement_names_a_command_that_permits_it(ottla: Com
     assert ottla(*create, "3=new.test").code == 0
 
 
+@pytest.mark.needs("git")
 @pytest.mark.process
 def test_git_adds_no_key_and_still_adds_the_users_own_files(ottla: CommandLine) -> None:
     Path(".gitignore").write_text("*.log")

@@ -30,6 +30,8 @@ from tests.support.machine.cluster_folder import (
     revoked,
 )
 
+pytestmark = pytest.mark.slow
+
 deploy = pytest.fixture(deploy_command)
 
 
@@ -299,6 +301,7 @@ def test_an_ottla_that_only_its_owner_can_read_is_refused(tmp_path):
     assert preflight.program_fault([Path("/usr")]) is None
 
 
+@pytest.mark.needs("git")
 @pytest.mark.process
 def test_git_adds_nothing_of_a_cluster_or_of_a_copied_folder(deploy):
     deploy(INIT)

@@ -32,6 +32,8 @@ from tests.support.machine.cluster_folder import (
     revoked,
 )
 
+pytestmark = pytest.mark.slow
+
 START_SECONDS = installing._START_SECONDS
 deploy = pytest.fixture(deploy_command)
 
@@ -184,6 +186,7 @@ def host(deploy, tmp_path, monkeypatch):
     monkeypatch.setattr(installing, "_memory_bytes", lambda: 1 << 30)
     monkeypatch.setattr(installing, "_START_SECONDS", 0)
     monkeypatch.setattr(os, "chown", lambda *_: None)
+    monkeypatch.setattr(os, "fchown", lambda *_: None)
     monkeypatch.setattr(preflight, "program_folders", list)
     monkeypatch.setattr(preflight, "_is_of_service", lambda _: True)
     monkeypatch.setattr(preflight, "_is_in_use", fake.accepts_connections)

@@ -50,6 +50,7 @@ def options_of(command):
     return {option for parameter in found.params for option in parameter.opts}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", CHANGING)
 def test_every_command_that_changes_something_has_both(ottla, command):
     assert {"--dry-run", "--execute"} <= options_of(command)

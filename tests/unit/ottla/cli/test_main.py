@@ -93,12 +93,14 @@ def test_a_real_process() -> None:
     assert done.stderr.startswith("error: no cluster answers at 127.0.0.1:1 (connection refused)")
 
 
+@pytest.mark.slow
 @pytest.mark.process
 def test_colours_can_be_refused() -> None:
     shown = ran("--help", NO_COLOR="1", FORCE_COLOR="1", TERM="xterm-256color").stdout
     assert "\x1b[3" not in shown
 
 
+@pytest.mark.slow
 @pytest.mark.process
 def test_shell_completion() -> None:
     script = ran("--show-completion", _TYPER_COMPLETE_TEST_DISABLE_SHELL_DETECTION="")
@@ -122,6 +124,7 @@ def test_help_imports_neither_client_nor_tables() -> None:
     assert done.stdout == "[]\n"
 
 
+@pytest.mark.slow
 @pytest.mark.process
 @pytest.mark.parametrize("command", ["up", "topic"])
 def test_a_command_does_not_load_the_others(command: str) -> None:

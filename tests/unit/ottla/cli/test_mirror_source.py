@@ -88,6 +88,7 @@ def test_the_password_of_a_file_is_not_used_for_another_user(read):
         read(LOGIN, user="other")
 
 
+@pytest.mark.slow
 @pytest.mark.needs("keytool")
 @pytest.mark.parametrize("kind", ["JKS", "PKCS12"])
 def test_the_stores_of_keytool_and_inline_pem_become_usable_pem(read, tmp_path, kind):

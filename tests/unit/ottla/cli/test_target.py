@@ -193,6 +193,7 @@ def test_the_help_of_a_command_shows_the_cluster_and_no_more(secure: CommandLine
     assert "--password-file" in secure("--help").text
 
 
+@pytest.mark.slow
 @pytest.mark.process
 def test_clusters_are_completed() -> None:
     assert target.cluster_names("s") == ["staging"]

@@ -56,6 +56,7 @@ def test_a_process_on_macos_gets_all_descriptors_that_the_system_grants(macos):
     assert limits == ["256", "10240"]
 
 
+@pytest.mark.needs("ps")
 @pytest.mark.process
 def test_the_identity_of_a_process_on_macos_does_not_depend_on_the_time_zone(macos):
     show = "print(process_started(int(sys.argv[1])))"

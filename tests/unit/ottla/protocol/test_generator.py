@@ -8,6 +8,7 @@ from ottla.protocol import generator
 from ottla.protocol.generator import PACKAGE, committed, differences, generate, main
 
 
+@pytest.mark.slow
 @pytest.mark.process
 def test_committed_modules_are_what_the_schemas_say() -> None:
     assert differences(generate(PACKAGE / "schemas"), committed(PACKAGE)) == []

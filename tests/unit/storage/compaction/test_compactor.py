@@ -183,6 +183,7 @@ def test_what_is_not_decided_is_not_touched() -> None:
     assert records_of(log) == before
 
 
+@pytest.mark.slow
 def test_a_crash_at_any_moment_leaves_the_old_or_the_new() -> None:
     reached = set()
     for power in (False, True):

@@ -40,6 +40,7 @@ def test_a_flipped_bit_in_the_file_fails_the_pass(file):
         keys.finish()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("sorts", [False, True])
 def test_the_keys_need_no_more_memory_than_is_counted(file, sorts):
     keys_max = 5_462  # the last key makes the dictionary grow

@@ -287,6 +287,7 @@ def truncate(disk, log):
     roll(disk, log)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("act", "is_last_try"),
     [*itertools.product([roll, retain, compact], [False, True]), (truncate, False)],

@@ -123,6 +123,7 @@ def start(disk, *, loses_power):
     return disk.open(is_replicated=True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("loses_power", [False, True], ids=["kill", "power cut"])
 @pytest.mark.parametrize("name", CHANGES)
 def test_a_crash_at_any_step_loses_nothing(name, loses_power):
@@ -151,6 +152,7 @@ def test_a_crash_at_any_step_loses_nothing(name, loses_power):
     assert name != "DeleteRecords" or log.deleted_below == 11
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("loses_power", [False, True], ids=["kill", "power cut"])
 @pytest.mark.parametrize("offset", [2, 4], ids=["inside a segment", "at its end"])
 def test_a_crash_at_any_step_of_a_repair_with_other_batches_costs_no_intact_one(

@@ -39,6 +39,7 @@ def test_a_power_cut_brings_back_no_record_below_the_clean_offset():
         assert (log.clean_offset, records_of(log)) == (2, [(1, b"k", None)])
 
 
+@pytest.mark.slow
 def test_no_power_cut_leaves_a_removal_without_its_note():
     removals = set()
     for moment in range(70):

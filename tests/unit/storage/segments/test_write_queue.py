@@ -117,6 +117,7 @@ def test_a_new_topic_gets_its_name_only_after_the_deleted_one_has_left_it() -> N
     assert disk.vfs.open("/data/t-0/" + 20 * "0" + ".log", OpenMode.READ).size() == new.size_bytes
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(40))
 def test_random_stories_keep_what_was_written(seed: int) -> None:
     chance = random.Random(seed)

@@ -32,6 +32,7 @@ def marks(
             yield (line.attribute,), line.entity
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("spec", load_all(), ids=lambda spec: spec.api_key.name)
 def test_the_marks_are_those_of_apache_kafka(spec: HandlerSpec) -> None:
     api = api_spec(spec.api_key)

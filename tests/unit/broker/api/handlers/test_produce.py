@@ -202,6 +202,7 @@ def test_a_lost_connection_leaves_commits_until_their_time_is_up(fake_broker: Fa
     run(test())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [2, 2_000])
 @pytest.mark.parametrize("end", ["committed", "failed", "timed out"])
 def test_a_waiting_response_is_complete_and_freed_without_the_garbage_collector(

@@ -32,6 +32,7 @@ async def caught_up(broker, keys=None, **options):
     return consumer
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("idle", [10, 10_000])
 @pytest.mark.parametrize(
     "options",

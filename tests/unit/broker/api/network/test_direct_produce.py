@@ -185,6 +185,7 @@ async def test_errors_are_those_of_the_handler(version, code, options) -> None:
     await compare(request(version, acks=0), **options)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("version", [7, 9, 13])
 @on_a_loop
 async def test_damaged_requests_are_treated_as_by_the_handler(version) -> None:

@@ -7,7 +7,7 @@ import pytest
 from broker.api.network.tls import server_context
 from ottla.core.errors import ConfigError
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.process, pytest.mark.needs("openssl")]
 
 
 @pytest.fixture(scope="module")

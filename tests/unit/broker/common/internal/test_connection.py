@@ -82,6 +82,7 @@ async def test_a_call_and_its_headers() -> None:
     assert ends.server.peer == "wire:1"
 
 
+@pytest.mark.slow
 @in_loop
 async def test_a_connection_forgets_calls_that_ended_long_ago() -> None:
     ends = Ends()

@@ -95,6 +95,7 @@ def test_the_survivor_becomes_the_only_voter_with_a_new_directory_id() -> None:
     assert read_quorum_mark(vfs, "/log") == plan.term
 
 
+@pytest.mark.slow
 def test_a_recovery_can_be_repeated_after_a_power_cut_at_any_operation() -> None:
     for operations in itertools.count():
         node = survivor(seed=operations)

@@ -155,6 +155,7 @@ async def test_an_operation_waits_until_the_coordinator_knows_a_new_topic() -> N
         await creating
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("turn_ms", [0, 1_000])
 @in_loop
 async def test_a_busy_log_is_pruned_and_idle_keys_survive(monkeypatch, turn_ms) -> None:

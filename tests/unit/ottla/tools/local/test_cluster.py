@@ -82,6 +82,7 @@ def test_a_node_that_somebody_else_started_is_found_by_the_lock_of_its_logs(tmp_
         assert cluster.running() == [1]
 
 
+@pytest.mark.needs("git")
 @pytest.mark.process
 def test_git_sees_nothing_of_a_cluster_and_all_of_its_neighbours(tmp_path: Path) -> None:
     subprocess.run(["git", "init", "-q", tmp_path], check=True)

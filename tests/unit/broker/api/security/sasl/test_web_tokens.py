@@ -106,6 +106,7 @@ def test_both_accept_the_same_claims(name):
     verdict(signed(claims={key: value for key, value in CLAIMS.items() if key != name}))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["alg", "kid", "typ", "crit", "b64", "x5c", "jku", "nonce"])
 @pytest.mark.parametrize("others", [{}, {"b64": True}, {"crit": ["b64"]}])
 def test_both_accept_the_same_headers(name, others):
@@ -122,6 +123,7 @@ def test_both_accept_the_same_encodings():
         assert not verdict(token + end)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("algorithm", "key"), SIGNERS[::3])
 def test_both_accept_the_same_keys(algorithm, key):
     token, entry = signed(algorithm, key), entry_of(algorithm, key)

@@ -1,0 +1,83 @@
+"""`.ci/run` chooses its stages and remembers their passes. All programs that it runs are fakes."""
+
+import os
+import re
+import subprocess
+
+import pytest
+
+from tests.support.paths import ROOT
+
+pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.needs("bash", "git")]
+
+SCRIPT = (ROOT / ".ci/run").read_text("utf-8")
+STAGES = ["check", "faults-machines", "faults-under-load", "docs"]
+MAKE = """[ $1 = install ] && exit
+echo "make $1"
+[ $1 != "$EDITING" ] || echo edited >>source
+[ $1 != "$INTERRUPTED" ] || kill -INT $PPID
+[ $1 != "$FAILING" ]
+"""
+
+
+@pytest.fixture
+def clone(tmp_path):
+    folder = tmp_path / "clone"
+    (folder / ".ci").mkdir(parents=True)
+    script = re.sub(r"\nall=\([^)]*\)", f"\nall=({' '.join(STAGES)})", SCRIPT)
+    (folder / ".ci/run").write_text(script)
+    (folder / ".ci/.gitignore").write_text((ROOT / ".ci/.gitignore").read_text())
+    (folder / "source").write_text("first")
+    subprocess.run(["git", "init", "-q", folder], check=True)
+    return folder
+
+
+@pytest.fixture
+def run(clone, tmp_path):
+    """Returns the exit code, and the stages that ran."""
+    programs = dict.fromkeys([*re.findall(r"(\w+):\w", SCRIPT), "pg_ctl", "apt-get"], "")
+    programs |= {"make": MAKE, "python3.14": "echo Python 3.14.0"}
+    for name, text in programs.items():
+        (tmp_path / name).write_text(f"#!/bin/sh\n{text}")
+        (tmp_path / name).chmod(0o755)
+
+    def run(*arguments, **variables):
+        environment = os.environ | variables | {"PATH": f"{tmp_path}:{os.environ['PATH']}"}
+        command = ["bash", clone / ".ci/run", *arguments]
+        done = subprocess.run(command, env=environment, capture_output=True, text=True)
+        return done.returncode, re.findall(r"^make (\S+)", done.stdout, re.M)
+
+    return run
+
+
+def test_all_repeats_only_the_stages_that_have_not_passed(run):
+    assert run("all", FAILING="faults-machines") == (1, STAGES)
+    assert run("all") == (0, ["faults-machines"])
+    assert run("all") == (0, [])
+
+
+def test_all_resumes_with_the_stage_that_was_interrupted(run):
+    assert run("all", INTERRUPTED="faults-machines") == (130, STAGES[:2])
+    assert run("all") == (0, STAGES[1:])
+
+
+def test_after_a_change_only_continue_counts_earlier_passes(run, clone):
+    run("all", FAILING="docs")
+    (clone / "source").write_text("mended")
+    assert run("continue") == (0, ["docs"])
+    assert run("all") == (0, STAGES[:-1])
+
+
+def test_a_pass_does_not_count_if_a_file_changed_meanwhile(run):
+    run("all", EDITING="docs")
+    assert run("continue") == (0, ["docs"])
+
+
+def test_named_stages_always_run_and_a_failure_revokes_the_pass(run):
+    run("all")
+    assert run("faults", FAILING="faults-under-load") == (1, STAGES[1:3])
+    assert run("all") == (0, ["faults-under-load"])
+
+
+def test_an_unknown_stage_is_refused_before_any_runs(run):
+    assert run("docs", "fault") == (2, [])
