@@ -25,9 +25,9 @@ jobs:
         with:
           python-version: "3.14"
       - run: |
-          brew install kcat postgresql@17 prometheus
+          brew install helm kcat postgresql@17
           echo "$(brew --prefix postgresql@17)/bin" >>"$GITHUB_PATH"
-      - run: make test PYTHON=python3.14
+      - run: make test selected PYTHON=python3.14
       - if: failure()
         uses: actions/upload-artifact@v4
         with:

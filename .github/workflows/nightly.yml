@@ -6,16 +6,31 @@ on:
 permissions:
   contents: read
 jobs:
-  all:
+  list:
     runs-on: ubuntu-24.04
-    timeout-minutes: 240
+    timeout-minutes: 5
+    outputs:
+      stages: ${{ steps.list.outputs.stages }}
+    steps:
+      - uses: actions/checkout@v5
+      - id: list
+        run: echo "stages=$(.ci/run list | jq -Rc 'split(" ")')" >>"$GITHUB_OUTPUT"
+
+  stage:
+    needs: list
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    strategy:
+      fail-fast: false
+      matrix:
+        stage: ${{ fromJSON(needs.list.outputs.stages) }}
     steps:
       - uses: actions/checkout@v5
         with:
           fetch-depth: 0 # the upgrades install releases from the history
       - uses: ./.github/actions/ci
         with:
-          stages: all
+          stages: ${{ matrix.stage }}
 
   campaign:
     runs-on: ubuntu-24.04

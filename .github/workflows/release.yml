@@ -19,10 +19,10 @@ jobs:
           fetch-depth: 0
       - name: Check that the tag is the version
         run: grep -Fx "__version__ = \"${GITHUB_REF_NAME#v}\"" clients/ottla/__init__.py
-      - uses: actions/setup-python@v6
+      - uses: ./.github/actions/ci
         with:
-          python-version: "3.14"
-      - run: make package PYTHON=python3.14
+          stages: package
+      - run: sudo chown -R "$USER" dist
       - run: docker save --output "dist/ottla-image-${GITHUB_REF_NAME#v}.tar" "ottla:${GITHUB_REF_NAME#v}"
       - uses: actions/upload-artifact@v4
         with:
