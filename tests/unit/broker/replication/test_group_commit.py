@@ -9,7 +9,8 @@ from broker.replication.group_commit import GroupCommit
 from broker.replication.partition import Partition
 from storage.runtime.work_counts import WorkCounts
 from tests.support.broker.partitions import Host, fill
-from tests.support.waiting import SECONDS_MAX
+from tests.support.in_loop import in_loop
+from tests.support.waiting import SECONDS_MAX, async_wait_until
 
 
 def test_appends_of_one_moment_share_a_sync() -> None:
@@ -124,3 +125,25 @@ def test_a_flush_that_found_no_descriptor_is_retried(monkeypatch: pytest.MonkeyP
 
     monkeypatch.setattr("broker.replication.group_commit.RETRY_MS", 0)
     asyncio.run(story())
+
+
+@in_loop
+async def test_a_request_during_a_round_of_syncs_gets_another_round() -> None:
+    host, synced = Host(), []
+    partition = host.partition(replicas=(1,), configs={"flush.messages": "1"})
+
+    def append() -> None:
+        fill(partition, b"value")
+        group_commit.request(partition)
+
+    def flushed(partition: Partition) -> None:
+        synced.append(partition.log.recovery_point)
+        if len(synced) == 1:
+            append()
+
+    group_commit = GroupCommit(host.logs.directories, flushed, WorkCounts(), host.clock)
+    task = asyncio.create_task(group_commit.run())
+    append()
+    await async_wait_until(lambda: synced == [1, 2])
+    task.cancel()
+    await asyncio.wait([task])

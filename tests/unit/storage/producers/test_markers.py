@@ -8,7 +8,7 @@ from ottla.record.build import build_batch
 from ottla.record.control import ControlRecordType, control_record_key
 from storage.producers.markers import Marker, note_batch, read_marker
 from storage.producers.state import ProducerState
-from tests.support.storage.disk import batch, marker
+from tests.support.storage.disk import Disk, append, batch, marker
 
 
 def test_a_marker_is_read() -> None:
@@ -56,3 +56,12 @@ def test_batches_without_a_producer_leave_no_trace() -> None:
     control = read_header(marker(7))
     note_batch(state, control, None, 1)  # a control batch of another kind
     assert len(state) == 0
+
+
+@pytest.mark.parametrize("producer_ids", [(3, 9), (9, 3)])
+def test_the_oldest_open_transaction_limits_readers_after_a_restart(producer_ids) -> None:
+    disk = Disk()
+    log = disk.open()
+    for producer_id in producer_ids:
+        append(log, batch(producer_id=producer_id, sequence=0, transactional=True), internal=True)
+    assert disk.restart().producers.first_undecided_offset(2) == 0

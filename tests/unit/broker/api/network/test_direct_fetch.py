@@ -322,3 +322,14 @@ async def test_each_fetch_of_a_connection_has_its_own_options():
     consumer.send()
     await settle()
     assert b"little" in bytes(consumer.receive()[BUSY].records)
+
+
+@pytest.mark.parametrize("has_session", [False, True])
+@on_still_time
+async def test_a_batch_that_is_committed_between_two_fetches_reaches_the_second(has_session):
+    broker = Broker({"busy": 1})
+    consumer = await caught_up(broker, has_session=has_session)
+    for offset, value in enumerate((b"first", b"second", b"third")):
+        fill(broker.replicas[BUSY], value)
+        consumer.wanted[BUSY].fetch_offset = offset
+        assert value in bytes((await consumer.fetch())[BUSY].records)

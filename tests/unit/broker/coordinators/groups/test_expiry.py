@@ -95,3 +95,16 @@ def test_a_given_out_id_keeps_an_empty_group() -> None:
     driver.join(fresh_member_id="b", requires_known_member_id=True)
     driver.advance(2_000)
     assert driver.response(driver.join("b")).generation == 3
+
+
+def test_a_commit_to_an_empty_group_has_the_whole_retention() -> None:
+    driver = GroupDriver(HOURLY)
+    generation = driver.stable_group("a")
+    driver.commit(offset(1), member_id="a", generation=generation)
+    driver.leave(LeavingMember("a"))
+    driver.advance(HOUR // 2)
+    driver.commit(offset(2))
+    driver.advance(HOUR - 1_000)
+    assert driver.committed() == 2
+    driver.advance(2_000)
+    assert driver.committed() is None

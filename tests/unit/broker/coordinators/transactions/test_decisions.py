@@ -194,3 +194,12 @@ def test_a_late_completion_changes_nothing() -> None:
     driver.add(first, B)
     assert driver.completed(prepared) is False
     assert driver.stored.state is State.ONGOING
+
+
+def test_further_partitions_do_not_move_the_start_of_a_transaction() -> None:
+    driver, first = started()
+    start_ms = driver.clock.timestamp_ms()
+    for index in range(3):
+        driver.add(first, ("t", index))
+        driver.advance(100)
+    assert driver.stored.start_timestamp_ms == start_ms
