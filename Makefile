@@ -63,7 +63,7 @@ down: $(READY) ## Stop the brokers; the data stays
 
 # $(call in_halves,COMMAND,TESTS) runs tests/unit and these other tests. Two processes collect half
 # of them each. With pytest-xdist, each would collect all.
-HALF := tests/unit/controller tests/unit/storage
+HALF := tests/unit/broker/api tests/unit/controller tests/unit/storage
 in_halves = log=$$(mktemp); \
   $(1) $(2) $(HALF) -p no:cacheprovider >"$$log" 2>&1 & \
   trap 'kill $$!; rm -f "$$log"; exit 130' INT; \

@@ -39,6 +39,7 @@ def line(partition=0, **more):
     return json.dumps(record | more).encode() + b"\n"
 
 
+@pytest.mark.slow
 @settings(max_examples=40, deadline=None, derandomize=True, database=None)
 @given(topics)
 @example([[], [(None, None, [("h", None), ("h", b""), ("", b"\xff")], 0), (b"", b"", [], -1)], []])

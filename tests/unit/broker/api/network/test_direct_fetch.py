@@ -329,7 +329,10 @@ async def test_each_fetch_of_a_connection_has_its_own_options():
 async def test_a_batch_that_is_committed_between_two_fetches_reaches_the_second(has_session):
     broker = Broker({"busy": 1})
     consumer = await caught_up(broker, has_session=has_session)
-    for offset, value in enumerate((b"first", b"second", b"third")):
-        fill(broker.replicas[BUSY], value)
-        consumer.wanted[BUSY].fetch_offset = offset
-        assert value in bytes((await consumer.fetch())[BUSY].records)
+    fill(broker.replicas[BUSY], b"first")
+    await consumer.fetch()
+    consumer.wanted[BUSY].fetch_offset = 1
+    await consumer.fetch()
+    fill(broker.replicas[BUSY], b"second")
+    consumer.wanted[BUSY].partition_max_bytes += 1  # the request names the same offset again
+    assert b"second" in bytes((await consumer.fetch())[BUSY].records)

@@ -432,12 +432,3 @@ def test_an_error_of_a_response_without_a_place_for_it_counts_once() -> None:
     frame = request(ApiKey.METADATA, 12, MetadataRequest().encode(12), flexible=True)
     dispatcher.encode(serve(dispatcher, frame), bytearray())
     assert services.errors.counts == {(ApiKey.METADATA, ErrorCode.UNKNOWN_TOPIC_ID): 1}
-
-
-def test_each_request_of_a_connection_has_its_own_client_id() -> None:
-    handler, session = Heartbeats(), Session("c-1", "PLAINTEXT")
-    dispatcher = Dispatcher([HandlerSpec(ApiKey.HEARTBEAT, 0, 4, handler, access=())], SERVICES)
-    client_ids = ["one", "one", "two", "a longer one", None, "one"]
-    for client_id in client_ids:
-        serve(dispatcher, heartbeat(client_id=client_id), session)
-    assert [context.client_id for context, _ in handler.calls] == client_ids

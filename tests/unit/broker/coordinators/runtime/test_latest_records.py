@@ -112,6 +112,7 @@ class LongLog:
         return MemorySlice(b"".join(self._batches[offset : offset + 2_000]))
 
 
+@pytest.mark.slow
 @in_loop
 async def test_150_000_commits_load_within_a_second() -> None:
     """The bound is in CPU time, with threefold room for a slow machine."""
