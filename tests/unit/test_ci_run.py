@@ -2,6 +2,7 @@
 
 import os
 import re
+import signal
 import subprocess
 
 import pytest
@@ -18,6 +19,11 @@ echo "make $1"
 [ $1 != "$INTERRUPTED" ] || kill -INT $PPID
 [ $1 != "$FAILING" ]
 """
+
+
+def accept_ctrl_c():
+    """A test run in the background ignores SIGINT, and bash cannot trap an ignored signal."""
+    signal.signal(signal.SIGINT, signal.SIG_DFL)
 
 
 @pytest.fixture
@@ -44,7 +50,9 @@ def run(clone, tmp_path):
     def run(*arguments, **variables):
         environment = os.environ | variables | {"PATH": f"{tmp_path}:{os.environ['PATH']}"}
         command = ["bash", clone / ".ci/run", *arguments]
-        done = subprocess.run(command, env=environment, capture_output=True, text=True)
+        done = subprocess.run(
+            command, env=environment, capture_output=True, text=True, preexec_fn=accept_ctrl_c
+        )
         return done.returncode, re.findall(r"^make (\S+)", done.stdout, re.M)
 
     return run
