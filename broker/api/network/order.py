@@ -22,6 +22,9 @@ OVERLAPS: Final = frozenset(
         (ApiKey.PRODUCE, ApiKey.PRODUCE),
         # The coordinator decides a group's commits in order. Only their replication overlaps.
         (ApiKey.OFFSET_COMMIT, ApiKey.OFFSET_COMMIT),
+        # A member that closes during a rebalance ends its own wait, after the join was applied.
+        (ApiKey.JOIN_GROUP, ApiKey.LEAVE_GROUP),
+        (ApiKey.SYNC_GROUP, ApiKey.LEAVE_GROUP),
         # A share session applies its requests in order, and each ends the wait of an earlier fetch.
         (ApiKey.SHARE_FETCH, ApiKey.SHARE_FETCH),
         (ApiKey.SHARE_FETCH, ApiKey.SHARE_ACKNOWLEDGE),

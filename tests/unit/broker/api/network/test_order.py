@@ -4,9 +4,14 @@ import pytest
 
 from broker.api.network.buffer_pool import POOLED_BUFFER_BYTES
 from broker.api.network.order import OVERLAPS
+from ottla.core.errors import ErrorCode
+from ottla.protocol.api import ApiKey
+from ottla.protocol.messages.join_group_request import JoinGroupRequest, JoinGroupRequestProtocol
+from ottla.protocol.messages.leave_group_request import LeaveGroupRequest
 from tests.support.broker.fetching import on_still_time, settle
 from tests.support.broker.partitions import fill
 from tests.support.broker.pipelining import Client, end_offset, fetch, produce
+from tests.support.coordinators.group_handlers import ready_cluster
 from tests.support.storage.disk import hold_writes, write
 
 
@@ -67,3 +72,28 @@ async def test_a_large_request_that_was_held_back_returns_its_memory(is_lost):
     await settle()
     assert client.partition.log_end_offset == (0 if is_lost else 1)
     assert (client.host.account.requests, client.host.account.bytes) == (0, 0)
+
+
+@on_still_time
+async def test_a_member_can_leave_while_its_join_waits_for_another_member():
+    async def join(member_id):
+        protocols = [JoinGroupRequestProtocol("range", b"")]
+        request = JoinGroupRequest(
+            "g", 30_000, 60_000, member_id, protocol_type="test", protocols=protocols
+        )
+        client.send((ApiKey.JOIN_GROUP, 5, request))
+        await settle()
+        return client.responses()[-1].member_id
+
+    client = Client()
+    async with await ready_cluster() as groups:
+        await groups.lead()
+        client.broker.services.groups = groups.groups
+        await join(await join(""))
+        second = await join("")
+        await join(second)
+        assert len(client.responses()) == 3
+        client.send((ApiKey.LEAVE_GROUP, 2, LeaveGroupRequest("g", second)))
+        await settle()
+        codes = [response.error_code for response in client.responses()[3:]]
+        assert codes == [ErrorCode.UNKNOWN_MEMBER_ID, ErrorCode.NONE]
