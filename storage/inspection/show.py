@@ -96,11 +96,11 @@ def _line(finding: Finding) -> str:
 
 
 def verdict_text(log: LogReport) -> str:
-    """Name the verdicts of a log, each once. It is intact only if it has no other."""
+    """Name the verdicts of a log, each once. It is intact only without another one or an error."""
     found = {one.verdict for one in log.verdicts} - {Verdict.INTACT}
     if found:
         return ", ".join(one.value for one in Verdict if one in found)
-    return "?" if log.findings.errors and not log.verdicts else Verdict.INTACT.value
+    return "?" if log.findings.errors else Verdict.INTACT.value
 
 
 def found_text(log: LogReport) -> str:

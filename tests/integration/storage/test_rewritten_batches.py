@@ -1,5 +1,6 @@
 """librdkafka reads what the broker compresses. The stage `lowest` repeats this with old codecs."""
 
+import json
 import random
 import time
 
@@ -32,6 +33,13 @@ def write(cluster, topic, pairs):
     assert errors == [None] * len(pairs)
 
 
+def write_cut_batch(cluster, topic):
+    cut = bytearray(cut_batch(timestamp_ms=int(time.time() * 1000)))
+    with pytest.MonkeyPatch.context() as patch, Producer(cluster.bootstrap) as producer:
+        patch.setattr(Batch, "encode", lambda *_, **__: cut)
+        producer.send(topic, b"")
+
+
 def read(cluster, topic, offset=confluent_kafka.OFFSET_BEGINNING):
     """The key and the value at each offset."""
     settings = {"group.id": "g", "enable.auto.commit": False, "enable.partition.eof": True}
@@ -60,17 +68,31 @@ def test_every_key_survives_recompression_and_compaction(cluster, codec):
     assert "cramjam" not in cluster.log(1)
 
 
+def test_the_readable_records_before_a_cut_can_be_saved(cluster):
+    def consume(options):
+        return run_in_process("consume", topic, *options.split(), "-b", cluster.bootstrap, code=1)
+
+    topic = cluster.fresh_topic(partitions=1)
+    write(cluster, topic, [(b"earlier", b"intact")])
+    write_cut_batch(cluster, topic)
+    stored = consume("--to-end")
+    assert stored.text == "intact\n"
+    assert "continue at offset 201" in str(stored)
+    saved = consume("--partition 0 --from-beginning --isolation read_committed --json")
+    keys = [json.loads(line)["key"] for line in saved.text.splitlines()]
+    assert keys[:31] == ["earlier", *(key.decode() for key, _ in PAIRS[:30])]
+
+
 def test_the_manuals_procedure_finds_and_removes_a_cut_batch(cluster):
     def ottla(line):
         return run_in_process(*line.split(), "--bootstrap", cluster.bootstrap, code=0)
 
     topic = cluster.fresh_topic(partitions=1)
-    cut = bytearray(cut_batch(timestamp_ms=int(time.time() * 1000)))
-    with pytest.MonkeyPatch.context() as patch, Producer(cluster.bootstrap) as producer:
-        patch.setattr(Batch, "encode", lambda *_, **__: cut)
-        producer.send(topic, b"")
+    write_cut_batch(cluster, topic)
     verify = ("log", "verify", "--deep", "--verbose", f"{cluster.directory}/node-1/log/{topic}-0")
-    assert "offsets 0 to 199 has a valid CRC, but" in str(run_in_process(*verify, code=1))
+    report = str(run_in_process(*verify, code=1))
+    assert "offsets 0 to 199 has a valid CRC, but" in report
+    assert "intact" not in report
 
     ottla(f"config set --topic {topic} " + " ".join(f"{k}={v}" for k, v in EAGER.items()))
     for _ in attempts("compaction passes the batch"):

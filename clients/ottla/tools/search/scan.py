@@ -113,6 +113,7 @@ class Scan:
         """Return the next matches: up to `limit` and `bytes_max`, or those found within `seconds`.
 
         Every step makes progress. It overruns its time by at most one window or one record.
+        DecodeError: a batch is unreadable. The matches before it are returned first.
         """
         deadline = time.monotonic() + (seconds if self._wanted else UNFILTERED_SECONDS)
         queue = [self._entry(n) for n, one in enumerate(self._partitions) if self._rest(one)]
@@ -129,7 +130,13 @@ class Scan:
             elif is_late:
                 continue
             else:
-                self._search(partition, limit, deadline)
+                try:
+                    self._search(partition, limit, deadline)
+                except DecodeError:  # the scan reaches this batch again after the earlier matches
+                    if not (records or partition.pending):
+                        raise
+                    if not partition.pending:
+                        break
                 is_late = time.monotonic() >= deadline
             if partition.pending or partition.unread:
                 heapq.heappush(queue, self._entry(number))

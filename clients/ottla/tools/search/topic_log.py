@@ -175,7 +175,13 @@ class TopicLog:
                 f"the records at offset {header.base_offset} of "
                 f"{partition_subject(self.topic, index)} are damaged: their checksum does not match"
             )
-        bounds, numbers = _record_bounds(plain, header, offsets)
+        try:
+            bounds, numbers = _record_bounds(plain, header, offsets)
+        except DecodeError as error:
+            raise DecodeError(
+                f"cannot read {partition_subject(self.topic, index)}: {error}; continue at offset "
+                f"{header.next_offset}, and run 'ottla log verify --deep' on its brokers"
+            ) from None
         single = replace(header, record_count=1)
 
         def part_passes(part: range) -> bool:
