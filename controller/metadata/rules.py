@@ -19,6 +19,7 @@ what it could:
         intervals that change at run time, leader epochs that continue those of a deleted topic of
         the same name, trailing fields in replication frames, reports of unreadable logs, goals,
         moves with their own rate, replicas that leave only on proof
+    30  confirmations of brokers
 
 A new cluster begins at the latest level. An existing one keeps its level until somebody finalizes a
 higher one with UpdateFeatures. The active controller proposes that only while every node supports
@@ -68,7 +69,7 @@ RULES_FEATURE: Final = "metadata.version"
 LEVEL_MIN: Final = 7
 """The lowest level that clients see. No cluster of Ottla is below `LEVEL_FIRST`."""
 LEVEL_FIRST: Final = 25
-LEVEL_MAX: Final = 29
+LEVEL_MAX: Final = 30
 """The latest level that this release supports."""
 
 _DECLARED_LEVELS: Final[Mapping[tuple[str, str], int]] = {
