@@ -16,6 +16,7 @@ from controller.metadata.state import (
     BrokerUnregistered,
     ClusterState,
     ControllerInOffice,
+    PartitionsChanged,
     Record,
 )
 from controller.state_machine import EVENTS_PER_TURN, Applied, Event, Restored
@@ -107,6 +108,8 @@ class MetadataImage:
         """The events that are not applied completely, oldest first."""
         self._listeners: list[Callable[[BrokerRegistration], None]] = []
         self._removal_listeners: list[Callable[[int], None]] = []
+        self.on_handover: Callable[[int], None] = lambda old_leader_id: None
+        """Called for each broker from which the latest change has taken a partition."""
 
     def add_broker_listener(self, listener: Callable[[BrokerRegistration], None]) -> None:
         """Call `listener` with every changed registration, once the image contains the whole
@@ -137,12 +140,15 @@ class MetadataImage:
         """The steps of one event. The image changes in one of them."""
         brokers: list[BrokerRegistration | BrokerUnregistered] = []
         epochs: list[int] = []
+        old_leaders: set[int] = set()
 
-        def note(record: Record, _: ClusterState) -> None:
+        def note(record: Record, before: ClusterState) -> None:
             if isinstance(record, BrokerRegistration | BrokerUnregistered):
                 brokers.append(record)
             elif isinstance(record, ControllerInOffice):
                 epochs.append(record.controller_epoch)
+            elif isinstance(record, PartitionsChanged):
+                old_leaders.update(_replaced_leaders(record, before))
 
         match event:
             case Applied(index, records):
@@ -158,8 +164,11 @@ class MetadataImage:
                 self.state = state
                 self._forget_history(offset)
                 self.applied_index = max(self.applied_index, offset)
+                old_leaders.update(state.brokers)  # a snapshot hides its changes
             case _:
                 assert_never(event)
+        for broker_id in sorted(old_leaders):
+            self.on_handover(broker_id)
         for broker in brokers:
             if isinstance(broker, BrokerRegistration):
                 for listener in self._listeners:
@@ -217,6 +226,13 @@ class MetadataImage:
     async def wait_offset(self, offset: int) -> None:
         while self.offset < offset:
             await self.changed.wait()
+
+
+def _replaced_leaders(record: PartitionsChanged, before: ClusterState) -> Iterator[int]:
+    for partition in record.partitions:
+        old = before.partition(record.topic_id, partition.index)
+        if old is not None and old.leader_id is not None and old.leader_id != partition.leader_id:
+            yield old.leader_id
 
 
 def _encode(offset: int, records: Iterable[Record]) -> Steps[Change]:

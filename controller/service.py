@@ -34,7 +34,7 @@ from controller.decisions.commands import COMMANDS, Sender, add_to_command, chec
 from controller.decisions.upgrades import Software, finalize_fault
 from controller.generated import control_pb2 as pb
 from controller.generated import control_pb2_grpc, metadata_pb2
-from controller.image import MetadataImage
+from controller.image import MetadataImage, Signal
 from controller.metadata import goals
 from controller.metadata.rules import LEVEL_MAX, RULES_FEATURE, level_fault, rules_of
 from controller.mover.mover import Mover
@@ -64,6 +64,8 @@ ELECTION_WAIT_MS_MAX: Final = 400
 broker does not have to pause and ask again."""
 AHEAD_MS_MAX: Final = 10_000
 """How long a broker that is ahead of this controller waits until the controller has caught up."""
+RECHECK_MS: Final = 20
+"""How often a wait checks whether a confirmation has expired, or can be granted."""
 
 
 class ControllerService(control_pb2_grpc.ControlServicer):
@@ -400,14 +402,27 @@ class ControllerService(control_pb2_grpc.ControlServicer):
         return result
 
     async def _wait_brokers(self, offset: int, timeout_ms: int) -> None:
-        """Wait until every live broker has applied everything up to `offset`, or the time is up."""
+        """Wait until every live broker has applied everything up to `offset`, or the time is up.
+
+        Any other broker could contradict the change for as long as it is confirmed.
+        """
+        confirmations = self.active.confirmations
+        until_ms = {one: confirmations.until_ms(one) for one in self.image.state.brokers}
+
+        def must_wait(broker_id: int) -> bool:
+            session = self.sessions.get(broker_id)
+            if session is not None and session.applied_offset >= offset:
+                return False
+            if session is not None and self.image.state.is_active(broker_id):
+                return True
+            return self._clock.now_ms() < min(
+                until_ms[broker_id], confirmations.until_ms(broker_id)
+            )
+
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(timeout_ms / 1000):
-                while any(
-                    self.image.state.is_active(session.broker_id)
-                    for session in self.sessions.behind(offset)
-                ):
-                    await self.sessions.changed.wait()
+                while any(map(must_wait, until_ms)):
+                    await _wait_or_recheck(self.sessions.changed)
 
     # ---- Session
 
@@ -457,8 +472,7 @@ class ControllerService(control_pb2_grpc.ControlServicer):
         self._check_level(session.software)
         replaced = ProtocolError(ErrorCode.NETWORK_EXCEPTION, "the broker has begun a new session")
         self.sessions.begin(session, replaced)
-        session.heard(hello)
-        session.heard_ms = self._clock.now_ms()
+        session.heard(hello, self._clock.now_ms())
         self.active.session_heard(session)
         return session
 
@@ -468,8 +482,7 @@ class ControllerService(control_pb2_grpc.ControlServicer):
         context: SessionContext,
     ) -> None:
         while isinstance(request := await context.read(), pb.SessionRequest):
-            session.heard(request)
-            session.heard_ms = self._clock.now_ms()
+            session.heard(request, self._clock.now_ms())
             if request.HasField("disks"):
                 session.disks, session.disks_ms = request.disks, session.heard_ms
             self.active.session_heard(session)
@@ -481,8 +494,9 @@ class ControllerService(control_pb2_grpc.ControlServicer):
         session: BrokerSession,
         context: SessionContext,
     ) -> None:
+        is_delayed = False
         while session.ended is None:
-            await session.wake.wait()
+            await (_wait_or_recheck(session.wake) if is_delayed else session.wake.wait())
             session.wake.clear()
             controller_epoch = self.active.controller_epoch
             if controller_epoch is None or session.ended is not None:
@@ -492,16 +506,30 @@ class ControllerService(control_pb2_grpc.ControlServicer):
             except ProtocolError as error:
                 session.end(error)
                 continue
-            messages = session.next_messages(self.image, controller_epoch)
+            if handovers := self.active.confirmations.waiting_handovers(self._clock.now_ms()):
+                messages = session.announce(handovers.get(session.broker_id, 0), controller_epoch)
+            else:
+                confirmation = self._confirm(session, controller_epoch)
+                messages = session.next_messages(self.image, controller_epoch, confirmation)
             for number, message in enumerate(messages, 1):
-                if number == 1:
+                if number == 1 and not handovers:
                     message.time.CopyFrom(self.time.message())
                     message.wants_disks, session.wants_disks = session.wants_disks, False
                 await context.write(message)
                 if message.more or not number % EVENTS_PER_TURN:
                     async with self._turn:
                         await asyncio.sleep(0)
+            is_delayed = bool(handovers or session.unconfirmed)
         await context.write(self._refusal(session.ended))
+
+    def _confirm(self, session: BrokerSession, controller_epoch: int) -> pb.Confirmation | None:
+        now_ms = self._clock.now_ms()  # first, so that a pause makes the contact seem older
+        silence_ms = self._log.majority_silence_ms(controller_epoch)
+        if silence_ms is None:
+            return None
+        return self.active.confirmations.confirm(
+            session.broker_id, session.unconfirmed, self.image.offset, now_ms - silence_ms
+        )
 
     def _refusal(self, error: ProtocolError) -> pb.SessionResponse:
         return pb.SessionResponse(
@@ -510,3 +538,9 @@ class ControllerService(control_pb2_grpc.ControlServicer):
             leader_id=self.active.leader_id,
             controller_epoch=self.active.controller_epoch or 0,
         )
+
+
+async def _wait_or_recheck(event: asyncio.Event | Signal) -> None:
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(RECHECK_MS / 1000):
+            await event.wait()

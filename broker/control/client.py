@@ -33,7 +33,7 @@ from broker.control.requests import (
     TopicResult,
 )
 from broker.control.security_admin import AclAdmin, TokenAdmin, UserAdmin
-from broker.control.session import ControlSession
+from broker.control.session import ConfirmationListener, ControlSession
 from broker.control.settings import ControlSettings
 from broker.control.time_receiver import TimeReceiver
 from broker.control.voters import VoterAdmin
@@ -166,6 +166,7 @@ class ControllerClient:
         self.logs_opened: Callable[[], Awaitable[None]] = partial(asyncio.sleep, 0)
         """Awaited after a creation, so that the client's first request finds the new logs."""
         self.measure_disks: Callable[[], Awaitable[control_pb2.DiskReport]] | None = None
+        self.confirmation: ConfirmationListener | None = None
         self._disks_wanted = asyncio.Event()
         cache.subscribe(self._on_delta)
 
@@ -286,6 +287,7 @@ class ControllerClient:
             is_ready=lambda: self._ready is None or self._ready.is_set(),
             has_successor=lambda: self._locator.has_successor(controller),
             on_response=self._on_response,
+            confirmation=self.confirmation,
         )
         try:
             return await self._session.run()
@@ -308,8 +310,12 @@ class ControllerClient:
     async def _announce_ready(self) -> None:
         if self._ready is not None:
             await self._ready.wait()
-            if self._session is not None:
-                self._session.beat()
+            self.beat()
+
+    def beat(self) -> None:
+        """Send a heartbeat at once, if there is a session."""
+        if self._session is not None:
+            self._session.beat()
 
     def _on_delta(self, delta: MetadataDelta) -> None:
         if self._identity.broker_id not in delta.brokers:

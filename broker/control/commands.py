@@ -6,7 +6,8 @@ import asyncio
 import contextlib
 import random
 from collections import Counter
-from collections.abc import AsyncIterator, Awaitable, Iterable, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
+from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import Final, TypeVar
 
@@ -26,6 +27,7 @@ from ottla.core.slicing import paced
 Item = TypeVar("Item")
 
 _AGAIN = frozenset({ErrorCode.NOT_CONTROLLER, ErrorCode.THROTTLING_QUOTA_EXCEEDED})
+_TIMED_OUT: Final = "no active controller responded in time; the command may still take effect"
 PART_ITEMS_MAX: Final = 1_000
 """Larger requests are split, because the quorum does nothing else while it decides a command."""
 _MARGIN_MS = 500
@@ -37,6 +39,8 @@ _GRACE_MS: Final = 1_000
 """The broker waits this much longer than the controller, which reports one error per partition."""
 
 Result = TypeVar("Result")
+
+_has_client_left: ContextVar[Callable[[], bool]] = ContextVar("has_client_left", default=bool)
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,6 +114,8 @@ class Commands:
         repeated = False
         while True:
             controller = await self.wait_controller(deadline_ms)
+            if _has_client_left.get()():
+                raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, "the command's client has left")
             left_ms = max(deadline_ms - self._clock.now_ms(), 1)
             command.controller_epoch = controller.controller_epoch
             request = pb.ExecuteRequest(
@@ -137,19 +143,30 @@ class Commands:
                 async with asyncio.timeout((deadline_ms - self._clock.now_ms()) / 1000):
                     await self._found.wait()
             except TimeoutError:
-                raise ProtocolError(
-                    ErrorCode.REQUEST_TIMED_OUT, "no active controller responded in time"
-                ) from None
+                raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, _TIMED_OUT) from None
         if self._controller is None or self._clock.now_ms() >= deadline_ms:
-            raise ProtocolError(
-                ErrorCode.REQUEST_TIMED_OUT, "no active controller responded in time"
-            )
+            raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, _TIMED_OUT)
         return self._controller
 
     def pause_s(self) -> float:
         """Return a random pause between two attempts, in seconds."""
         settings = self._settings
         return self._rng.uniform(settings.retry_ms_min, settings.retry_ms_max) / 1000
+
+
+async def for_client(has_left: Callable[[], bool], request: Awaitable[Result]) -> Result:
+    """Serve a request, and send none of its commands once its client has left (SAFETY.md, rule 57).
+
+    The client has probably repeated the request elsewhere, and may have undone it since. Tasks that
+    outlive the request are not affected.
+    """
+    is_waiting = True
+    token = _has_client_left.set(lambda: is_waiting and has_left())
+    try:
+        return await request
+    finally:
+        is_waiting = False
+        _has_client_left.reset(token)
 
 
 def in_parts(items: Sequence[Item]) -> Iterator[Sequence[Item]]:

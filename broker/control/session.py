@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import logging
 from collections.abc import Awaitable, Callable
-from typing import Final
+from typing import Final, Protocol
 
 import grpc.aio
 
@@ -78,6 +78,13 @@ class MetadataReceiver:
         return True
 
 
+class ConfirmationListener(Protocol):
+    """broker.confirmation.confirmation.Confirmation."""
+
+    def on_heartbeat(self) -> int: ...
+    def on_applied(self, response: pb.SessionResponse) -> None: ...
+
+
 class ControlSession:
     """A session with the active controller: the broker sends heartbeats and receives metadata.
 
@@ -105,6 +112,7 @@ class ControlSession:
         is_ready: Callable[[], bool],
         has_successor: Callable[[], Awaitable[bool]],
         on_response: Callable[[pb.SessionResponse], None] = lambda response: None,
+        confirmation: ConfirmationListener | None = None,
     ) -> None:
         self._controller = controller
         self._cache = cache
@@ -117,6 +125,8 @@ class ControlSession:
         self._is_ready = is_ready
         self._has_successor = has_successor
         self._on_response = on_response
+        self._confirmation = confirmation
+        self._handover_offset = 0
         self._is_replaced = False
         self._disks: pb.DiskReport | None = None
         self._beat_now = asyncio.Event()
@@ -167,6 +177,8 @@ class ControlSession:
                         software=software,
                         seen=seen,
                         disks=disks,
+                        number=self._confirmation.on_heartbeat() if self._confirmation else 0,
+                        handover_offset=self._handover_offset,
                     )
                 )
                 software = seen = None
@@ -202,13 +214,22 @@ class ControlSession:
             is_long = message.more and not message.records
             if message.error_code:
                 return ProtocolError(ErrorCode(message.error_code), message.message)
-            self._on_response(message)
             try:
-                if await run_steps(receiver.receive(message)):
-                    self.beat()
-                self.caught_up = self.caught_up or not message.more
+                await self._apply(message, receiver)
             except ProtocolError as error:
                 return error
+
+    async def _apply(self, message: pb.SessionResponse, receiver: MetadataReceiver) -> None:
+        if message.handover_offset:
+            self._handover_offset = message.handover_offset
+            self.beat()
+        else:
+            self._on_response(message)
+            if await run_steps(receiver.receive(message)):
+                self.beat()
+            self.caught_up = self.caught_up or not message.more
+        if self._confirmation is not None:
+            self._confirmation.on_applied(message)
 
     async def _end_if_replaced(self, waiting: asyncio.Timeout) -> None:
         """End the wait for a message if the message is overdue and the controller is replaced."""

@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1c\x62roker/generated/links.proto\x12\x0eottla.links.v1\"C\n\x05Hello\x12\x12\n\ncluster_id\x18\x01 \x01(\t\x12\x11\n\tsender_id\x18\x02 \x01(\x05\x12\x13\n\x0breceiver_id\x18\x03 \x01(\x05\"M\n\x04\x43\x61ll\x12$\n\x05hello\x18\x01 \x01(\x0b\x32\x15.ottla.links.v1.Hello\x12\x0e\n\x06number\x18\x02 \x01(\x04\x12\x0f\n\x07payload\x18\x03 \x01(\x0c\"S\n\x05Reply\x12\x0e\n\x06number\x18\x01 \x01(\x04\x12\x0f\n\x07payload\x18\x02 \x01(\x0c\x12\x12\n\nerror_code\x18\x03 \x01(\x05\x12\x15\n\rerror_message\x18\x04 \x01(\t2\xb8\x03\n\x05Links\x12>\n\x0bShareStates\x12\x14.ottla.links.v1.Call\x1a\x15.ottla.links.v1.Reply(\x01\x30\x01\x12>\n\x0b\x44\x65\x61\x64Letters\x12\x14.ottla.links.v1.Call\x1a\x15.ottla.links.v1.Reply(\x01\x30\x01\x12?\n\x0c\x41uditEntries\x12\x14.ottla.links.v1.Call\x1a\x15.ottla.links.v1.Reply(\x01\x30\x01\x12<\n\tArchiving\x12\x14.ottla.links.v1.Call\x1a\x15.ottla.links.v1.Reply(\x01\x30\x01\x12:\n\x07Gateway\x12\x14.ottla.links.v1.Call\x1a\x15.ottla.links.v1.Reply(\x01\x30\x01\x12\x39\n\x06Repair\x12\x14.ottla.links.v1.Call\x1a\x15.ottla.links.v1.Reply(\x01\x30\x01\x12\x39\n\x06Mirror\x12\x14.ottla.links.v1.Call\x1a\x15.ottla.links.v1.Reply(\x01\x30\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1c\x62roker/generated/links.proto\x12\x0eottla.links.v1\"C\n\x05Hello\x12\x12\n\ncluster_id\x18\x01 \x01(\t\x12\x11\n\tsender_id\x18\x02 \x01(\x05\x12\x13\n\x0breceiver_id\x18\x03 \x01(\x05\"M\n\x04\x43\x61ll\x12$\n\x05hello\x18\x01 \x01(\x0b\x32\x15.ottla.links.v1.Hello\x12\x0e\n\x06number\x18\x02 \x01(\x04\x12\x0f\n\x07payload\x18\x03 \x01(\x0c\"S\n\x05Reply\x12\x0e\n\x06number\x18\x01 \x01(\x04\x12\x0f\n\x07payload\x18\x02 \x01(\x0c\x12\x12\n\nerror_code\x18\x03 \x01(\x05\x12\x15\n\rerror_message\x18\x04 \x01(\t\"M\n\x0cRoleQuestion\x12\x11\n\tbroker_id\x18\x01 \x01(\x05\x12\x14\n\x0c\x62roker_epoch\x18\x02 \x01(\x03\x12\x14\n\x0cknown_offset\x18\x03 \x01(\x03\"Z\n\nRoleReport\x12\x0e\n\x06offset\x18\x01 \x01(\x03\x12\x11\n\tis_fenced\x18\x02 \x01(\x08\x12)\n\x03led\x18\x03 \x03(\x0b\x32\x1c.ottla.links.v1.LedPartition\"E\n\x0cLedPartition\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\r\n\x05index\x18\x02 \x01(\x05\x12\x14\n\x0cleader_epoch\x18\x03 \x01(\x05\x32\xf2\x03\n\x05Links\x12>\n\x0bShareStates\x12\x14.ottla.links.v1.Call\x1a\x15.ottla.links.v1.Reply(\x01\x30\x01\x12>\n\x0b\x44\x65\x61\x64Letters\x12\x14.ottla.links.v1.Call\x1a\x15.ottla.links.v1.Reply(\x01\x30\x01\x12?\n\x0c\x41uditEntries\x12\x14.ottla.links.v1.Call\x1a\x15.ottla.links.v1.Reply(\x01\x30\x01\x12<\n\tArchiving\x12\x14.ottla.links.v1.Call\x1a\x15.ottla.links.v1.Reply(\x01\x30\x01\x12:\n\x07Gateway\x12\x14.ottla.links.v1.Call\x1a\x15.ottla.links.v1.Reply(\x01\x30\x01\x12\x39\n\x06Repair\x12\x14.ottla.links.v1.Call\x1a\x15.ottla.links.v1.Reply(\x01\x30\x01\x12\x39\n\x06Mirror\x12\x14.ottla.links.v1.Call\x1a\x15.ottla.links.v1.Reply(\x01\x30\x01\x12\x38\n\x05Roles\x12\x14.ottla.links.v1.Call\x1a\x15.ottla.links.v1.Reply(\x01\x30\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -37,6 +37,12 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_CALL']._serialized_end=194
   _globals['_REPLY']._serialized_start=196
   _globals['_REPLY']._serialized_end=279
-  _globals['_LINKS']._serialized_start=282
-  _globals['_LINKS']._serialized_end=722
+  _globals['_ROLEQUESTION']._serialized_start=281
+  _globals['_ROLEQUESTION']._serialized_end=358
+  _globals['_ROLEREPORT']._serialized_start=360
+  _globals['_ROLEREPORT']._serialized_end=450
+  _globals['_LEDPARTITION']._serialized_start=452
+  _globals['_LEDPARTITION']._serialized_end=521
+  _globals['_LINKS']._serialized_start=524
+  _globals['_LINKS']._serialized_end=1022
 # @@protoc_insertion_point(module_scope)

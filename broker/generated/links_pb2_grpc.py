@@ -70,6 +70,11 @@ class LinksStub(object):
                 request_serializer=broker_dot_generated_dot_links__pb2.Call.SerializeToString,
                 response_deserializer=broker_dot_generated_dot_links__pb2.Reply.FromString,
                 _registered_method=True)
+        self.Roles = channel.stream_stream(
+                '/ottla.links.v1.Links/Roles',
+                request_serializer=broker_dot_generated_dot_links__pb2.Call.SerializeToString,
+                response_deserializer=broker_dot_generated_dot_links__pb2.Reply.FromString,
+                _registered_method=True)
 
 
 class LinksServicer(object):
@@ -126,6 +131,13 @@ class LinksServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def Roles(self, request_iterator, context):
+        """RoleQuestion and RoleReport, from a broker that no controller confirms. From level 30 on.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_LinksServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -161,6 +173,11 @@ def add_LinksServicer_to_server(servicer, server):
             ),
             'Mirror': grpc.stream_stream_rpc_method_handler(
                     servicer.Mirror,
+                    request_deserializer=broker_dot_generated_dot_links__pb2.Call.FromString,
+                    response_serializer=broker_dot_generated_dot_links__pb2.Reply.SerializeToString,
+            ),
+            'Roles': grpc.stream_stream_rpc_method_handler(
+                    servicer.Roles,
                     request_deserializer=broker_dot_generated_dot_links__pb2.Call.FromString,
                     response_serializer=broker_dot_generated_dot_links__pb2.Reply.SerializeToString,
             ),
@@ -353,6 +370,33 @@ class Links(object):
             request_iterator,
             target,
             '/ottla.links.v1.Links/Mirror',
+            broker_dot_generated_dot_links__pb2.Call.SerializeToString,
+            broker_dot_generated_dot_links__pb2.Reply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Roles(request_iterator,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.stream_stream(
+            request_iterator,
+            target,
+            '/ottla.links.v1.Links/Roles',
             broker_dot_generated_dot_links__pb2.Call.SerializeToString,
             broker_dot_generated_dot_links__pb2.Reply.FromString,
             options,

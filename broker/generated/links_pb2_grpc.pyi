@@ -49,6 +49,8 @@ class LinksStub:
     """The messages of repair.proto, between the replicas of a damaged log. From level 28 on."""
     Mirror: _grpc.StreamStreamMultiCallable[_links_pb2.Call, _links_pb2.Reply]
     """JSON (broker/mirror/calls.py), in clusters that follow another one. From level 28 on."""
+    Roles: _grpc.StreamStreamMultiCallable[_links_pb2.Call, _links_pb2.Reply]
+    """RoleQuestion and RoleReport, from a broker that no controller confirms. From level 30 on."""
 
 @_typing.type_check_only
 class LinksAsyncStub(LinksStub):
@@ -71,6 +73,8 @@ class LinksAsyncStub(LinksStub):
     """The messages of repair.proto, between the replicas of a damaged log. From level 28 on."""
     Mirror: _aio.StreamStreamMultiCallable[_links_pb2.Call, _links_pb2.Reply]  # type: ignore[assignment]
     """JSON (broker/mirror/calls.py), in clusters that follow another one. From level 28 on."""
+    Roles: _aio.StreamStreamMultiCallable[_links_pb2.Call, _links_pb2.Reply]  # type: ignore[assignment]
+    """RoleQuestion and RoleReport, from a broker that no controller confirms. From level 30 on."""
 
 class LinksServicer(metaclass=_abc_1.ABCMeta):
     """The first two exist from metadata.version 26 on. Their payloads are in shares.proto."""
@@ -132,5 +136,13 @@ class LinksServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_links_pb2.Reply], _abc.AsyncIterator[_links_pb2.Reply]]:
         """JSON (broker/mirror/calls.py), in clusters that follow another one. From level 28 on."""
+
+    @_abc_1.abstractmethod
+    def Roles(
+        self,
+        request_iterator: _MaybeAsyncIterator[_links_pb2.Call],
+        context: _ServicerContext,
+    ) -> _typing.Union[_abc.Iterator[_links_pb2.Reply], _abc.AsyncIterator[_links_pb2.Reply]]:
+        """RoleQuestion and RoleReport, from a broker that no controller confirms. From level 30 on."""
 
 def add_LinksServicer_to_server(servicer: LinksServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -270,6 +270,16 @@ class Partition(Replica):
 
     # ---- reading
 
+    def check_can_serve(self, fetch_offset: int) -> None:
+        """Raise NOT_LEADER_OR_FOLLOWER if the leader may have records that this follower lacks, and
+        the consumer would either wait here in vain or give up its position (SAFETY rule 56)."""
+        if not self.is_leader and (self._has_left_isr or fetch_offset > self.log_end_offset):
+            raise ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER, "this replica lags")
+
+    @property
+    def _has_left_isr(self) -> bool:
+        return self.leader_id is not None and self.machine.node_id not in self.isr
+
     def read(
         self,
         offset: int,
@@ -334,7 +344,8 @@ class Partition(Replica):
 
     def _readable_offsets(self) -> Offsets | None:
         """The offsets that all consumers see. None: the replica may have to refuse them."""
-        if (self.machine.role is Role.LEADER or self._serves_as_follower) and not self.probation:
+        follows = self._serves_as_follower and not self._has_left_isr
+        if (self.machine.role is Role.LEADER or follows) and not self.probation:
             return self.machine.high_watermark, self.last_stable_offset, self.start_offset
         return None
 

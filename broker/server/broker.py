@@ -26,6 +26,8 @@ from broker.common.internal.channels import InternalChannels
 from broker.common.internal.link_service import LinkService
 from broker.common.internal.links import Links
 from broker.common.internal.tls import NodeTls
+from broker.confirmation import questions
+from broker.confirmation.confirmation import PATIENCE_MS_MIN, Confirmation
 from broker.control.client import ControllerClient
 from broker.control.disk_reports import measure_disks
 from broker.control.locator import open_channel
@@ -60,6 +62,7 @@ from ottla.core.clock import Clock
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import random_uuid
 from ottla.core.security.authorization import AccessRules
+from ottla.core.system.operating_system import elapsed_ms
 from storage.compaction.compactor import Compactor
 from storage.manager.manager import LogManager
 from storage.vfs import OsVfs
@@ -142,6 +145,7 @@ class Broker:
         )
         self._open_share_state(settings, cache, clock, tls)
         self._open_audit(settings, cache, clock, tls)
+        self.confirmation = self._open_confirmation(settings, cache, tls)
         self.groups = GroupCoordinator(
             self.replicas,
             cache,
@@ -218,6 +222,7 @@ class Broker:
             share_coordinator=self.share_coordinator,
             share_states=self.share_states,
             producer_ids=producer_ids,
+            confirmation=self.confirmation,
             quotas=self.quotas,
             telemetry=self.telemetry,
             tokens=DelegationTokens(cache, secret_key, clock) if secret_key else None,
@@ -315,6 +320,27 @@ class Broker:
         self.audit = open_audit(settings.audit, clock, node_id, topic)
         serve = refuse_entries if topic is None else topic.serve
         self.link_services += (LinkService("AuditEntries", node_id, cluster_id, serve),)
+
+    def _open_confirmation(
+        self, settings: NodeSettings, cache: MetadataCache, tls: Renewed[NodeTls]
+    ) -> Confirmation:
+        node_id, cluster_id = settings.node_id, settings.cluster_id
+        self._role_links = Links(
+            "Roles", node_id, cluster_id, cache, lambda: tls.current().dialling, reaches_fenced=True
+        )
+        serve = partial(questions.respond, cache)
+        self.link_services += (LinkService("Roles", node_id, cluster_id, serve),)
+        confirmation = self.client.confirmation = Confirmation(
+            node_id,
+            cache,
+            self.client,
+            self._role_links,
+            refuses=refuses(settings.controller.redial_ms),
+            now_ms=elapsed_ms,
+            heartbeat_ms=settings.control.heartbeat_ms,
+            patience_ms=max(PATIENCE_MS_MIN, settings.controller.lease_ms),
+        )
+        return confirmation
 
     def _open_archive(
         self,
@@ -434,6 +460,7 @@ class Broker:
         for archive_part in self._archive_parts:
             archive_part.close()
         self._audit_links.close()
+        self._role_links.close()
         self._repair_links.close()
         self._mirror_links.close()
         for part in (self.share_states, self.dead_letters, self._state_links, self._letter_links):

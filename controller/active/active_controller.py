@@ -26,12 +26,13 @@ from functools import partial
 from typing import Final
 
 from controller import distance
+from controller.active import confirmations
 from controller.active.fencing import REDIAL_PAUSES_MS, Refuses, Responds
 from controller.active.leases import LONGER_MAX, Leases
 from controller.active.sessions import BrokerSession, Sessions
 from controller.generated import metadata_pb2 as pb
 from controller.image import MetadataImage, Signal
-from controller.metadata.rules import LEVEL_FIRST, LEVEL_MAX
+from controller.metadata.rules import LEVEL_FIRST, LEVEL_MAX, rules_of
 from controller.metadata.staging import OBJECTS_PER_STEP
 from controller.metadata.state import BrokerRegistration
 from controller.partitions.demotion import demoted_brokers, is_imbalanced
@@ -79,6 +80,7 @@ class ActiveController:
         self.controller_epoch: int | None = None
         self.changed = Signal()
         """Fires when this node becomes the active controller, and when it stops being it."""
+        self.confirmations = confirmations.Confirmations(settings.lease_ms)
         self._log = log
         self._image = image
         self._sessions = sessions
@@ -102,6 +104,9 @@ class ActiveController:
         self._group: asyncio.TaskGroup | None = None
         image.add_broker_listener(self._on_broker)
         image.add_removal_listener(self._on_removal)
+        image.on_handover = lambda old_leader_id: self.confirmations.on_handover(
+            old_leader_id, image.offset, clock.now_ms()
+        )
         log.add_leadership_listener(self._on_leadership)
 
     @property
@@ -223,9 +228,14 @@ class ActiveController:
         logger.info("active controller, epoch %d", term)
         self.controller_epoch = term
         now_ms = self._clock.now_ms()
+        if rules_of(self._image.state) >= confirmations.LEVEL:
+            self.confirmations.on_active(self._image.state.brokers, now_ms)
+        handovers = self.confirmations.waiting_handovers(now_ms)
         for broker in self._image.state.brokers.values():
             if broker.fenced:
                 self._must_reach[broker.broker_id] = self._image.offset
+                if broker.broker_id in handovers:
+                    self._spawn(self._is_dead(broker))
             else:
                 self._leases.renew(broker.broker_id, broker.broker_epoch, now_ms)
                 self._spawn(self._fence_if_refused(broker, (0,)))
@@ -261,6 +271,8 @@ class ActiveController:
         broker = self._image.state.brokers.get(session.broker_id)
         if broker is None or broker.broker_epoch != session.broker_epoch:
             return
+        if self.confirmations.on_heard(session.broker_id, session.known_offset):
+            self._sessions.wake_all()
         if not broker.fenced:
             self._leases.renew(session.broker_id, session.broker_epoch, self._clock.now_ms())
             return
@@ -318,10 +330,17 @@ class ActiveController:
             await asyncio.sleep(pause_ms / 1000)
             if self._settled(broker):
                 return
-            if await self._refuses(broker.internal_host, broker.internal_port):
+            if await self._is_dead(broker):
                 if not self._settled(broker):
                     await self._fence(broker.broker_id, broker.broker_epoch, "is dead")
                 return
+
+    async def _is_dead(self, broker: BrokerRegistration) -> bool:
+        """Dial the broker. No handover waits for one that refuses."""
+        is_dead = await self._refuses(broker.internal_host, broker.internal_port)
+        if is_dead and self._sessions.get(broker.broker_id) is None:
+            self.confirmations.on_dead(broker.broker_id)
+        return is_dead
 
     def _settled(self, broker: BrokerRegistration) -> bool:
         """Whether there is no need to dial the broker: it is fenced, replaced or connected again,
@@ -365,7 +384,7 @@ class ActiveController:
             logger.info("%s: %s", command.WhichOneof("kind"), result.message)
         await self._image.wait_index(proposal.index)
 
-    def _spawn(self, work: Coroutine[object, object, None]) -> None:
+    def _spawn(self, work: Coroutine[object, object, object]) -> None:
         start_in(self._group, work)
 
     def _tick(self) -> None:

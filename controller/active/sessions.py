@@ -10,15 +10,18 @@ broker notices a silent controller.
 from __future__ import annotations
 
 import asyncio
+from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final, Protocol
 
+from controller.active.confirmations import Heartbeat
 from controller.decisions.upgrades import FIRST_RELEASE
 from controller.generated import control_pb2 as pb
 from controller.image import MetadataImage, Signal, chunks_of
 from ottla.core.errors import ProtocolError
 
 UNANNOUNCED_BYTES_MAX: Final = 4 * 1024
+UNCONFIRMED_MAX: Final = 64
 
 
 class Connection(Protocol):
@@ -36,6 +39,9 @@ class BrokerSession:
         self.broker_id = broker_id
         self.broker_epoch = broker_epoch
         self.applied_offset = applied_offset
+        self.known_offset = applied_offset
+        """The broker has applied the handovers up to here, or has given up its confirmation."""
+        self.unconfirmed: deque[Heartbeat] = deque(maxlen=UNCONFIRMED_MAX)
         self.ready = False
         self.heard_ms = 0
         """When the last message of the broker arrived."""
@@ -52,11 +58,16 @@ class BrokerSession:
         self.wake = asyncio.Event()
         self.wake.set()
         self._sent_offset = applied_offset
+        self._announced_offset = 0
         self._owes_response = True
 
-    def heard(self, request: pb.SessionRequest) -> None:
+    def heard(self, request: pb.SessionRequest, now_ms: int) -> None:
         """Process one message of the broker."""
+        self.heard_ms = now_ms
         self.applied_offset = max(self.applied_offset, request.applied_offset)
+        self.known_offset = max(self.known_offset, self.applied_offset, request.handover_offset)
+        if request.number:
+            self.unconfirmed.append(Heartbeat(request.number, now_ms))
         self.ready = request.ready
         self._owes_response = True
         self.wake.set()
@@ -70,12 +81,26 @@ class BrokerSession:
             self.ended = why
         self.wake.set()
 
+    def announce(self, handover_offset: int, controller_epoch: int) -> Iterator[pb.SessionResponse]:
+        """Announce a handover once. 0: this broker loses no partition."""
+        if handover_offset > self._announced_offset:
+            self._announced_offset = handover_offset
+            yield pb.SessionResponse(
+                controller_epoch=controller_epoch, handover_offset=handover_offset
+            )
+
     def next_messages(
-        self, image: MetadataImage, controller_epoch: int
+        self,
+        image: MetadataImage,
+        controller_epoch: int,
+        confirmation: pb.Confirmation | None = None,
     ) -> Iterator[pb.SessionResponse]:
         """The messages to send. The caller sends all of them, in order, before it calls this
         again. The image may change between two of them."""
         offset = image.offset
+        confirmed_number = 0 if confirmation is None else confirmation.number
+        while self.unconfirmed and self.unconfirmed[0].number <= confirmed_number:
+            self.unconfirmed.popleft()
         changes = image.changes_since(self._sent_offset) if self._sent_offset else None
         if changes is None and offset == 0:
             changes = []  # there is no metadata yet
@@ -84,9 +109,13 @@ class BrokerSession:
             yield from _messages(chunks, offset, controller_epoch, snapshot=True)
         for change in changes or ():
             yield from _messages(change.chunks, change.offset, controller_epoch, snapshot=False)
-        if not changes and changes is not None and self._owes_response:
-            yield pb.SessionResponse(controller_epoch=controller_epoch, offset=self._sent_offset)
         self._sent_offset = max(self._sent_offset, offset)
+        if confirmation is not None or (changes == [] and self._owes_response):
+            yield pb.SessionResponse(
+                controller_epoch=controller_epoch,
+                offset=self._sent_offset,
+                confirmation=confirmation,
+            )
         self._owes_response = False
 
 

@@ -247,6 +247,8 @@ class SessionRequest(_message.Message):
     SOFTWARE_FIELD_NUMBER: _builtins.int
     SEEN_FIELD_NUMBER: _builtins.int
     DISKS_FIELD_NUMBER: _builtins.int
+    NUMBER_FIELD_NUMBER: _builtins.int
+    HANDOVER_OFFSET_FIELD_NUMBER: _builtins.int
     cluster_id: _builtins.str
     """In the first message alone."""
     broker_id: _builtins.int
@@ -256,6 +258,10 @@ class SessionRequest(_message.Message):
     applied_offset: _builtins.int
     ready: _builtins.bool
     """The broker is able to serve: unfence it once it has caught up."""
+    number: _builtins.int
+    """From level 30 on. It rises with each heartbeat that asks for a Confirmation."""
+    handover_offset: _builtins.int
+    """The latest handover_offset of this session. The broker has given up its confirmation."""
     @_builtins.property
     def software(self) -> Global___Software:
         """In the first message alone."""
@@ -280,14 +286,45 @@ class SessionRequest(_message.Message):
         software: Global___Software | None = ...,
         seen: Global___MetadataPosition | None = ...,
         disks: Global___DiskReport | None = ...,
+        number: _builtins.int = ...,
+        handover_offset: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["disks", b"disks", "seen", b"seen", "software", b"software"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["applied_offset", b"applied_offset", "broker_epoch", b"broker_epoch", "broker_id", b"broker_id", "cluster_id", b"cluster_id", "controller_epoch", b"controller_epoch", "disks", b"disks", "ready", b"ready", "seen", b"seen", "software", b"software"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["applied_offset", b"applied_offset", "broker_epoch", b"broker_epoch", "broker_id", b"broker_id", "cluster_id", b"cluster_id", "controller_epoch", b"controller_epoch", "disks", b"disks", "handover_offset", b"handover_offset", "number", b"number", "ready", b"ready", "seen", b"seen", "software", b"software"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___SessionRequest: _TypeAlias = SessionRequest  # noqa: Y015
+
+@_typing.final
+class Confirmation(_message.Message):
+    """No other broker leads a partition that the metadata at `offset` assigns to this broker. That holds
+    for `duration_ms` from the sending of the heartbeat (controller/active/confirmations.py).
+    """
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NUMBER_FIELD_NUMBER: _builtins.int
+    OFFSET_FIELD_NUMBER: _builtins.int
+    DURATION_MS_FIELD_NUMBER: _builtins.int
+    number: _builtins.int
+    offset: _builtins.int
+    duration_ms: _builtins.int
+    def __init__(
+        self,
+        *,
+        number: _builtins.int = ...,
+        offset: _builtins.int = ...,
+        duration_ms: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["duration_ms", b"duration_ms", "number", b"number", "offset", b"offset"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Confirmation: _TypeAlias = Confirmation  # noqa: Y015
 
 @_typing.final
 class DiskReport(_message.Message):
@@ -523,6 +560,8 @@ class SessionResponse(_message.Message):
     MORE_FIELD_NUMBER: _builtins.int
     TIME_FIELD_NUMBER: _builtins.int
     WANTS_DISKS_FIELD_NUMBER: _builtins.int
+    CONFIRMATION_FIELD_NUMBER: _builtins.int
+    HANDOVER_OFFSET_FIELD_NUMBER: _builtins.int
     error_code: _builtins.int
     """The last message of a refused session; nothing else is set."""
     message: _builtins.str
@@ -538,6 +577,10 @@ class SessionResponse(_message.Message):
     """
     wants_disks: _builtins.bool
     """Asks for one DiskReport. From level 28 on, and only while the mover has work."""
+    handover_offset: _builtins.int
+    """From level 30 on, and with no other field than the controller epoch: the change at this offset
+    takes a partition from the broker. No broker receives it until this one has echoed the offset.
+    """
     @_builtins.property
     def records(self) -> _containers.RepeatedCompositeFieldContainer[_metadata_pb2.Record]: ...
     @_builtins.property
@@ -545,6 +588,10 @@ class SessionResponse(_message.Message):
         """At least in the first message, and once for each heartbeat. Releases up to 0.3.0 neither send
         nor read it.
         """
+
+    @_builtins.property
+    def confirmation(self) -> Global___Confirmation:
+        """From level 30 on, after the changes up to its offset."""
 
     def __init__(
         self,
@@ -559,10 +606,12 @@ class SessionResponse(_message.Message):
         more: _builtins.bool = ...,
         time: Global___ClusterTime | None = ...,
         wants_disks: _builtins.bool = ...,
+        confirmation: Global___Confirmation | None = ...,
+        handover_offset: _builtins.int = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_leader_id", b"_leader_id", "leader_id", b"leader_id", "time", b"time"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_leader_id", b"_leader_id", "confirmation", b"confirmation", "leader_id", b"leader_id", "time", b"time"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_leader_id", b"_leader_id", "controller_epoch", b"controller_epoch", "error_code", b"error_code", "leader_id", b"leader_id", "message", b"message", "more", b"more", "offset", b"offset", "records", b"records", "snapshot_start", b"snapshot_start", "time", b"time", "wants_disks", b"wants_disks"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_leader_id", b"_leader_id", "confirmation", b"confirmation", "controller_epoch", b"controller_epoch", "error_code", b"error_code", "handover_offset", b"handover_offset", "leader_id", b"leader_id", "message", b"message", "more", b"more", "offset", b"offset", "records", b"records", "snapshot_start", b"snapshot_start", "time", b"time", "wants_disks", b"wants_disks"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__leader_id: _TypeAlias = _typing.Literal["leader_id"]  # noqa: Y015
     _WhichOneofArgType__leader_id: _TypeAlias = _typing.Literal["_leader_id", b"_leader_id"]  # noqa: Y015

@@ -385,8 +385,11 @@ class AppendEntries(_message.Message):
     COMMIT_INDEX_FIELD_NUMBER: _builtins.int
     SUFFIX_FIELD_NUMBER: _builtins.int
     SNAPSHOT_FIELD_NUMBER: _builtins.int
+    SENT_MS_FIELD_NUMBER: _builtins.int
     term: _builtins.int
     commit_index: _builtins.int
+    sent_ms: _builtins.int
+    """By the sender's own clock (controller/quorum/contacts.py). Releases up to 0.5.0 ignore it."""
     @_builtins.property
     def suffix(self) -> Global___LogSuffix: ...
     @_builtins.property
@@ -398,10 +401,11 @@ class AppendEntries(_message.Message):
         commit_index: _builtins.int = ...,
         suffix: Global___LogSuffix | None = ...,
         snapshot: Global___SnapshotPiece | None = ...,
+        sent_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["content", b"content", "snapshot", b"snapshot", "suffix", b"suffix"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["commit_index", b"commit_index", "content", b"content", "snapshot", b"snapshot", "suffix", b"suffix", "term", b"term"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["commit_index", b"commit_index", "content", b"content", "sent_ms", b"sent_ms", "snapshot", b"snapshot", "suffix", b"suffix", "term", b"term"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType_content: _TypeAlias = _typing.Literal["suffix", "snapshot"]  # noqa: Y015
     _WhichOneofArgType_content: _TypeAlias = _typing.Literal["content", b"content"]  # noqa: Y015
@@ -466,12 +470,15 @@ class AppendResult(_message.Message):
     NEXT_INDEX_FIELD_NUMBER: _builtins.int
     RESET_FIELD_NUMBER: _builtins.int
     SUCCESS_FIELD_NUMBER: _builtins.int
+    SENT_MS_FIELD_NUMBER: _builtins.int
     term: _builtins.int
     next_index: _builtins.int
     reset: _builtins.bool
     """The receiver cannot append there: continue at next_index."""
     success: _builtins.bool
     """The receiver's log equals the sender's below next_index."""
+    sent_ms: _builtins.int
+    """The sent_ms of the latest AppendEntries of this term. 0: unknown."""
     def __init__(
         self,
         *,
@@ -479,10 +486,11 @@ class AppendResult(_message.Message):
         next_index: _builtins.int = ...,
         reset: _builtins.bool = ...,
         success: _builtins.bool = ...,
+        sent_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["next_index", b"next_index", "reset", b"reset", "success", b"success", "term", b"term"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["next_index", b"next_index", "reset", b"reset", "sent_ms", b"sent_ms", "success", b"success", "term", b"term"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

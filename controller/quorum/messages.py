@@ -40,6 +40,7 @@ def encode_message(message: Message) -> raft_pb2.Message:
                     next_index=message["next_node_idx"],
                     reset=message["reset"],
                     success=message["success"],
+                    sent_ms=message.get("sent_ms", 0),
                 )
             )
         case "request_vote":
@@ -82,7 +83,11 @@ def encode_message(message: Message) -> raft_pb2.Message:
 def _encode_append(message: Message) -> raft_pb2.AppendEntries:
     if "transmission" in message:
         raise InvariantError("the log contains an entry that is too large for one message")
-    append = raft_pb2.AppendEntries(term=message["term"], commit_index=message["commit_index"])
+    append = raft_pb2.AppendEntries(
+        term=message["term"],
+        commit_index=message["commit_index"],
+        sent_ms=message.get("sent_ms", 0),
+    )
     if "prevLogIdx" not in message:
         piece = message["serialized"]
         append.snapshot.data = piece[0] if piece else b""
@@ -108,6 +113,7 @@ def decode_message(message: raft_pb2.Message) -> Message:
                 "next_node_idx": result.next_index,
                 "reset": result.reset,
                 "success": result.success,
+                **_stamp(result.sent_ms),
             }
         case "request_vote":
             return _decode_request("request_vote", message.request_vote)
@@ -132,6 +138,10 @@ def decode_message(message: raft_pb2.Message) -> Message:
             raise DecodeError("a voter sent a message of an unknown kind")
 
 
+def _stamp(sent_ms: int) -> Message:
+    return {"sent_ms": sent_ms} if sent_ms else {}
+
+
 def _decode_request(kind: str, request: raft_pb2.RequestVote | raft_pb2.PreVoteRequest) -> Message:
     return {
         "type": kind,
@@ -147,6 +157,7 @@ def _decode_append(append: raft_pb2.AppendEntries) -> Message:
         "type": "append_entries",
         "term": append.term,
         "commit_index": append.commit_index,
+        **_stamp(append.sent_ms),
     }
     match append.WhichOneof("content"):
         case "suffix":

@@ -151,6 +151,11 @@ class MetadataLog(Protocol):
         """
         ...
 
+    def majority_silence_ms(self, term: int) -> int | None:
+        """How long ago a majority surely followed this voter in `term`. A successor may have been
+        elected since then. None if no such time is known."""
+        ...
+
     def add_leadership_listener(self, listener: Callable[[Leadership], None]) -> None:
         """Call `listener` on the loop at each change. If the leadership is known already, also call
         it at once."""

@@ -129,6 +129,9 @@ class RaftMetadataLog:
         """Only after `start`."""
         return self._voter.files
 
+    def majority_silence_ms(self, term: int) -> int | None:
+        return self._voter.majority_silence_ms(term)
+
     def progress(self) -> Progress:
         return self._voter.progress()
 

@@ -26,6 +26,7 @@ from controller.quorum import library
 from controller.quorum.applied import AppliedState
 from controller.quorum.auto_join import AutoJoin, JoinPolicy
 from controller.quorum.bootstrap import check_founders, open_voter
+from controller.quorum.contacts import Contacts
 from controller.quorum.description import describe_quorum
 from controller.quorum.disk_probe import DiskProbe
 from controller.quorum.engine import ForeignLeader, GuardedSyncObj
@@ -61,6 +62,7 @@ from ottla.core.errors import ConfigError
 from ottla.core.health.ok_to_stop import VoterState
 from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.identifiers import Uuid
+from ottla.core.system.operating_system import elapsed_ms
 from storage.vfs import Vfs
 
 _log = logging.getLogger(__name__)
@@ -116,6 +118,7 @@ class VoterThread:
         self._has_successor = False
         self._heard_at: dict[int, float] = {}
         self._ignored_until: dict[int, float] = {}
+        self._contacts = Contacts(node_id)
         self.state = AppliedState(state_machine)
         self.published = Leadership(None, 0, False)
 
@@ -134,6 +137,14 @@ class VoterThread:
     def is_alone(self) -> bool:
         """Whether there is no other voter."""
         return self._engine is not None and len(self._engine.voter_set()) == 1
+
+    def majority_silence_ms(self, term: int) -> int | None:
+        """See `MetadataLog.majority_silence_ms`."""
+        if self._engine is None or self.published != Leadership(self._node_id, term, True):
+            return None
+        now_ms = elapsed_ms()
+        contact_ms = self._contacts.majority_ms(term, self._engine.voter_set(), now_ms)
+        return None if contact_ms is None else max(now_ms - contact_ms, 0)
 
     def controllers(self) -> list[Address]:
         engine = self._engine
@@ -393,7 +404,7 @@ class VoterThread:
             journal,
             self.state,
             snapshots,
-            transport.send,
+            lambda peer_id, one: transport.send(peer_id, self._contacts.stamped(one, elapsed_ms())),
             is_founder=mark.is_founder,
             timings=timings,
             source=random.Random(),
@@ -542,6 +553,7 @@ class VoterThread:
             return True
         try:
             for message in event.messages:
+                self._contacts.on_received(peer_id, message)
                 needs_turn |= engine.receive(peer_id, message)
         except ForeignLeader as error:
             _log.error("the messages of voter %d are ignored: %s", peer_id, error)

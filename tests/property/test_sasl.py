@@ -123,6 +123,7 @@ async def served(sent: Sequence[bytes | int]) -> list[tuple[str, int]]:
     services = SimpleNamespace(
         errors=ErrorCounts(),
         authorizer=AllowAll(),
+        confirmation=None,
         clock=clock,
         telemetry=None,
         metadata=USERS,

@@ -277,6 +277,8 @@ class BrokerNode:
         )
         self.cache, self.client, self.replicas = cache, client, replicas
         self._services: Any = SimpleNamespace(
+            node_id=self.broker_id,
+            confirmation=None,
             replicas=replicas,
             metadata=cache,
             controller=client,

@@ -220,6 +220,8 @@ class Voter:
         self._results: dict[int, bytes] = {}
         self._listeners: list[Callable[[Leadership], None]] = []
         self._alone_since: float | None = None
+        self._contact = 0, 0.0
+        """The term and the time at which this voter last led a majority."""
         self._restore()
         quorum.voters[node_id] = self
         if quorum.leader_id == node_id:
@@ -277,6 +279,13 @@ class Voter:
         if entry is None:
             raise ProposalLost("the leader fell")
         return Proposal(entry.index, entry.term, self._results[entry.index])
+
+    def majority_silence_ms(self, term: int) -> int | None:
+        quorum = self._quorum
+        if (quorum.leader_id, quorum.term) == (self.node_id, term) and quorum.has_majority(self):
+            self._contact = term, quorum.loop.now
+        contact_term, at = self._contact
+        return int(1000 * (quorum.loop.now - at)) if contact_term == term else None
 
     def add_leadership_listener(self, listener: Callable[[Leadership], None]) -> None:
         self._listeners.append(listener)

@@ -25,6 +25,7 @@ class Read:
         "diverging",
         "error",
         "offsets",
+        "out_of_range_in",
         "partition",
         "preferred_replica",
         "records",
@@ -44,6 +45,8 @@ class Read:
         self.error: ProtocolError | None = None
         """If `partition` is set too, a download or a repair is late. The fetch then still waits, so
         that the client does not ask again at once."""
+        self.out_of_range_in: tuple[Partition, int] | None = None
+        """The replica and its leader epoch, if the fetch offset is beyond the log end."""
         self.preferred_replica: int | None = None
         """The replica from which the client should fetch instead. There are then no records."""
         self.diverging: EpochEndOffset | None = None

@@ -13,7 +13,8 @@
 The first partition with records returns at least one whole batch, even if that exceeds all limits
 (KIP-74). Further batches are returned as far as the limits allow. An offset between the high
 watermark and the log end has no records yet. OFFSET_OUT_OF_RANGE is returned only for an offset
-outside the log.
+outside the log. Beyond the log end, only a confirmed leader returns it, since the consumer then
+gives up its position. A follower outside the ISR sends its consumers to the leader.
 
 A fetch reads only the partitions of its session that changed (fetching/fetched_partitions.py). The
 usual one never reaches this handler (network/direct_fetch.py).
@@ -49,7 +50,7 @@ from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
 from broker.common.fair_share import owner_of
 from broker.coordinators.runtime.responses import respond_when_done
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.slicing import TooLong, current_work, paced, pause, start
+from ottla.core.slicing import TooLong, current_work, paced, pause, start, wait
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.fetch_request import FetchRequest
 from ottla.protocol.messages.fetch_response import (
@@ -205,6 +206,9 @@ class Fetch:
             partition = self._reader.replica_of(requested)
             partition.check_leader(requested.current_leader_epoch, may_follow=may_follow)
             offset = requested.fetch_offset
+            partition.check_can_serve(offset)
+            if offset > partition.log_end_offset:
+                read.out_of_range_in = partition, partition.leader_epoch
             read.preferred_replica = self._reader.preferred_replica(partition, offset)
             if read.preferred_replica is None:
                 read.diverging = diverging_epoch(partition, requested, may_follow=may_follow)
@@ -336,6 +340,7 @@ class Fetch:
 
     def check(self, reads: list[Read]) -> bool:
         """Check the old records. Return False if an error has replaced some of them."""
+        self._confirm_log_ends(reads)
         old = [read for read in paced(reads) if read.records and needs_check(read.records)]
         if not old:
             return True
@@ -354,6 +359,26 @@ class Fetch:
             except ProtocolError as error:
                 read.records, read.aborted, read.error, are_intact = None, [], error, False
         return are_intact
+
+    def _confirm_log_ends(self, reads: list[Read]) -> None:
+        """Withdraw each OFFSET_OUT_OF_RANGE that a successor could contradict (rule 56)."""
+        claims = [(read, *read.out_of_range_in) for read in reads if read.out_of_range_in]
+        if not claims or (confirmation := self._services.confirmation) is None:
+            return
+        verdict = None
+        if not confirmation.is_confirmed():
+            if current_work() is None:
+                raise TooLong
+            verdict = wait(confirmation.wait(is_read=True))
+        state = self._services.metadata.state
+        for read, replica, leader_epoch in paced(claims):
+            known = state.partition(replica.topic_id, replica.index)
+            if (
+                known is None
+                or known.leader_epoch != leader_epoch
+                or (verdict is not None and not verdict.covers(state, known, is_read=True))
+            ):
+                read.partition, read.error = None, ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
 
     def response(self, reads: list[Read]) -> FetchResponse:
         """The response, without the partitions that have nothing new for the session.
@@ -438,8 +463,9 @@ class Fetch:
         hint = leader_hint(
             self._services.metadata.state, self._listener_name, requested.topic, requested.index
         )
-        if hint is None:
-            return
+        is_refusal = data.error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
+        if hint is None or (is_refusal and hint.leader_id == self._services.node_id):
+            return  # the client would ask this broker again, instead of asking for metadata
         data.current_leader = LeaderIdAndEpoch(hint.leader_id, hint.leader_epoch)
         if hint.endpoint is not None:
             endpoints[hint.leader_id] = NodeEndpoint(

@@ -19,12 +19,20 @@ share an encoded response, unless a topic has to be created first.
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Coroutine, Iterable, Set
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, cast
 
 from broker.api.discovery.endpoints import controller_for_clients, last_endpoint, live_endpoint
-from broker.api.handlers.spec import EncodedResponse, HandlerSpec, Reply, RequestContext
+from broker.api.discovery.referral import refer_to_others
+from broker.api.handlers.spec import (
+    CloseConnection,
+    EncodedResponse,
+    HandlerSpec,
+    Reply,
+    RequestContext,
+)
 from broker.api.security.access import (
     CLUSTER_NAME,
     SEE_CLUSTER_OPERATIONS,
@@ -52,6 +60,7 @@ from ottla.protocol.stepwise import Stepwise
 
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
+    from broker.confirmation.verdict import Verdict
     from controller.metadata.state import ClusterState, PartitionMetadata, TopicMetadata
     from ottla.protocol.messages.describe_topic_partitions_response import (
         DescribeTopicPartitionsResponseTopic,
@@ -95,6 +104,8 @@ def handle(
         request.include_cluster_authorized_operations,
         needs_names=context.session.client_software.startswith("apache-kafka-java/"),
     )
+    if context.verdict is not None and not context.verdict.is_metadata_current:
+        return _referral(services, context, requested, context.verdict)
     if requested.topics is not None:
         missing = _to_create(services, request, context.api_version, requested.topics)
         if missing:
@@ -104,6 +115,18 @@ def handle(
         if check is not None:
             return _check_and_respond(services, context, requested, check)
     return _shared_response(services, context, requested)
+
+
+def _referral(
+    services: BrokerServices, context: RequestContext, requested: _Requested, verdict: Verdict
+) -> MetadataResponse:
+    reason = "this broker's metadata may be old, so the client has to ask another broker"
+    if requested.topics is None:
+        raise CloseConnection(reason)  # a list has no way to say that it is incomplete
+    response = _response(services, context, requested, {})
+    refer_to_others(response, services.metadata.state, verdict)
+    asyncio.get_running_loop().call_soon(context.session.end, reason)
+    return response
 
 
 def _shared_response(

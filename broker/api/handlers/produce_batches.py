@@ -367,8 +367,8 @@ class Produce:
     ) -> None:
         state = self._services.metadata.state
         hint = leader_hint(state, self._session.listener_name, topic, result.index)
-        if hint is None:
-            return
+        if hint is None or hint.leader_id == self._services.node_id:
+            return  # the client would ask this broker again, instead of asking for metadata
         result.current_leader = LeaderIdAndEpoch(hint.leader_id, hint.leader_epoch)
         if hint.endpoint is not None:
             endpoints[hint.leader_id] = NodeEndpoint(

@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     from broker.api.telemetry.receiver import TelemetryReceiver
     from broker.archive.service import Archive
     from broker.common.settings.node import IdentitySettings
+    from broker.confirmation.confirmation import Confirmation
     from broker.control.client import ControllerClient
     from broker.control.metadata_cache import MetadataCache
     from broker.control.settings import ControlSettings
@@ -101,6 +102,8 @@ class BrokerServices:
     cut_off_effects: CutOffEffects = field(default_factory=CutOffEffects)
     guesses: Guesses = field(default_factory=Guesses)
     departures: Departures = field(default_factory=Departures)
+    confirmation: Confirmation | None = None
+    """None if this broker counts as always confirmed."""
     quotas: ClientQuotas | None = None
     """None if no client has a quota."""
     producer_limit: ProducerLimit | None = None

@@ -29,6 +29,7 @@ if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
     from broker.api.quotas.table import Client, QuotaKind
     from broker.api.security.access import Access
+    from broker.confirmation.verdict import Verdict
 
 
 @dataclass(slots=True)  # not frozen, which would cost a microsecond per request
@@ -42,6 +43,8 @@ class RequestContext:
     session: Session
     created_topics: tuple[str, ...] = ()
     """For the audit log: topics that the handler created, and that its response does not name."""
+    verdict: Verdict | None = None
+    """For Metadata: what other brokers confirm, if no controller has (network/gate.py)."""
 
     def client(self) -> str:
         """The client as log lines name it."""

@@ -62,6 +62,7 @@ from broker.common.peers import end_when_revoked
 from ottla.core.clock import Clock, client_timestamp_ms
 from ottla.core.errors import DecodeError
 from ottla.core.slicing import TURN_MS, current_work
+from ottla.core.system.operating_system import has_peer_closed
 from ottla.protocol.api import ApiKey
 from storage.runtime.memory import MIB, UNLIMITED, budget
 
@@ -162,6 +163,7 @@ class Connection(asyncio.BufferedProtocol):
         self._session = Session(connection_id, listener_name)
         self._session.warn = self._log
         self._session.end = self.end
+        self._session.has_left = self._has_left
         self._principal_rules = principal_rules
         self._sasl: Authentication | None = None
         self._is_guest = sasl is not None  # on a SASL listener, while the client authenticates
@@ -335,6 +337,12 @@ class Connection(asyncio.BufferedProtocol):
     @property
     def has_partial_frame(self) -> bool:
         return self._frames.pending_bytes > 0
+
+    def _has_left(self) -> bool:
+        if self._transport is None or self._transport.is_closing():
+            return True
+        connected = self._transport.get_extra_info("socket")
+        return connected is not None and has_peer_closed(connected)
 
     def memory_bytes(self) -> int:
         """About what its requests and responses occupy, in this process and in the kernel."""

@@ -67,7 +67,7 @@ class DirectProduce(Exchange):
         return True
 
     def _decode(self, shared: DirectRequests, body: memoryview) -> Produce | None:
-        """None if a part of the request is refused."""
+        """None if a part of the request is refused, or if the request has to pass gate.py."""
         services, session, version = shared.services, self.route.session, self.route.version
         fields = FLEXIBLE if version >= _FIRST_FLEXIBLE else CLASSIC
         transactional_id, at = None, len(fields.null_text)
@@ -76,6 +76,8 @@ class DirectProduce(Exchange):
         acks, timeout_ms = _ACKS_AND_TIMEOUT.unpack_from(body, at)
         batches, self._gaps = _decode_batches(body, at + _ACKS_AND_TIMEOUT.size, version)
         if acks != -1 and (transactional_id is not None or acks not in (0, 1)):
+            return None
+        if acks != -1 and services.confirmation and not services.confirmation.is_confirmed():
             return None
         if services.authorizer.allows_all or self._is_permitted(shared, transactional_id, batches):
             return Produce(services, session, version, transactional_id, acks, timeout_ms, batches)

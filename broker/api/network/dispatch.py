@@ -14,7 +14,8 @@ exception that a handler raises becomes an error response or a closed connection
 other connection. An unexpected exception leaves one log line.
 
 A small request is served by plain calls. A large one is served in slices (`_SlicedRequest`), and so
-is every request of an API whose work can be large (`HandlerSpec.sliced`).
+is every request of an API whose work can be large (`HandlerSpec.sliced`), or that waits until this
+broker is confirmed (gate.py).
 """
 
 from __future__ import annotations
@@ -40,12 +41,13 @@ from broker.api.handlers.spec import (
     RequestContext,
     Response,
 )
-from broker.api.network import direct_produce
+from broker.api.network import direct_produce, gate
 from broker.api.network.client_times import client_times
 from broker.api.network.direct_fetch import DirectFetch, DirectRequests
 from broker.api.network.direct_produce import DirectProduce
 from broker.api.network.exchange import Exchange, Route, Row
 from broker.api.network.framing import SIZE_BYTES
+from broker.api.network.needs import NEEDS, Need
 from broker.api.network.refusals import with_refusals
 from broker.api.network.transfer import Part, read_cached
 from broker.api.quotas.client_quotas import ClientQuotas
@@ -56,6 +58,7 @@ from broker.api.security.permissions import access_checks, may_do_all, permitted
 from broker.api.security.session import Session
 from broker.common import resolved
 from broker.common.measures import Durations
+from broker.control.commands import for_client
 from ottla.core import checked
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
@@ -219,7 +222,8 @@ class Dispatcher:
 
     def _direct_kind(self, route: Route) -> type[DirectProduce | DirectFetch] | None:
         """None if a wrapper of the handler has to see the request, such as the fault of a test."""
-        if route.is_logged:
+        confirmation = self._services.confirmation
+        if route.is_logged or (confirmation is not None and confirmation.is_isolated):
             return None
         if route.row.spec is produce.HANDLER and route.version in direct_produce.VERSIONS:
             return DirectProduce
@@ -264,32 +268,52 @@ class Dispatcher:
             exchange.request, _ = row.request_type.decode_from(body, 0, version)
         elif spec.borrows:  # usually a few large batches
             exchange.request = decode_if_short(row.request_type, body, 0, version)
-        if exchange.request is None or (
-            spec.sliced_if is not None and spec.sliced_if(self._services, exchange.request)
+        services = self._services
+        if (
+            exchange.request is None
+            or (spec.sliced_if is not None and spec.sliced_if(services, exchange.request))
+            or gate.must_wait(services, context, exchange.request)
         ):
             _SlicedRequest(self, exchange, context, len(body)).start(body)
         elif route.has_quota:
             begun_ns = perf_counter_ns()
-            exchange.reply = self._handle(exchange, context)
+            exchange.reply = self._handle(exchange, context, services)
             self._charge(exchange, len(body), (perf_counter_ns() - begun_ns) / 1e9)
         else:
-            exchange.reply = self._handle(exchange, context)
+            exchange.reply = self._handle(exchange, context, services)
         exchange.is_done = exchange.has_response
         return exchange
 
-    def _handle(self, exchange: Exchange, context: RequestContext) -> Reply[Response]:
+    def _handle_when_confirmed(
+        self, exchange: Exchange, context: RequestContext
+    ) -> Reply[Response]:
+        """`_handle` inside a `Work`, where the request may wait."""
+        try:
+            services = gate.admit(self._services, context, exchange.request)
+        except ProtocolError as error:
+            exchange.route.row.requests[exchange.route.version] += 1
+            return self.failure(exchange, error)
+        return self._handle(exchange, context, services)
+
+    def _handle(
+        self, exchange: Exchange, context: RequestContext, services: BrokerServices
+    ) -> Reply[Response]:
         """Authorize a decoded request, and call its handler."""
         row, authorizer, request = exchange.route.row, self._authorizer, exchange.request
         version = exchange.route.version
         row.requests[version] += 1
         try:
             if authorizer is not None and row.is_forwarded:
-                return self._handle_forwarded(authorizer, exchange, context)
-            if authorizer is None or self._is_permitted(exchange.route, request):
-                return row.spec.handle(self._services, context, request)
-            return self._handle_permitted(authorizer, exchange, context)
+                reply = self._handle_forwarded(authorizer, exchange, context)
+            elif authorizer is None or self._is_permitted(exchange.route, request):
+                reply = row.spec.handle(services, context, request)
+            else:
+                reply = self._handle_permitted(services, exchange, context)
         except Exception as error:
             return self.failure(exchange, error)
+        if row.is_command and isinstance(reply, Coroutine):
+            return for_client(context.session.has_left, reply)
+        return reply
 
     def _is_permitted(self, route: Route, request: Message) -> bool:
         """Whether the client has all rights that the handler declares for this request."""
@@ -327,26 +351,27 @@ class Dispatcher:
             authorizer, context.session, access, exchange.request, version, self._topic_name
         )
         if left is None:
-            return self._handle_permitted(authorizer, exchange, context)
+            return self._handle_permitted(self._services, exchange, context)
 
         async def when_current() -> Response:
             await self._services.controller.catch_up.wait(catch_up_ms(exchange.request))
-            reply = self._handle_permitted(authorizer, exchange, context)
+            reply = self._handle_permitted(self._services, exchange, context)
             return await reply if isinstance(reply, Awaitable) else reply
 
         return when_current()
 
     def _handle_permitted(
-        self, authorizer: Authorizer, exchange: Exchange, context: RequestContext
+        self, services: BrokerServices, exchange: Exchange, context: RequestContext
     ) -> Reply[Response]:
         """Pass the permitted part of a request to the handler, and add refusals for the rest."""
         spec, version = exchange.route.row.spec, exchange.route.version
+        authorizer = services.authorizer
         request, refused = permitted(
             authorizer, context.session, spec.access, exchange.request, version, self._topic_name
         )
         # The handler runs first. If the client expects no response, a refusal closes the
         # connection, but the records that the client may append are appended.
-        reply = None if request is None else spec.handle(self._services, context, request)
+        reply = None if request is None else spec.handle(services, context, request)
         if not refused:
             return reply
         refusals = []
@@ -505,7 +530,7 @@ class _SlicedRequest:
         exchange = self._exchange
         kind = exchange.route.row.request_type
         exchange.request = self._codec.decode(kind, body, 0, exchange.route.version)
-        return self._dispatcher._handle(exchange, self._context)
+        return self._dispatcher._handle_when_confirmed(exchange, self._context)
 
     def _handled(self, work: Work[Any], reply: Reply[Response]) -> list[Any]:
         """Charge the request. Return its reply in a list, from which the last user removes it."""
@@ -692,6 +717,7 @@ def _row(spec: HandlerSpec) -> Row:
         requests=[0] * len(versions),
         durations=Durations(),
         is_forwarded=key in FORWARDED,
+        is_command=NEEDS[key] is Need.COMMAND,
     )
 
 

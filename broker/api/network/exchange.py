@@ -48,6 +48,8 @@ class Row:
     """Times from the dispatch of a request until its response is encoded."""
     is_forwarded: bool
     """Whether the controller makes the changes that the request asks for."""
+    is_command: bool
+    """Whether the request needs the controller at all."""
 
 
 class Route:

@@ -87,6 +87,7 @@ class Session:
         "expire_fetch",
         "expires_ms",
         "groups",
+        "has_left",
         "host",
         "listener_name",
         "mechanism",
@@ -132,6 +133,8 @@ class Session:
         self.end: Callable[[str], None] = _ignore
         """Serves no further request, and closes the connection after the waiting responses. It logs
         the given reason. The connection sets it."""
+        self.has_left: Callable[[], bool] = bool
+        """Whether the client has closed its connection, even if that is still unread."""
         self.on_close: Callable[[str], None] | None = None
         """Receives the connection id when the connection is closed. It ends share sessions."""
         self.client_software = ""

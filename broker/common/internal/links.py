@@ -66,7 +66,10 @@ class Metadata(Protocol):
 
 
 class Links:
-    """The `Transport` for one method. `tls` returns the context of a new connection, or None."""
+    """The `Transport` for one method. `tls` returns the context of a new connection, or None.
+
+    Calls to a fenced broker fail at once, unless `reaches_fenced`.
+    """
 
     def __init__(
         self,
@@ -75,7 +78,10 @@ class Links:
         cluster_id: str,
         metadata: Metadata,
         tls: Callable[[], ssl.SSLContext | None],
+        *,
+        reaches_fenced: bool = False,
     ) -> None:
+        self._reaches_fenced = reaches_fenced
         self._path = f"/{SERVICE}/{method}"
         self._node_id = node_id
         self._cluster_id = cluster_id
@@ -87,7 +93,7 @@ class Links:
     async def call(self, broker_id: int, request: bytes, on_transit: OnTransit = None) -> bytes:
         """See `Transport`."""
         broker = self._metadata.state.brokers.get(broker_id)
-        if broker is None or broker.fenced:
+        if broker is None or (broker.fenced and not self._reaches_fenced):
             raise _unreachable(broker_id, "it is not alive")
         link = self._links.get(broker_id)
         if link is None or link.task.done():

@@ -15,9 +15,11 @@ from broker.api.network.client_times import client_times
 from broker.api.network.cut_offs import enforce_cut_offs
 from broker.api.network.descriptors import Descriptors
 from broker.api.network.dispatch import Dispatcher
+from broker.api.network.gate import UNCONFIRMED
 from broker.api.network.listener import Listener, Server
 from broker.api.network.opening import open_listeners, warn_of_unresolved
 from broker.api.security.sasl.credentials import Credentials
+from broker.common import resolved
 from broker.common.certificates import Renewed, is_wrong_name
 from broker.common.internal.server import GrpcServer
 from broker.common.internal.tls import NodeTls
@@ -115,6 +117,7 @@ class BrokerRole:
         self._parts.readiness.add_serving(
             lambda: iter(() if broker.client.unfenced.is_set() else (FENCED,))
         )
+        self._parts.readiness.add_serving(lambda: map(str, broker.confirmation.problems()))
         self._parts.readiness.add_catching_up(
             lambda: (
                 lagging_replicas(cache.state, settings.node_id, able_only=True)
@@ -124,7 +127,7 @@ class BrokerRole:
         )
         self._parts.ok_to_stop.metadata = lambda: cache.state if broker.client.caught_up else None
         broker.services.problems = self._parts.readiness.problems
-        for part in (broker.client, logs, broker.replicas):
+        for part in (broker.client, broker.confirmation, logs, broker.replicas):
             self._parts.readiness.add_problems(part.problems)
         self._parts.has_controller = lambda: broker.client.caught_up
 
@@ -206,6 +209,7 @@ class BrokerRole:
         self._parts.memory.clients = server
         server.connection_delay_ms = broker.connection_rates.delay_ms
         enforce_cut_offs(server, broker.services.metadata, broker.services.cut_off_effects)
+        broker.confirmation.on_isolation = lambda: _on_isolation(server, broker)
         client_times.open_sessions = server.sessions
         self._watch_load(group, broker.services)
         self._parts.metrics.add_broker(broker, logs, server, compaction, self._parts.clock)
@@ -220,6 +224,7 @@ class BrokerRole:
             await server.close()
             return
         self._parts.start(group, server.run())
+        self._parts.start(group, broker.confirmation.run())
         if self._gateway is not None:
             self._gateway.open(server)
             self._parts.web.open(self._gateway)
@@ -300,6 +305,13 @@ class BrokerRole:
             replace(one, proxies=proxies.networks(own.get(one.name, {})))
             for one in opened.listeners
         ]
+
+
+def _on_isolation(server: Server, broker: Broker) -> None:
+    """The isolation begins or ends. The requests that wait at its beginning would wait in vain."""
+    resolved.invalidate()
+    if broker.confirmation.is_isolated:
+        server.disconnect(lambda session: UNCONFIRMED)
 
 
 async def _until(event: asyncio.Event, stop: asyncio.Event) -> bool:

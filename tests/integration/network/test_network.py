@@ -47,7 +47,9 @@ from ottla.protocol.messages.produce_request import (
 from ottla.protocol.messages.produce_response import ProduceResponse
 from tests.support.waiting import SECONDS_MAX, async_wait_until
 
-SERVICES = cast(BrokerServices, SimpleNamespace(errors=ErrorCounts(), authorizer=AllowAll()))
+SERVICES = cast(
+    BrokerServices, SimpleNamespace(errors=ErrorCounts(), authorizer=AllowAll(), confirmation=None)
+)
 LIMITS = NetworkLimits(drain_ms_max=1_000)
 
 

@@ -67,6 +67,7 @@ async def serving(
     services = SimpleNamespace(
         errors=ErrorCounts(),
         authorizer=AllowAll(),
+        confirmation=None,
         clock=clock or SystemClock(),
         telemetry=None,
         metadata=cache,

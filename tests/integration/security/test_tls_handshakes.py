@@ -58,7 +58,10 @@ async def listening(
         ca=str(files.authority),
         client_auth="required",
     )
-    services = cast(BrokerServices, SimpleNamespace(errors=ErrorCounts(), authorizer=AllowAll()))
+    services = cast(
+        BrokerServices,
+        SimpleNamespace(errors=ErrorCounts(), authorizer=AllowAll(), confirmation=None),
+    )
     listener = Listener("SECURE", "127.0.0.1", 0, lambda: context, PrincipalRules(rules))
     server = Server([listener], Dispatcher([], services), limits, clock)
     await server.start()

@@ -28,7 +28,9 @@ from ottla.protocol.api import ApiKey
 from storage.runtime.memory import MemoryBudget
 from tests.support.broker.transport import FakeTransport
 
-SERVICES = cast(BrokerServices, SimpleNamespace(errors=ErrorCounts(), authorizer=AllowAll()))
+SERVICES = cast(
+    BrokerServices, SimpleNamespace(errors=ErrorCounts(), authorizer=AllowAll(), confirmation=None)
+)
 
 
 class FakeHost:

@@ -116,6 +116,9 @@ class FakePartition:
         if self.error is not None:
             raise self.error
 
+    def check_can_serve(self, fetch_offset: int) -> None:
+        """Its followers never lag."""
+
     def check_leader(self, current_leader_epoch: int, *, may_follow: bool = False) -> None:
         self.may_follow.append(may_follow)
         self._check()

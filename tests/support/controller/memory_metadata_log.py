@@ -100,6 +100,9 @@ class MemoryVoter:
             raise ProposalLost("lost after")
         return Proposal(index, quorum.term, result)
 
+    def majority_silence_ms(self, term: int) -> int | None:
+        return 0 if (self.leader_id, self.term) == (self.node_id, term) else None
+
     def add_leadership_listener(self, listener: Callable[[Leadership], None]) -> None:
         self._listeners.append(listener)
         listener(self._leadership())

@@ -141,6 +141,7 @@ class Site:
         self._proposer = Proposer(settings.controller, self.clock, random.Random(name), bool)
         logs = make_logs(1, MemoryVfs(), self.clock)
         self.broker = broker = Broker(settings, logs, self._cache, self.clock, SimpleNamespace())
+        broker.services.confirmation = None  # no controller runs
         broker.client.commands.execute = self._execute
         self.dispatcher = Dispatcher(handlers(telemetry=False), broker.services)
         self._register(settings.cluster_id, logs.directories[0].directory_id)

@@ -65,7 +65,7 @@ def test_every_heartbeat_is_answered() -> None:
     session = BrokerSession(1, 9, 3)
     assert len(messages(session, image)) == 1
     assert messages(session, image) == []
-    session.heard(pb.SessionRequest(applied_offset=3, ready=True))
+    session.heard(pb.SessionRequest(applied_offset=3, ready=True), now_ms=0)
     assert [(m.offset, len(m.records)) for m in messages(session, image)] == [(3, 0)]
     assert session.ready
     assert session.wake.is_set()
@@ -87,8 +87,8 @@ def test_large_changes_come_in_chunks(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def test_what_a_broker_applied_never_falls() -> None:
     session = BrokerSession(1, 9, 4)
-    session.heard(pb.SessionRequest(applied_offset=6))
-    session.heard(pb.SessionRequest(applied_offset=5))
+    session.heard(pb.SessionRequest(applied_offset=6), now_ms=0)
+    session.heard(pb.SessionRequest(applied_offset=5), now_ms=0)
     assert session.applied_offset == 6
 
 

@@ -66,6 +66,8 @@ class ProblemKind(Enum):
     """The node is near its memory limit, and slows or refuses clients."""
     BROKER_UNREACHABLE = "broker_unreachable"
     """This broker cannot replicate with a broker that the controller reports as alive."""
+    BROKER_ISOLATED = "broker_isolated"
+    """This broker may have been replaced without its knowledge, and sends its clients away."""
     UNKNOWN_LOGS = "unknown_logs"
     """A log directory contains logs of topics that the metadata has never named."""
     UNDELETED_LOG_MISSING = "undeleted_log_missing"

@@ -39,6 +39,7 @@ def _optional_module(name: str) -> Any:
 # Type checkers know only the names of one system.
 _os: Final[Any] = os
 _signal: Final[Any] = signal
+_time: Final[Any] = time
 _fcntl: Final = _optional_module("fcntl")
 
 PLATFORM: Final[str] = sys.platform
@@ -64,6 +65,20 @@ def require_posix(subject: str = "a local cluster") -> None:
             f"{subject} needs Linux or macOS; on Windows, use WSL 2, or start a cluster with "
             "docker compose and connect to it with --bootstrap"
         )
+
+
+_ELAPSED_CLOCK: Final[int | None] = getattr(
+    time, "CLOCK_BOOTTIME", getattr(time, "CLOCK_MONOTONIC", None)
+)
+
+
+def elapsed_ms() -> int:
+    """Monotonic time that includes a suspension of the machine. Only for nodes.
+
+    `time.monotonic` excludes it. The CLOCK_MONOTONIC of macOS includes it, unlike that of Linux.
+    """
+    nanoseconds: int = _time.clock_gettime_ns(_ELAPSED_CLOCK)
+    return nanoseconds // 1_000_000
 
 
 # Sockets
@@ -97,6 +112,21 @@ def detect_dead_peer(connection: socket.socket, seconds: int) -> None:
     ):
         if hasattr(socket, name):
             connection.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
+
+
+_ESTABLISHED: Final = {"TCP_INFO": 1, "TCP_CONNECTION_INFO": 4}
+"""The options of Linux and macOS whose first byte is the state, and its value while open."""
+
+
+def has_peer_closed(connection: socket.socket) -> bool:
+    """Whether the peer has closed a TCP connection, even if bytes before its end are unread."""
+    for name, established in _ESTABLISHED.items():
+        if (option := getattr(socket, name, None)) is not None:
+            try:
+                return connection.getsockopt(socket.IPPROTO_TCP, option, 256)[0] != established
+            except (OSError, ValueError):
+                return True
+    return False
 
 
 class TcpState(NamedTuple):

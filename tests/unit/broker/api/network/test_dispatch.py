@@ -37,7 +37,9 @@ from ottla.protocol.messages.metadata_response import MetadataResponse
 from ottla.protocol.messages.produce_request import ProduceRequest
 from ottla.protocol.messages.produce_response import ProduceResponse
 
-SERVICES = cast(BrokerServices, SimpleNamespace(errors=ErrorCounts(), authorizer=AllowAll()))
+SERVICES = cast(
+    BrokerServices, SimpleNamespace(errors=ErrorCounts(), authorizer=AllowAll(), confirmation=None)
+)
 
 
 def request(
@@ -396,7 +398,10 @@ def test_a_produce_is_charged_for_its_bytes_and_its_time(
 
 
 def test_requests_errors_and_durations_are_counted() -> None:
-    services = cast(BrokerServices, SimpleNamespace(errors=ErrorCounts(), authorizer=AllowAll()))
+    services = cast(
+        BrokerServices,
+        SimpleNamespace(errors=ErrorCounts(), authorizer=AllowAll(), confirmation=None),
+    )
     codes = iter([ErrorCode.NONE, ErrorCode.UNKNOWN_MEMBER_ID, None])
 
     def handler(*_: object) -> HeartbeatResponse:
@@ -418,7 +423,10 @@ def test_requests_errors_and_durations_are_counted() -> None:
 
 
 def test_an_error_of_a_response_without_a_place_for_it_counts_once() -> None:
-    services = cast(BrokerServices, SimpleNamespace(errors=ErrorCounts(), authorizer=AllowAll()))
+    services = cast(
+        BrokerServices,
+        SimpleNamespace(errors=ErrorCounts(), authorizer=AllowAll(), confirmation=None),
+    )
 
     def failing(*_: object) -> MetadataResponse:
         raise ProtocolError(ErrorCode.UNKNOWN_TOPIC_ID)

@@ -24,7 +24,8 @@ HEARTBEAT = b"\0\0\0\x12\0\x0c\0\0\0\0\0\x01\xff\xff\0\0\0\0\0\0\0\0"
 def test_a_held_connection_gets_no_response_and_is_closed_after_its_time() -> None:
     async def test() -> None:
         services = cast(
-            BrokerServices, SimpleNamespace(errors=ErrorCounts(), authorizer=AllowAll())
+            BrokerServices,
+            SimpleNamespace(errors=ErrorCounts(), authorizer=AllowAll(), confirmation=None),
         )
         handler = HandlerSpec(ApiKey.HEARTBEAT, 0, 4, lambda *_: HeartbeatResponse(), access=())
         server = Server([Listener("CLIENTS", HOST, 0)], Dispatcher([handler], services))

@@ -23,7 +23,9 @@ from ottla.core.errors import ConfigError
 from ottla.core.health.problems import ProblemKind
 from tests.support.waiting import SECONDS_MAX
 
-SERVICES = cast(BrokerServices, SimpleNamespace(errors=ErrorCounts(), authorizer=AllowAll()))
+SERVICES = cast(
+    BrokerServices, SimpleNamespace(errors=ErrorCounts(), authorizer=AllowAll(), confirmation=None)
+)
 
 
 class FakeConnection:

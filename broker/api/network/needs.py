@@ -1,0 +1,114 @@
+"""Which confirmation each Kafka API needs (SAFETY.md, rule 56). gate.py applies this table."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from enum import Enum, auto
+from typing import Any, Final
+
+from broker.api.configs.resources import BROKER_LOGGER_TYPE, BROKER_TYPE
+from controller.metadata.state import ClusterState
+from ottla.core.extensions.archive_names import CONFIRMATION
+from ottla.core.slicing import paced
+from ottla.protocol.api import ApiKey
+
+
+class Need(Enum):
+    """What a successor of this broker could contradict in a response."""
+
+    NOTHING = auto()
+    """The request concerns only this process."""
+    COMMITTED = auto()
+    """Nothing: replication proves the response. An isolated broker would serve it in vain."""
+    COMMAND = auto()
+    """Nothing: the controller decides. An isolated broker would serve it in vain."""
+    LEADER_READ = auto()
+    LEADER_WRITE = auto()
+    """That this broker leads the partitions of the request."""
+    COORDINATOR_READ = auto()
+    COORDINATOR_WRITE = auto()
+    """That this broker coordinates the groups or transactions of the request."""
+    ALL_READ = auto()
+    ALL_WRITE = auto()
+    """That this broker leads all its partitions, since the request does not name them."""
+    METADATA = auto()
+    """That the metadata is current."""
+    ROUTES = auto()
+    """Nothing: clients check the leaders of Metadata. An isolated broker sends them away."""
+    ABSENCE = auto()
+    """Like ROUTES, and that a topic does not exist."""
+
+
+SERVED_IN_DOUBT: Final = frozenset({Need.COMMITTED, Need.COMMAND, Need.ROUTES})
+WRITES: Final = frozenset({Need.LEADER_WRITE, Need.COORDINATOR_WRITE, Need.ALL_WRITE})
+"""A lone survivor serves all but these."""
+
+_APIS: Final = {
+    Need.NOTHING: """
+        API_VERSIONS SASL_HANDSHAKE SASL_AUTHENTICATE GET_TELEMETRY_SUBSCRIPTIONS PUSH_TELEMETRY
+        DESCRIBE_LOG_DIRS ALTER_REPLICA_LOG_DIRS""",
+    Need.COMMITTED: "FETCH PRODUCE",
+    Need.COMMAND: """
+        CREATE_TOPICS DELETE_TOPICS CREATE_PARTITIONS ALTER_CONFIGS INCREMENTAL_ALTER_CONFIGS
+        ALTER_CLIENT_QUOTAS ALTER_USER_SCRAM_CREDENTIALS CREATE_ACLS DELETE_ACLS
+        CREATE_DELEGATION_TOKEN RENEW_DELEGATION_TOKEN EXPIRE_DELEGATION_TOKEN
+        ALTER_PARTITION_REASSIGNMENTS ELECT_LEADERS UNREGISTER_BROKER UPDATE_FEATURES
+        DESCRIBE_QUORUM ADD_RAFT_VOTER REMOVE_RAFT_VOTER UNREGISTER_CONTROLLER""",
+    Need.LEADER_READ: "LIST_OFFSETS OFFSET_FOR_LEADER_EPOCH DESCRIBE_PRODUCERS",
+    Need.LEADER_WRITE: "DELETE_RECORDS",
+    Need.COORDINATOR_READ: """
+        OFFSET_FETCH DESCRIBE_GROUPS CONSUMER_GROUP_DESCRIBE STREAMS_GROUP_DESCRIBE
+        SHARE_GROUP_DESCRIBE DESCRIBE_SHARE_GROUP_OFFSETS DESCRIBE_TRANSACTIONS""",
+    Need.COORDINATOR_WRITE: """
+        JOIN_GROUP SYNC_GROUP HEARTBEAT LEAVE_GROUP OFFSET_COMMIT OFFSET_DELETE DELETE_GROUPS
+        CONSUMER_GROUP_HEARTBEAT STREAMS_GROUP_HEARTBEAT STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE
+        SHARE_GROUP_HEARTBEAT ALTER_SHARE_GROUP_OFFSETS DELETE_SHARE_GROUP_OFFSETS
+        INIT_PRODUCER_ID ADD_PARTITIONS_TO_TXN ADD_OFFSETS_TO_TXN TXN_OFFSET_COMMIT END_TXN""",
+    Need.ALL_READ: "LIST_GROUPS LIST_TRANSACTIONS",
+    Need.ALL_WRITE: "SHARE_FETCH SHARE_ACKNOWLEDGE WRITE_TXN_MARKERS",
+    Need.METADATA: """
+        FIND_COORDINATOR DESCRIBE_CLUSTER DESCRIBE_TOPIC_PARTITIONS DESCRIBE_CONFIGS
+        LIST_CONFIG_RESOURCES DESCRIBE_CLIENT_QUOTAS DESCRIBE_USER_SCRAM_CREDENTIALS DESCRIBE_ACLS
+        DESCRIBE_DELEGATION_TOKEN LIST_PARTITION_REASSIGNMENTS""",
+    Need.ROUTES: "METADATA",
+}
+NEEDS: Final[Mapping[ApiKey, Need]] = {
+    ApiKey[name]: need for need, names in _APIS.items() for name in names.split()
+}
+"""`need_of` has the exceptions for single requests."""
+
+
+def need_of(api_key: ApiKey, version: int, request: Any, state: ClusterState) -> Need:
+    match api_key:
+        case ApiKey.PRODUCE if request.acks != -1:
+            return Need.LEADER_WRITE
+        case ApiKey.METADATA if _may_deny_topic(version, request, state):
+            return Need.ABSENCE
+        case ApiKey.DESCRIBE_CONFIGS if _concerns_only_brokers(request):
+            return Need.NOTHING  # the doctor asks an isolated broker for its problems
+        case ApiKey.INCREMENTAL_ALTER_CONFIGS if _is_confirmation_call(request):
+            return Need.NOTHING
+    return NEEDS[api_key]
+
+
+def _may_deny_topic(version: int, request: Any, state: ClusterState) -> bool:
+    """A list of all topics denies those that it lacks."""
+    if request.topics is None or (version == 0 and not request.topics):
+        return True
+    return not all(
+        topic.name in state.topic_ids or topic.topic_id in state.topics
+        for topic in paced(request.topics)
+    )
+
+
+def _concerns_only_brokers(request: Any) -> bool:
+    kinds = (BROKER_TYPE, BROKER_LOGGER_TYPE)
+    return all(resource.resource_type in kinds for resource in paced(request.resources))
+
+
+def _is_confirmation_call(request: Any) -> bool:
+    return (
+        len(request.resources) == 1
+        and request.resources[0].resource_type == BROKER_TYPE
+        and request.resources[0].resource_name.startswith(CONFIRMATION)
+    )

@@ -1,0 +1,1 @@
+"""Whether this broker is current, or may have been replaced (README.md)."""

@@ -1,0 +1,234 @@
+"""Asks the controller and the other brokers whether this broker is current."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import Callable, Iterator
+from typing import Final, Protocol
+
+from broker.common.internal.links import Transport
+from broker.confirmation import questions
+from broker.confirmation.machine import TICK_MS, ConfirmationMachine
+from broker.confirmation.verdict import Verdict
+from broker.control.metadata_cache import MetadataCache
+from broker.generated.links_pb2 import RoleQuestion
+from controller import distance
+from controller.active.confirmations import LEVEL
+from controller.active.fencing import Refuses
+from controller.generated import control_pb2 as pb
+from controller.image import Signal
+from controller.metadata.rules import rules_of
+from controller.metadata.state import BrokerRegistration
+from controller.tasks import repeat, start_in
+from ottla.core.errors import ProtocolError
+from ottla.core.health.problems import Problem, ProblemKind
+
+logger = logging.getLogger(__name__)
+
+PATIENCE_MS_MIN: Final = 5_000
+"""How long other nodes may take to respond. A longer lease and a long line extend it."""
+CONTROLLER_FIRST_MS: Final = 50
+"""The other brokers are asked if the controller does not respond within this time."""
+OVERDUE_MS: Final = 2 * TICK_MS
+"""They are also asked without a request, once a confirmation is this late."""
+RETRY_MS: Final = 100
+
+
+class Control(Protocol):
+    """The part of ControllerClient that this class uses."""
+
+    @property
+    def broker_epoch(self) -> int | None: ...
+
+    def beat(self) -> None: ...
+
+
+class Confirmation:
+    """The asyncio shell of `ConfirmationMachine`. Below `LEVEL`, the broker is always confirmed.
+
+    `now_ms` includes the time in which the machine was suspended.
+    """
+
+    def __init__(
+        self,
+        node_id: int,
+        metadata: MetadataCache,
+        control: Control,
+        peers: Transport,
+        *,
+        refuses: Refuses,
+        now_ms: Callable[[], int],
+        heartbeat_ms: int,
+        patience_ms: int,
+    ) -> None:
+        self.is_isolated = False
+        self.on_isolation: Callable[[], None] = lambda: None
+        """Called when `is_isolated` has changed."""
+        self._node_id = node_id
+        self._metadata = metadata
+        self._control = control
+        self._peers = peers
+        self._refuses = refuses
+        self._now_ms = now_ms
+        self._heartbeat_ms = heartbeat_ms
+        self._patience_ms_min = patience_ms
+        self._machine = ConfirmationMachine(node_id)
+        self._changed = Signal()
+        self._ticket: int | None = None
+        """The latest one, until a controller confirms it."""
+        self._has_asked_controller = False
+        self._askers: dict[int, asyncio.Task[None]] = {}
+        self._group: asyncio.TaskGroup | None = None
+
+    # ---- for requests
+
+    def is_confirmed(self) -> bool:
+        """Whether a request that has arrived may be served at once."""
+        now_ms = self._now_ms()
+        if now_ms < self._machine.renew_ms or rules_of(self._metadata.state) < LEVEL:
+            return True
+        self._ask_controller()
+        return now_ms < self._machine.until_ms
+
+    async def wait(self, *, is_read: bool) -> Verdict | None:
+        """Confirm a request that has arrived. None: a controller confirms the whole broker.
+
+        This takes at most twice the patience, apart from the time in which this process is paused.
+        """
+        machine, metadata = self._machine, self._metadata
+        ticket = self._ticket = machine.number
+        if machine.unconfirmed_ms > self._heartbeat_ms + OVERDUE_MS:
+            self._ask_peers()
+        timer = asyncio.get_running_loop().call_later(CONTROLLER_FIRST_MS / 1000, self._ask_peers)
+        try:
+            while machine.confirmed_number <= ticket and not self.is_confirmed():
+                brokers, offset = metadata.state.brokers, metadata.applied_offset
+                verdict = machine.verdict(
+                    ticket, brokers, offset, self._patience_ms, is_read=is_read
+                )
+                if verdict is not None:
+                    return verdict
+                await self._changed.wait()
+        finally:
+            timer.cancel()
+        return None
+
+    def assume_survivor(self) -> None:
+        """An operator declares the silent brokers dead, so that this one serves reads."""
+        self._machine.on_consent()
+        self._conclude()
+
+    def problems(self) -> Iterator[Problem]:
+        if self.is_isolated:
+            yield Problem(
+                ProblemKind.BROKER_ISOLATED,
+                f"no controller confirms broker {self._node_id}, and the other brokers are silent "
+                "or report it as fenced, so it sends its clients away",
+                "check the network between this broker and the other nodes; if all of them are "
+                f"down, 'ottla broker serve-reads {self._node_id}' lets clients read what it has",
+            )
+
+    # ---- for the session with the controller
+
+    def on_heartbeat(self) -> int:
+        """Return the number of a heartbeat that is about to be sent. 0: below LEVEL."""
+        if rules_of(self._metadata.state) < LEVEL:
+            return 0
+        return self._machine.on_heartbeat(self._now_ms())
+
+    def on_applied(self, response: pb.SessionResponse) -> None:
+        """The metadata of this response and of all earlier ones is applied."""
+        if response.handover_offset:
+            self._machine.on_handover((response.controller_epoch, response.handover_offset))
+        elif response.HasField("confirmation"):
+            granted = response.confirmation
+            position = (response.controller_epoch, granted.offset)
+            self._machine.on_confirmed(granted.number, position, granted.duration_ms)
+            self._has_asked_controller = False
+            while self._askers:
+                self._askers.popitem()[1].cancel()
+            if self._ticket is not None and self._machine.confirmed_number > self._ticket:
+                self._ticket = None
+            self._conclude()
+
+    # ---- asking
+
+    async def run(self) -> None:
+        """Run until cancelled."""
+        try:
+            async with asyncio.TaskGroup() as self._group:
+                await repeat(TICK_MS / 1000, self._tick)
+        finally:
+            self._group = None
+
+    @property
+    def _patience_ms(self) -> int:
+        return max(self._patience_ms_min, distance.silence_ms_min())
+
+    def _tick(self) -> None:
+        if rules_of(self._metadata.state) < LEVEL:
+            return
+        self._machine.on_tick()
+        self._has_asked_controller = False
+        if self._machine.unconfirmed_ms > self._heartbeat_ms + OVERDUE_MS:
+            self._ticket = self._machine.number
+        if self._ticket is not None:
+            self._ask_peers()
+            self._conclude()
+
+    def _conclude(self) -> None:
+        metadata = self._metadata
+        is_isolated = self._machine.is_isolated(
+            metadata.state.brokers, metadata.applied_offset, self._patience_ms
+        )
+        if is_isolated != self.is_isolated:
+            self.is_isolated = is_isolated
+            self.on_isolation()
+        self._changed.fire()
+
+    def _ask_controller(self) -> None:
+        if not self._has_asked_controller:
+            self._has_asked_controller = True
+            self._control.beat()
+
+    def _ask_peers(self) -> None:
+        for peer_id in self._metadata.state.brokers:
+            is_asked = peer_id in self._askers and not self._askers[peer_id].done()
+            if is_asked or not self._lacks_outcome(peer_id):
+                continue
+            if (task := start_in(self._group, self._ask_until_outcome(peer_id))) is not None:
+                self._askers[peer_id] = task
+
+    def _lacks_outcome(self, peer_id: int) -> bool:
+        if self._ticket is None or peer_id == self._node_id:
+            return False
+        return not self._machine.has_outcome(peer_id, self._ticket)
+
+    async def _ask_until_outcome(self, peer_id: int) -> None:
+        """One question at a time serves all requests that have arrived before it."""
+        while self._lacks_outcome(peer_id) and (peer := self._metadata.state.brokers.get(peer_id)):
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(self._patience_ms / 1000):
+                    await self._ask_peer(peer)
+
+    async def _ask_peer(self, peer: BrokerRegistration) -> None:
+        number = self._machine.on_question(peer.broker_id)
+        before = self._machine.report_of(peer.broker_id)
+        question = RoleQuestion(
+            broker_id=self._node_id,
+            broker_epoch=self._control.broker_epoch or 0,
+            known_offset=max(self._metadata.applied_offset, 0 if before is None else before.offset),
+        )
+        try:
+            response = await self._peers.call(peer.broker_id, question.SerializeToString())
+            report = questions.decode_report(response, before)
+        except ProtocolError as error:
+            if not await self._refuses(peer.internal_host, peer.internal_port):
+                logger.debug("broker %d does not report on this one: %s", peer.broker_id, error)
+                await asyncio.sleep(RETRY_MS / 1000)
+                return
+            report = None
+        self._machine.on_outcome(peer.broker_id, number, report)
+        self._conclude()

@@ -1,0 +1,171 @@
+"""The state machine that knows whether this broker is confirmed, in doubt or isolated. Pure."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Final
+
+from broker.confirmation.verdict import Report, Verdict
+from controller.metadata.state import BrokerRegistration
+
+TICK_MS: Final = 250
+FENCED_SILENCE_MS: Final = 2 * TICK_MS
+"""How long requests wait for a fenced broker, which may have been switched off long ago."""
+HEARTBEATS_MAX: Final = 256
+"""The response to an older heartbeat does not count."""
+
+
+@dataclass(slots=True)
+class _Peer:
+    number: int = 0
+    """Of the latest question that has had an outcome."""
+    report: Report | None = None
+    """That outcome. None: the broker is dead."""
+    is_asked: bool = False
+    silent_ms: int = 0
+    """For how long its current question has had no outcome."""
+
+
+class ConfirmationMachine:
+    """Heartbeats and questions to other brokers share one sequence of numbers. A request that has
+    to wait takes the latest number as its *ticket*. Only a response to a higher number confirms it.
+
+    `now_ms` includes the time in which the machine was suspended, since a confirmation expires
+    meanwhile. All other times are counted in ticks, so that a pause makes nobody seem silent.
+    """
+
+    def __init__(self, node_id: int) -> None:
+        self.number = 0
+        self.until_ms = 0
+        """The broker is confirmed before this time."""
+        self.renew_ms = 0
+        """From this time on, a request that needs a confirmation should cause a heartbeat."""
+        self.confirmed_number = 0
+        self.unconfirmed_ms = 0
+        """The time since the latest confirmation arrived."""
+        self._node_id = node_id
+        self._sent: deque[tuple[int, int]] = deque(maxlen=HEARTBEATS_MAX)
+        self._handover = (0, 0)
+        """The controller epoch and the offset of the latest announced handover."""
+        self._peers: dict[int, _Peer] = {}
+        self._has_consent = False
+        """Whether an operator has declared the silent brokers dead."""
+
+    # ---- the controller
+
+    def on_heartbeat(self, now_ms: int) -> int:
+        """Return the number of a heartbeat that is about to be sent."""
+        self.number += 1
+        self._sent.append((self.number, now_ms))
+        return self.number
+
+    def on_confirmed(self, number: int, position: tuple[int, int], duration_ms: int) -> None:
+        """The metadata at `position`, a controller epoch and an offset, is applied."""
+        while self._sent and self._sent[0][0] < number:
+            self._sent.popleft()
+        if not self._sent or self._sent[0][0] != number or position < self._handover:
+            return
+        _, sent_ms = self._sent.popleft()
+        self.until_ms, self.renew_ms = sent_ms + duration_ms, sent_ms + 2 * duration_ms // 3
+        self.confirmed_number = number
+        self.unconfirmed_ms = 0
+        self._peers.clear()
+        self._has_consent = False
+
+    def on_handover(self, position: tuple[int, int]) -> None:
+        self._handover = max(self._handover, position)
+        self.until_ms = self.renew_ms = 0
+
+    # ---- other brokers
+
+    def on_question(self, peer_id: int) -> int:
+        """Return the number of a question that is about to be sent."""
+        self._peers.setdefault(peer_id, _Peer()).is_asked = True
+        self.number += 1
+        return self.number
+
+    def on_outcome(self, peer_id: int, number: int, report: Report | None) -> None:
+        """The broker has responded. None: it is dead."""
+        if number > self.confirmed_number:
+            self._peers[peer_id] = _Peer(number, report)
+
+    def has_outcome(self, peer_id: int, ticket: int) -> bool:
+        return peer_id in self._peers and self._peers[peer_id].number > ticket
+
+    def report_of(self, peer_id: int) -> Report | None:
+        return self._peers[peer_id].report if peer_id in self._peers else None
+
+    def on_consent(self) -> None:
+        """Silent brokers count as dead until a controller confirms this one."""
+        self._has_consent = True
+
+    def on_tick(self) -> None:
+        self.unconfirmed_ms += TICK_MS
+        for peer in self._peers.values():
+            peer.silent_ms += TICK_MS * peer.is_asked
+
+    # ---- conclusions. `patience_ms` is how long a node may take to respond.
+
+    def is_isolated(
+        self, brokers: Mapping[int, BrokerRegistration], offset: int, patience_ms: int
+    ) -> bool:
+        if self.unconfirmed_ms < patience_ms:
+            return False
+        silent = self._silent(brokers, patience_ms)
+        reports = [
+            peer.report
+            for one, peer in self._peers.items()
+            if peer.report is not None and one not in silent
+        ]
+        if any(report.is_fenced and report.offset >= offset for report in reports):
+            return True
+        return not self._has_consent and len(silent & self._unfenced(brokers)) > len(reports)
+
+    def verdict(
+        self,
+        ticket: int,
+        brokers: Mapping[int, BrokerRegistration],
+        offset: int,
+        patience_ms: int,
+        *,
+        is_read: bool,
+    ) -> Verdict | None:
+        """What the other brokers confirm. None: the request has to wait.
+
+        A verdict that refuses something is given only once the controller has had its time.
+        """
+        others = brokers.keys() - {self._node_id}
+        silent = self._silent(brokers, patience_ms)
+        heard = {one: self._peers[one].report for one in others if self.has_outcome(one, ticket)}
+        if others - silent - heard.keys():
+            return None
+        reports = {one: report for one, report in heard.items() if report is not None}
+        dead = (others if self._has_consent else heard.keys()) - reports.keys()
+        unfenced = self._unfenced(brokers)
+        verdict = Verdict(
+            self._node_id,
+            offset,
+            reports,
+            frozenset(dead),
+            is_survivor=2 * len(reports) < len(unfenced) or (bool(others) and not reports),
+            is_isolated=self.is_isolated(brokers, offset, patience_ms),
+        )
+        if verdict.is_survivor:
+            is_unanimous = is_read and others <= heard.keys()
+        else:
+            is_unanimous = unfenced <= heard.keys()
+        is_unanimous &= verdict.is_metadata_current
+        return verdict if is_unanimous or self.unconfirmed_ms >= patience_ms else None
+
+    def _unfenced(self, brokers: Mapping[int, BrokerRegistration]) -> set[int]:
+        return {one for one, broker in brokers.items() if not broker.fenced} - {self._node_id}
+
+    def _silent(self, brokers: Mapping[int, BrokerRegistration], patience_ms: int) -> set[int]:
+        return {
+            one
+            for one, peer in self._peers.items()
+            if one in brokers
+            and peer.silent_ms >= (FENCED_SILENCE_MS if brokers[one].fenced else patience_ms)
+        }

@@ -1,0 +1,46 @@
+"""Both ends of the question about its role that a broker asks the others (proto/links.proto)."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from broker.confirmation.verdict import Report
+from broker.control.metadata_cache import MetadataCache
+from broker.generated.links_pb2 import RoleQuestion, RoleReport
+from controller.metadata.staging import RECORDS_PER_STEP
+from controller.metadata.state import PartitionMetadata
+from ottla.core.slicing import Steps, each, run_steps
+
+
+async def respond(metadata: MetadataCache, payload: bytes) -> bytes:
+    report = await run_steps(_report(metadata, RoleQuestion.FromString(payload)))
+    return report.SerializeToString()
+
+
+def _report(metadata: MetadataCache, question: RoleQuestion) -> Steps[RoleReport]:
+    asker = metadata.state.brokers.get(question.broker_id)
+    is_live = asker is not None and asker.broker_epoch == question.broker_epoch and not asker.fenced
+    report = RoleReport(offset=metadata.offset, is_fenced=not is_live)
+
+    def note(partition: PartitionMetadata) -> None:
+        if partition.leader_id == question.broker_id:
+            report.led.add(
+                topic_id=partition.topic_id,
+                index=partition.index,
+                leader_epoch=partition.leader_epoch,
+            )
+
+    if is_live and report.offset > question.known_offset:
+        yield from each([*metadata.state.partitions()], note, RECORDS_PER_STEP)
+    return report
+
+
+def decode_report(payload: bytes, before: Report | None) -> Report | None:
+    """`before` is that broker's previous report. None: the broker has no metadata."""
+    message = RoleReport.FromString(payload)
+    if not message.offset:
+        return None
+    if before is not None and before.offset == message.offset:
+        return replace(before, is_fenced=message.is_fenced)
+    leader_epochs = {(one.topic_id, one.index): one.leader_epoch for one in message.led}
+    return Report(message.offset, message.is_fenced, leader_epochs)

@@ -1,0 +1,52 @@
+"""Finds out when a majority of the voters last followed this leader. Pure.
+
+A leader stamps each AppendEntries with its own clock, and a follower echoes the latest stamp of its
+term. The follower had voted in no later term when that message was sent. No successor was therefore
+elected before the latest stamp that a majority has echoed (Raft thesis 6.4.1).
+
+The arrival of a response would prove nothing: it may have waited in a socket during a pause.
+"""
+
+from __future__ import annotations
+
+from controller.quorum.messages import Message
+from controller.quorum.voter_set import VoterSet
+
+
+class Contacts:
+    """Sees all messages of one voter. Any thread may call `majority_ms`."""
+
+    def __init__(self, node_id: int) -> None:
+        self._node_id = node_id
+        self._from_leader = (0, 0)
+        """The term and the stamp of the latest AppendEntries."""
+        self._echoes: dict[int, tuple[int, int]] = {}
+        """The latest term and stamp that each follower has echoed."""
+
+    def stamped(self, message: Message, now_ms: int) -> Message:
+        """The message as it is sent."""
+        if message["type"] == "append_entries":
+            return {**message, "sent_ms": now_ms}
+        term, sent_ms = self._from_leader
+        if message["type"] == "next_node_idx" and message["term"] == term:
+            return {**message, "sent_ms": sent_ms}
+        return message
+
+    def on_received(self, peer_id: int, message: Message) -> None:
+        if not (sent_ms := message.get("sent_ms")):
+            return
+        if message["type"] == "append_entries":
+            self._from_leader = max(self._from_leader, (message["term"], sent_ms))
+        else:
+            self._echoes[peer_id] = (message["term"], sent_ms)
+
+    def majority_ms(self, term: int, voters: VoterSet, now_ms: int) -> int | None:
+        """The latest time at which a majority followed this voter, which leads in `term`."""
+        stamps = {one: at_ms for one, (of, at_ms) in self._echoes.copy().items() if of == term}
+        stamps[self._node_id] = now_ms
+        followers: set[int] = set()
+        for voter_id in sorted(stamps, key=stamps.__getitem__, reverse=True):
+            followers.add(voter_id)
+            if voters.is_majority(followers):
+                return stamps[voter_id]
+        return None
