@@ -53,6 +53,14 @@ def test_a_smaller_segment_size_applies_to_the_next_batch() -> None:
     assert log.active_segment.base_offset == 10
 
 
+@pytest.mark.parametrize(("policy", "starts"), [("compact", [0, 2]), ("delete", [0])])
+def test_only_a_compacted_log_rolls_after_the_maximum_compaction_lag(policy, starts) -> None:
+    log = Disk(LogConfig(cleanup_policy=frozenset({policy}), max_compaction_lag_ms=30)).open()
+    for timestamp_ms in (1_000, 1_030, 1_031):
+        append(log, batch(timestamp_ms=timestamp_ms))
+    assert [segment.base_offset for segment in log.segments] == starts
+
+
 def test_the_checked_mode_finds_limits_that_missed_a_change_of_the_settings() -> None:
     log = Disk().open()
     fill(log, 1)

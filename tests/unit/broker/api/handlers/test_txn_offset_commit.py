@@ -12,7 +12,7 @@ from ottla.protocol.messages.txn_offset_commit_request import (
     TxnOffsetCommitRequestPartition,
     TxnOffsetCommitRequestTopic,
 )
-from tests.support.coordinators.group_handlers import ready_cluster, versions
+from tests.support.coordinators.group_handlers import TOPIC_ID, call, ready_cluster, versions
 from tests.support.in_loop import in_loop
 
 
@@ -40,3 +40,30 @@ def test_a_group_id_that_no_group_may_have_joins_no_transaction(
         assert code == ErrorCode.INVALID_GROUP_ID
 
     test()
+
+
+@pytest.mark.parametrize("version", versions(txn_offset_commit))
+@in_loop
+async def test_an_offset_is_rejected_if_the_topic_lacks_its_partition(version: int) -> None:
+    topic = TxnOffsetCommitRequestTopic(
+        partitions=[TxnOffsetCommitRequestPartition(index, 7) for index in (-1, 2, 3)]
+    )
+    if version >= 6:
+        topic.topic_id = TOPIC_ID
+    else:
+        topic.name = "t"
+    request = TxnOffsetCommitRequest(
+        transactional_id="x", group_id="g", producer_id=7, producer_epoch=0, topics=[topic]
+    )
+    # The transaction is already open in the group's partition, so it needs no admission.
+    partition = SimpleNamespace(begin_admission=lambda *_, **__: None)
+    parts = {
+        "replicas": SimpleNamespace(partition=lambda *_: partition),
+        "admissions": SimpleNamespace(verifies=True),
+    }
+    async with await ready_cluster() as cluster:
+        await cluster.lead()
+        reply = await call(cluster, txn_offset_commit, version, request, parts=parts)
+    unknown = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+    codes = [result.error_code for result in reply.topics[0].partitions]
+    assert codes == [unknown, ErrorCode.NONE, unknown]

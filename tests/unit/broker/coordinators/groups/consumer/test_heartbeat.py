@@ -95,6 +95,16 @@ def test_wrong_epochs_and_members_are_fenced() -> None:
         assert log.refused(member_id, epoch) is code
 
 
+def test_the_previous_epoch_is_valid_only_if_the_member_owns_no_revoked_partition() -> None:
+    log = Log()
+    everything = log.beat("a", 0).assignment
+    log.beat("b", 0)
+    kept = log.beat("a", 2).assignment
+    assert log.beat("a", 2, kept).member_epoch == 3
+    assert log.beat("a", 2, kept).member_epoch == 3, "a retry after a lost response"
+    assert log.refused("a", 2, everything) is ErrorCode.FENCED_MEMBER_EPOCH
+
+
 def test_a_static_member_comes_back_to_its_partitions() -> None:
     log = Log()
     had = log.beat("a", 0, instance_id="i").assignment
