@@ -45,6 +45,7 @@ from ottla.record.compression import (
     RewriteError,
     TooLarge,
 )
+from ottla.record.frames import check_whole_frame
 from ottla.record.spans import iter_spans
 from ottla.record.walk import NO_TIMESTAMP, walk_records
 from storage.config import LogConfig, TimestampType
@@ -113,6 +114,7 @@ def apply_rules(
         return batch
     limit = decompressed_bytes_max(config)
     try:
+        check_whole_frame(batch[HEADER_SIZE:], header.compression, pace.step)
         with unpacked(batch[HEADER_SIZE:], header.compression, limit, pace) as data:
             return _check_records(batch, header, data, config, timestamp_ms, pace)
     except TooLarge as error:

@@ -28,6 +28,7 @@ from ottla.record.batch import (
     read_header,
 )
 from ottla.record.compression import Compression
+from ottla.record.frames import check_frame
 from storage.config import LogConfig
 from storage.producers.markers import Marker, read_marker
 
@@ -51,7 +52,8 @@ def validate_batch(batch: memoryview, config: LogConfig, *, internal: bool) -> B
 
     - CORRUPT_MESSAGE: the batch is incomplete, or its CRC is wrong.
     - INVALID_RECORD: another magic (as in Kafka from Produce version 3 on), more than one batch, a
-      control batch of a client, an impossible record count, or a missing sequence or producer id.
+      control batch of a client, an impossible record count, a missing sequence or producer id, or
+      compressed records of a client that `check_frame` refuses.
     - INVALID_TIMESTAMP: the batch claims to have the broker's timestamps.
     - MESSAGE_TOO_LARGE: the batch is larger than `max.message.bytes`.
     - RECORD_LIST_TOO_LARGE: the batch is larger than `segment.bytes`.
@@ -84,6 +86,11 @@ def validate_batch(batch: memoryview, config: LogConfig, *, internal: bool) -> B
         raise _not_a_clients(attributes)
     if header.producer_id < 0 or header.producer_epoch < 0 or header.base_sequence < 0:
         _check_without_sequence(header, internal=internal)
+    if attributes & COMPRESSION_MASK and not internal:
+        try:
+            check_frame(batch[HEADER_SIZE:], attributes & COMPRESSION_MASK)
+        except DecodeError as error:
+            raise ProtocolError(ErrorCode.INVALID_RECORD, str(error)) from error
     return header
 
 

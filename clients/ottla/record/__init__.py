@@ -5,6 +5,7 @@
 - `spans`: position and key of each record in a batch, without an object per record
 - `walk`: checking the records of a batch, without an object per record
 - `compression`: the four codecs, with bounded output
+- `frames`: checking compressed records without decompressing them
 - `control`: keys and values of control records (transaction markers)
 - `json_format`: a record as a JSON object, without loss
 

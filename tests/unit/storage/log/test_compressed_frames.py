@@ -1,0 +1,110 @@
+"""Which compressed frames a leader accepts from a producer."""
+
+import itertools
+
+import pytest
+
+from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.slicing import AT_ONCE
+from ottla.record.batch import iter_records
+from ottla.record.compression import Compression, compress
+from storage.config import LogConfig
+from storage.log.message_rules import prepare
+from storage.log.validation import check_replicated
+from tests.support.storage.frames import (
+    LINKED,
+    LZ4,
+    NOW,
+    RECORDS,
+    TWO_FRAMES,
+    WRONG_CONTENT_CHECKSUM,
+    batch_of,
+    lz4_of_tiny_blocks,
+)
+
+ORDINARY = LogConfig()
+COMPACTED = LogConfig(cleanup_policy=frozenset({"compact"}))
+CHECKED = LogConfig.from_topic_configs({"message.timestamp.before.max.ms": "9000000000000"})
+"""The setting that docs/reference/differences.md recommends."""
+TINY_BLOCKS = lz4_of_tiny_blocks(RECORDS[:400]) + lz4_of_tiny_blocks(RECORDS[400:])
+DEEP_DAMAGE = {
+    "lz4 checksum": (WRONG_CONTENT_CHECKSUM, Compression.LZ4),
+    "second frame after many blocks": (TINY_BLOCKS, Compression.LZ4),
+    **{
+        f"cut {codec.name}": (compress(RECORDS, codec)[:-9], codec)
+        for codec in (Compression.GZIP, Compression.SNAPPY, Compression.ZSTD)
+    },
+}
+
+
+def refusal(frame: bytes, codec: Compression, config: LogConfig) -> str | None:
+    try:
+        prepare(batch_of(frame, codec), config, NOW, AT_ONCE).result()
+    except ProtocolError as error:
+        return f"{error.code.name}: {error.message}"
+    return None
+
+
+@pytest.mark.parametrize("config", [ORDINARY, COMPACTED], ids=["ordinary", "compacted"])
+@pytest.mark.parametrize(
+    ("frame", "cause"),
+    [
+        (LINKED, "linked blocks"),
+        (TWO_FRAMES, "second frame"),
+        (LZ4 + bytes.fromhex("502a4d1800000000") + LZ4, "second frame"),
+        (LZ4[:6] + b"\x1a" + LZ4[7:], "header checksum"),
+        (LZ4[:4] + b"\x61" + LZ4[5:], "unsupported flags"),
+        (LZ4[:5] + b"\x30" + LZ4[6:], "unsupported flags"),
+        (LZ4[:7] + (65_537).to_bytes(4, "little") + bytes(65_541), "block of 65537 bytes"),
+        (RECORDS, "does not begin"),
+    ],
+    ids=lambda value: value if isinstance(value, str) else "",
+)
+def test_every_topic_refuses_an_lz4_frame_that_java_cannot_read(frame, cause, config):
+    message = refusal(frame, Compression.LZ4, config) or ""
+    assert message.startswith(ErrorCode.INVALID_RECORD.name)
+    assert cause in message
+
+
+@pytest.mark.parametrize("options", [*itertools.product([False, True], repeat=3)], ids=str)
+def test_an_lz4_frame_with_any_options_is_accepted_only_if_it_is_whole(options):
+    lz4 = pytest.importorskip("lz4.frame")
+    named = dict(zip(("store_size", "block_checksum", "content_checksum"), options, strict=True))
+    frame = lz4.compress(RECORDS, block_linked=False, **named)
+    assert refusal(frame, Compression.LZ4, COMPACTED) is None
+    for size in range(len(frame)):
+        assert refusal(frame[:size], Compression.LZ4, ORDINARY)
+    for block_size in (4, 5, 6, 7):
+        frame = lz4.compress(RECORDS * 2_000, block_linked=False, block_size=block_size, **named)
+        assert refusal(frame, Compression.LZ4, ORDINARY) is None
+
+
+def test_an_lz4_frame_may_have_any_number_of_blocks():
+    assert refusal(lz4_of_tiny_blocks(RECORDS), Compression.LZ4, ORDINARY) is None
+    assert refusal(lz4_of_tiny_blocks(RECORDS), Compression.LZ4, COMPACTED) is None
+
+
+@pytest.mark.parametrize("codec", [Compression.GZIP, Compression.ZSTD])
+def test_every_topic_refuses_a_frame_without_the_header_of_its_codec(codec):
+    frame = compress(RECORDS, codec)
+    assert refusal(frame, codec, ORDINARY) is None
+    for wrong in (RECORDS, frame[:6], b""):
+        assert "does not begin" in (refusal(wrong, codec, ORDINARY) or "")
+
+
+@pytest.mark.parametrize("damage", DEEP_DAMAGE)
+def test_a_topic_that_reads_its_records_refuses_damage_inside_a_frame(damage):
+    assert (refusal(*DEEP_DAMAGE[damage], CHECKED) or "").startswith("INVALID_RECORD")
+
+
+@pytest.mark.xfail(strict=True, raises=AssertionError, reason="the topic does not decompress")
+@pytest.mark.parametrize("damage", DEEP_DAMAGE)
+def test_an_ordinary_topic_refuses_damage_inside_a_frame(damage):
+    assert refusal(*DEEP_DAMAGE[damage], ORDINARY)
+
+
+@pytest.mark.parametrize("frame", [LINKED, TWO_FRAMES], ids=["linked", "two frames"])
+def test_a_stored_frame_that_java_cannot_read_is_replicated_and_read(frame):
+    batch = batch_of(frame)
+    [(_, header, _)] = check_replicated(batch, 0, -1, "t-0")
+    assert len(list(iter_records(batch, 0, header))) == 6
