@@ -9,6 +9,7 @@ from ottla.record.batch import (
     COMPRESSION_MASK,
     CONTROL_BIT,
     DELETE_HORIZON_BIT,
+    HEADER_SIZE,
     LOG_APPEND_TIME_BIT,
     NO_PRODUCER_ID,
     NO_SEQUENCE,
@@ -17,6 +18,7 @@ from ottla.record.batch import (
     iter_records,
 )
 from ottla.record.compression import Buffer, Compression
+from ottla.record.frames import check_whole_frame
 
 _KNOWN_BITS = (
     COMPRESSION_MASK | LOG_APPEND_TIME_BIT | TRANSACTIONAL_BIT | CONTROL_BIT | DELETE_HORIZON_BIT
@@ -73,6 +75,16 @@ def record_faults(header: BatchHeader, data: Buffer) -> Iterator[str]:
         largest = max(largest, record.timestamp)
     if header.record_count and not header.log_append_time and largest != header.max_timestamp:
         yield f"its largest timestamp is {largest}; the header says {header.max_timestamp}"
+
+
+def frame_fault(header: BatchHeader, data: Buffer) -> str | None:
+    """Why Java clients cannot decompress a batch, even if Ottla can. None: they can."""
+    if header.record_count:  # nobody decompresses a batch that compaction has emptied
+        try:
+            check_whole_frame(memoryview(data)[HEADER_SIZE : header.size], header.compression)
+        except DecodeError as error:
+            return str(error)
+    return None
 
 
 def has_keyless_record(header: BatchHeader, data: Buffer) -> bool:

@@ -23,7 +23,12 @@ from storage import names
 from storage.directories import marks
 from storage.directories.directory import StopState
 from storage.directories.kafka_directory import KafkaDirectory
-from storage.inspection.batch_faults import has_keyless_record, header_faults, record_faults
+from storage.inspection.batch_faults import (
+    frame_fault,
+    has_keyless_record,
+    header_faults,
+    record_faults,
+)
 from storage.inspection.batches import HELD_BYTES_MAX, Damage, StoredBatch, walk_batches
 from storage.inspection.history import History
 from storage.inspection.leftovers import leftovers_of_log
@@ -347,14 +352,24 @@ class LogCheck:
             else:
                 try:
                     faults += record_faults(header, batch.data)
-                except DecodeError as error:  # no start repairs this, even if it is not synced
-                    message = (
-                        f"the batch with offsets {header.base_offset} to {header.last_offset} has "
-                        f"a valid CRC, but its records cannot be read: {error}"
-                    )
-                    self._note(Severity.ERROR, path, message, batch.position, header.base_offset)
+                except DecodeError as error:
+                    self._unreadable(path, batch, f"its records cannot be read: {error}")
+                else:
+                    if cause := frame_fault(header, batch.data):
+                        self._unreadable(
+                            path, batch, f"Java clients cannot read its records: {cause}"
+                        )
         for fault in faults:
             self._fault(path, batch.position, header.base_offset, f"a batch is damaged: {fault}")
+
+    def _unreadable(self, path: str, batch: StoredBatch, cause: str) -> None:
+        """Report an error even if the batch is not synced, since no start repairs it."""
+        header = batch.header
+        message = (
+            f"the batch with offsets {header.base_offset} to {header.last_offset} has "
+            f"a valid CRC, but {cause}"
+        )
+        self._note(Severity.ERROR, path, message, batch.position, header.base_offset)
 
     def _follow(
         self,

@@ -25,6 +25,7 @@ from tests.support.storage.disk import (
     marker,
     replicated,
 )
+from tests.support.storage.frames import LINKED, LZ4, TWO_FRAMES, batch_of
 from tests.support.storage.inspection import (
     change,
     check,
@@ -191,6 +192,25 @@ def test_records_that_are_not_what_the_header_says_are_found_when_asked() -> Non
     assert not messages(check(disk, deep=False, stored=False))
     (message,) = messages(check(disk, deep=True, stored=False))
     assert "left over after the last record" in message
+
+
+@pytest.mark.parametrize(
+    ("frame", "cause"),
+    [(LINKED, "linked blocks"), (TWO_FRAMES, "second frame")],
+    ids=["linked", "two frames"],
+)
+def test_a_deep_check_reports_an_lz4_frame_that_java_cannot_read(frame: bytes, cause: str) -> None:
+    disk = Disk()
+    log = disk.open()
+    log.segments[-1].append(batch_of(frame))
+    sound = batch_of(LZ4)
+    sound[:8] = (6).to_bytes(8, "big")
+    log.segments[-1].append(sound)
+    disk.vfs.process_crash()
+    assert not messages(check(disk, deep=False, stored=False))
+    (message,) = messages(check(disk, deep=True, stored=False))
+    assert "offsets 0 to 5 has a valid CRC, but Java clients cannot read its records" in message
+    assert cause in message
 
 
 def test_a_missing_segment_is_an_error() -> None:
