@@ -167,7 +167,8 @@ class LogCheck:
         report.log_end_offset = self._next_offset
         if report.compacted:
             message = (
-                f"{report.gaps} gaps in the offsets, {report.thinned} batches with missing records"
+                f"it looks compacted: {report.gaps} gaps between batches and {report.thinned} "
+                "batches with unused offsets, which is normal after compaction"
             )
             self._note(Severity.INFO, self._folder, message)
         self._check_points(has_segments=bool(read))

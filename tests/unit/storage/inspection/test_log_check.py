@@ -507,6 +507,7 @@ def test_what_our_own_compaction_left_is_sound() -> None:
     report = check(disk)
     assert not report.findings.errors
     assert report.compacted
+    assert messages(report, "info")[-1].startswith("it looks compacted: ")
 
 
 def test_a_compaction_that_was_cut_off_while_it_replaced_segments() -> None:
