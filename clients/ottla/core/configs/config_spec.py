@@ -174,7 +174,7 @@ def int_config(
 ) -> ConfigSpec:
     allowed = (
         f"a whole number from {minimum} to {maximum}"
-        if maximum not in (INT_MAX, LONG_MAX)
+        if maximum != LONG_MAX
         else f"a whole number of at least {minimum}"
     )
     finder = number_fault(parse_int, minimum, maximum)

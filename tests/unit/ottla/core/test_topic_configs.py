@@ -73,6 +73,11 @@ def test_refused_with_what_is_allowed(name: str, value: str) -> None:
     assert TOPIC_CONFIGS[name].allowed in fault
 
 
+@pytest.mark.parametrize("value", ["3GB", "3000000000"])
+def test_the_error_of_a_32_bit_setting_names_its_upper_limit(value: str) -> None:
+    assert "from 14 to 2147483647" in (topic_config_fault("segment.bytes", value) or "")
+
+
 def test_unknown_names_are_refused() -> None:
     assert topic_config_fault("Retention.ms", "1") == "Unknown topic config name: Retention.ms"
 
