@@ -2,7 +2,9 @@
 
 import json
 import random
+import re
 import time
+from pathlib import Path
 
 import confluent_kafka
 import pytest
@@ -68,6 +70,22 @@ def test_every_key_survives_recompression_and_compaction(cluster, codec):
     assert "cramjam" not in cluster.log(1)
 
 
+def save_options():
+    """The options of the manual's command that saves the readable records."""
+    manual = (Path(__file__).parents[3] / "docs/operate/damage.md").read_text()
+    (options,) = re.findall(r"ottla consume orders (.*) > saved.jsonl", manual)
+    return options
+
+
+def test_the_manuals_save_command_ends_on_a_healthy_partition(cluster):
+    options, count = re.subn(r"--timeout \d+", "--timeout 2", save_options())
+    assert count == 1
+    topic = cluster.fresh_topic(partitions=1)
+    write(cluster, topic, [(b"earlier", b"intact")])
+    saved = run_in_process("consume", topic, *options.split(), "-b", cluster.bootstrap, code=0)
+    assert json.loads(saved.text)["key"] == "earlier"
+
+
 def test_the_readable_records_before_a_cut_can_be_saved(cluster):
     def consume(options):
         return run_in_process("consume", topic, *options.split(), "-b", cluster.bootstrap, code=1)
@@ -78,7 +96,7 @@ def test_the_readable_records_before_a_cut_can_be_saved(cluster):
     stored = consume("--to-end")
     assert stored.text == "intact\n"
     assert "continue at offset 201" in str(stored)
-    saved = consume("--partition 0 --from-beginning --isolation read_committed --json")
+    saved = consume(save_options())
     keys = [json.loads(line)["key"] for line in saved.text.splitlines()]
     assert keys[:31] == ["earlier", *(key.decode() for key, _ in PAIRS[:30])]
 
