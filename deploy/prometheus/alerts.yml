@@ -333,6 +333,15 @@ groups:
           remedy: "Reuse producers, or shorten producer.id.expiration.ms with 'ottla config set'; 'ottla doctor' names the topics."
           procedure: "docs/operate/recovery.md#too-many-producers"
 
+      - alert: OttlaInternalTopicMissing
+        expr: ottla_node_problem{kind="internal_topic_missing"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot create an internal topic that clients need"
+          remedy: "Start more brokers, or lower the topic's replication factor; 'ottla doctor' names the setting."
+          procedure: "docs/operate/recovery.md#an-internal-topic-cannot-be-created"
+
       - alert: OttlaArchiveBehind
         expr: ottla_node_problem{kind="archive_behind"} == 1
         for: 5m

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final, Protocol
 
 from broker.control.requests import NewTopic, TopicResult
@@ -15,11 +15,14 @@ from broker.control.topic_creation import CreationWarning, not_created, too_few_
 from broker.coordinators.runtime.topic_settings import MIN_ISR, OFFSETS, MetadataSource, settings_of
 from controller.metadata.state import TopicMetadata
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.health.problems import Problem, ProblemKind
 
 logger = logging.getLogger(__name__)
 
 TOPIC: Final = OFFSETS
 CREATE_TIMEOUT_MS: Final = 5_000
+FAILURE_REPORTED_MS: Final = 300_000
+"""How long a failure of the controller stays a problem if no client retries."""
 
 
 NEWS_MS_MAX: Final = 1_000
@@ -48,6 +51,8 @@ class InternalTopic:
 
     __slots__ = (
         "_controller",
+        "_failure",
+        "_is_wanted",
         "_metadata",
         "_min_isr",
         "_partition_count",
@@ -82,6 +87,9 @@ class InternalTopic:
         self._controller = controller
         self._running: asyncio.Future[None] | None = None
         self._warning = CreationWarning()
+        self._is_wanted = False
+        self._failure: tuple[str, float] | None = None
+        """Why the controller did not create the topic, and the loop's time of that attempt."""
 
     @property
     def metadata(self) -> TopicMetadata | None:
@@ -91,6 +99,29 @@ class InternalTopic:
     def first_settings(self) -> dict[str, str]:
         """The settings with which the topic is created."""
         return {**settings_of(self.name, self._replication_factor, self._min_isr), **self._settings}
+
+    def problems(self) -> Iterator[Problem]:
+        """Report that a client has needed the topic, and that it cannot be created."""
+        if not self._is_wanted or self.metadata is not None:
+            return
+        factor, broker_count = self._replication_factor, len(self._metadata.state.brokers)
+        if broker_count < factor:
+            yield Problem(
+                ProblemKind.INTERNAL_TOPIC_MISSING,
+                f"clients wait for {self.name}, which needs {factor} brokers, but the cluster has "
+                f"{broker_count}",
+                f"start more brokers, or set {self._replication_setting}={broker_count} in the "
+                "settings of each broker and restart it",
+            )
+        elif self._failure is not None:
+            cause, failed_s = self._failure
+            if (asyncio.get_running_loop().time() - failed_s) * 1000 < FAILURE_REPORTED_MS:
+                yield Problem(
+                    ProblemKind.INTERNAL_TOPIC_MISSING,
+                    f"clients wait for {self.name}, which could not be created: {cause}",
+                    "check the controllers with 'ottla quorum describe'; the broker retries at "
+                    "the next request of a client",
+                )
 
     async def ensure(self) -> TopicMetadata:
         """Return the topic, and create it if it does not exist.
@@ -123,6 +154,7 @@ class InternalTopic:
 
     async def _create(self) -> str | None:
         """Return the cause and the remedy if the topic cannot be created."""
+        self._is_wanted = True
         factor, broker_count = self._replication_factor, len(self._metadata.state.brokers)
         if broker_count < factor:
             return too_few_brokers(self.name, factor, broker_count, self._replication_setting)
@@ -133,12 +165,12 @@ class InternalTopic:
                     [wanted], validate_only=False, timeout_ms=CREATE_TIMEOUT_MS
                 )
         except ProtocolError as error:
-            return not_created(self.name, error)
+            return self._failed(error)
         except TimeoutError:
-            return not_created(self.name, "the controller did not respond in time")
+            return self._failed("the controller did not respond in time")
         for result in results:
             if result.code not in (ErrorCode.NONE, ErrorCode.TOPIC_ALREADY_EXISTS):
-                return not_created(self.name, result.message or result.code.name)
+                return self._failed(result.message or result.code.name)
             if result.code is ErrorCode.NONE and factor == 1 < broker_count:
                 logger.warning(
                     "%s has one replica (%s), although the cluster has %d brokers; "
@@ -148,3 +180,8 @@ class InternalTopic:
                     broker_count,
                 )
         return None
+
+    def _failed(self, cause: object) -> str:
+        """Keep `cause` for `problems`, and return the text for the client."""
+        self._failure = str(cause), asyncio.get_running_loop().time()
+        return not_created(self.name, cause)

@@ -129,6 +129,8 @@ class BrokerRole:
         broker.services.problems = self._parts.readiness.problems
         for part in (broker.client, broker.confirmation, logs, broker.replicas):
             self._parts.readiness.add_problems(part.problems)
+        for coordinator in (broker.groups, broker.transactions, broker.share_coordinator):
+            self._parts.readiness.add_problems(coordinator.topic.problems)
         self._parts.has_controller = lambda: broker.client.caught_up
 
         def reload(reloaded: NodeSettings) -> None:

@@ -75,6 +75,8 @@ class ProblemKind(Enum):
     LOG_SET_ASIDE = "log_set_aside"
     """A log directory contains committed records that the partition's leader lacks."""
     TOO_MANY_PRODUCERS = "too_many_producers"
+    INTERNAL_TOPIC_MISSING = "internal_topic_missing"
+    """Clients need a coordinator's topic, and this broker cannot create it."""
     ARCHIVE_BEHIND = "archive_behind"
     """Records do not reach the archive, or no restore point can be made."""
     ARCHIVE_FOREIGN = "archive_foreign"
@@ -113,6 +115,7 @@ _WARNINGS: Final = frozenset(
         ProblemKind.UNDELETED_LOG_MISSING,
         ProblemKind.LOG_SET_ASIDE,
         ProblemKind.TOO_MANY_PRODUCERS,
+        ProblemKind.INTERNAL_TOPIC_MISSING,
         ProblemKind.ARCHIVE_BEHIND,
         ProblemKind.ARCHIVE_FOREIGN,
         ProblemKind.ARCHIVE_DAMAGED,

@@ -11,6 +11,7 @@ from broker.control.requests import NewTopic, TopicResult
 from broker.coordinators.runtime.internal_topic import InternalTopic
 from controller.metadata.state import TopicMetadata
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.health.problems import ProblemKind
 from tests.support.in_loop import in_loop
 
 NAME = "__consumer_offsets"
@@ -145,3 +146,43 @@ async def test_a_failure_is_logged_once_in_an_interval(
 async def test_one_replica_among_several_brokers_is_logged(brokers, warns, caplog) -> None:
     await topic_of(Cluster(brokers), replication_factor=1).ensure()
     assert ("has one replica" in caplog.text) is warns
+
+
+@in_loop
+async def test_too_few_brokers_are_a_problem_from_the_first_request_until_more_register() -> None:
+    cluster = Cluster(brokers=1)
+    topic = topic_of(cluster)
+    assert not [*topic.problems()]
+    with pytest.raises(ProtocolError):
+        await topic.ensure()
+    [problem] = topic.problems()
+    assert problem.kind is ProblemKind.INTERNAL_TOPIC_MISSING
+    assert problem.is_warning
+    assert NAME in problem.cause
+    assert "offsets.topic.replication.factor=1" in problem.remedy
+    cluster.brokers = Cluster(brokers=3).brokers
+    assert not [*topic.problems()]
+
+
+@in_loop
+async def test_a_refusal_of_the_controller_is_a_problem_until_the_topic_exists() -> None:
+    cluster = Cluster(brokers=3)
+    cluster.code = ErrorCode.POLICY_VIOLATION
+    topic = topic_of(cluster)
+    with pytest.raises(ProtocolError):
+        await topic.ensure()
+    [problem] = topic.problems()
+    assert problem.cause.endswith(": why")
+    cluster.topics[NAME] = TopicMetadata(NAME, bytes(16), (), True)
+    assert not [*topic.problems()]
+
+
+@in_loop
+async def test_a_failure_of_the_controller_expires_if_no_client_retries(monkeypatch) -> None:
+    monkeypatch.setattr("broker.coordinators.runtime.internal_topic.FAILURE_REPORTED_MS", 0)
+    cluster = Cluster(brokers=3)
+    cluster.code = ErrorCode.REQUEST_TIMED_OUT
+    topic = topic_of(cluster)
+    with pytest.raises(ProtocolError):
+        await topic.ensure()
+    assert not [*topic.problems()]
