@@ -78,7 +78,8 @@ async def connected(handle: Any, quotas: Any = None, **parts: Any) -> AsyncItera
         access=(Access(Operation.DESCRIBE, ResourceType.TOPIC),),
         quota=QuotaKind.PRODUCE,
     )
-    services = SimpleNamespace(**{"errors": ErrorCounts(), "authorizer": AllowAll(), **parts})
+    defaults = {"errors": ErrorCounts(), "authorizer": AllowAll(), "confirmation": None}
+    services = SimpleNamespace(**defaults | parts)
     server = Server(
         [Listener("L", "127.0.0.1", 0)], Dispatcher([spec], cast(Any, services), quotas)
     )
