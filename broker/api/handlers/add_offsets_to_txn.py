@@ -11,6 +11,7 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING
 
+from broker.api.handlers.late_requests import check_not_late
 from broker.api.handlers.librdkafka import is_librdkafka
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Access, Operation, ResourceType
@@ -33,10 +34,11 @@ async def handle(
         partition = services.groups.partition_of(request.group_id)
         if partition is None:
             raise ProtocolError(ErrorCode.COORDINATOR_NOT_AVAILABLE)
-        codes = await services.transactions.add_partitions(
-            request.transactional_id,
-            ProducerIdentity(request.producer_id, request.producer_epoch),
-            [(TOPIC, partition.index)],
+        transactions = services.transactions
+        identity = ProducerIdentity(request.producer_id, request.producer_epoch)
+        check_not_late(transactions.connections, context, request.transactional_id, identity)
+        codes = await transactions.add_partitions(
+            request.transactional_id, identity, [(TOPIC, partition.index)]
         )
     except ProtocolError as error:
         code = fenced_code(error.code, is_new=context.api_version >= 2)

@@ -14,6 +14,7 @@ import asyncio
 from collections.abc import Coroutine, Iterable, Mapping
 from typing import TYPE_CHECKING, Final
 
+from broker.api.handlers.late_requests import check_not_late
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import CLUSTER_NAME, Access, Operation, ResourceType
 from broker.api.security.permissions import Permission
@@ -90,11 +91,12 @@ def _add(
     faults = _refusals(services, context, requested, partitions) or _faults(services, partitions)
     added = None
     if not faults:
-        added = services.transactions.add_partitions(
-            requested.transactional_id,
-            ProducerIdentity(requested.producer_id, requested.producer_epoch),
-            partitions,
-            verify_only=requested.verify_only,
+        transactions = services.transactions
+        identity = ProducerIdentity(requested.producer_id, requested.producer_epoch)
+        if context.api_version < _MANY:  # a broker's connection replaces none of the producer
+            check_not_late(transactions.connections, context, requested.transactional_id, identity)
+        added = transactions.add_partitions(
+            requested.transactional_id, identity, partitions, verify_only=requested.verify_only
         )
     return _added(requested, partitions, faults, added, context.api_version)
 

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from broker.api.handlers.late_requests import check_not_late
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Access, Operation, ResourceType
 from broker.coordinators.transactions.records import VERSION_BUMPING, VERSION_CLASSIC
@@ -27,10 +28,12 @@ async def handle(
     services: BrokerServices, context: RequestContext, request: EndTxnRequest
 ) -> EndTxnResponse:
     bumps = context.api_version >= 5
+    identity = ProducerIdentity(request.producer_id, request.producer_epoch)
+    check_not_late(services.transactions.connections, context, request.transactional_id, identity)
     try:
         identity = await services.transactions.end(
             request.transactional_id,
-            ProducerIdentity(request.producer_id, request.producer_epoch),
+            identity,
             is_commit=request.committed,
             client_version=VERSION_BUMPING if bumps else VERSION_CLASSIC,
         )

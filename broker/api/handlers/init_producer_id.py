@@ -12,6 +12,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Final
 
+from broker.api.handlers.late_requests import check_not_late
 from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
 from broker.api.security.access import CLUSTER_NAME, Access, Operation, ResourceType
 from broker.api.security.permissions import Permission
@@ -52,12 +53,13 @@ def handle(
 async def _transactional(
     services: BrokerServices, context: RequestContext, request: InitProducerIdRequest
 ) -> InitProducerIdResponse:
-    expected = None
+    transactional_id, expected = request.transactional_id or "", None
     if request.producer_id != NO_PRODUCER_ID:
         expected = ProducerIdentity(request.producer_id, request.producer_epoch)
+        check_not_late(services.transactions.connections, context, transactional_id, expected)
     try:
         identity = await services.transactions.init_producer_id(
-            request.transactional_id or "", request.transaction_timeout_ms, expected
+            transactional_id, request.transaction_timeout_ms, expected
         )
     except ProtocolError as error:
         return _error(fenced_code(error.code, is_new=context.api_version >= 4))

@@ -15,6 +15,7 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING
 
+from broker.api.handlers.late_requests import check_not_late
 from broker.api.handlers.librdkafka import is_librdkafka
 from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
 from broker.api.security.access import Access, Operation, ResourceType
@@ -23,6 +24,7 @@ from broker.coordinators.runtime.internal_topic import TOPIC
 from broker.coordinators.runtime.replicated_partition import translate
 from broker.coordinators.transactions.admission import ATTEMPTS_MAX, client_code
 from broker.coordinators.transactions.interfaces import TopicPartition
+from broker.coordinators.transactions.requests import ProducerIdentity
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.slicing import paced
 from ottla.protocol.api import ApiKey
@@ -106,7 +108,12 @@ async def _commit(
 ) -> list[ErrorCode]:
     groups = services.groups
     where = await groups.wait_partition(request.group_id)
+    connections = services.transactions.offset_connections
+    identity = ProducerIdentity(request.producer_id, request.producer_epoch)
+    check_not_late(connections, context, request.transactional_id, identity)
     await _wait_admitted(services, context, request, (TOPIC, where.index))
+    # The producer may have repeated the request meanwhile, and begun its next transaction.
+    check_not_late(connections, context, request.transactional_id, identity)
     return await groups.commit_in_transaction(
         committing, request.producer_id, request.producer_epoch
     )

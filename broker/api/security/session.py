@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 from collections import defaultdict
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
@@ -21,6 +22,7 @@ ANONYMOUS: Final = "User:ANONYMOUS"
 """The principal of a client that did not authenticate."""
 Kind: TypeAlias = tuple[Operation, ResourceType]
 """What a right is about, without the name of the resource."""
+_numbers: Final = itertools.count()
 
 
 def client_text(client_id: str | None, host: str, port: int) -> str:
@@ -91,6 +93,7 @@ class Session:
         "host",
         "listener_name",
         "mechanism",
+        "number",
         "on_close",
         "port",
         "principal",
@@ -104,6 +107,8 @@ class Session:
 
     def __init__(self, connection_id: str, listener_name: str, host: str = "") -> None:
         self.connection_id = connection_id
+        self.number = next(_numbers)
+        """A later connection has a higher number, on whichever listener."""
         self.listener_name = listener_name
         self.host = host
         self.port = 0

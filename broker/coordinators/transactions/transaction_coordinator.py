@@ -19,6 +19,7 @@ from broker.coordinators.runtime.shard import ShardLimits
 from broker.coordinators.runtime.topic_settings import TRANSACTIONS, MetadataSource
 from broker.coordinators.transactions.backlog import Backlog
 from broker.coordinators.transactions.commit_hold import CommitHold
+from broker.coordinators.transactions.connections import ProducerConnections
 from broker.coordinators.transactions.interfaces import MarkerChannel, TopicPartition
 from broker.coordinators.transactions.machine import TransactionMachine
 from broker.coordinators.transactions.marker_sender import MarkerSender, NoteMissed
@@ -113,6 +114,10 @@ class TransactionCoordinator:
         self._sender = MarkerSender(channel, metadata, note_missed)
         self.on_offsets_sent: Callable[[str], None] = lambda transactional_id: None
         """Called when a group's coordinator asks about the offsets of a transaction."""
+        self.connections = ProducerConnections()
+        self.offset_connections = ProducerConnections()
+        """Those of TxnOffsetCommit. A producer may have another connection to the group's
+        coordinator, also if that is the same broker."""
         self._decided = asyncio.Event()
         self._to_read: set[int] = set()
         """Partitions with unclaimed transactions. `_decided` is set while there are any."""

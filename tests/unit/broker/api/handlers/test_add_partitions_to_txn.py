@@ -12,6 +12,7 @@ from broker.api.handlers import add_offsets_to_txn, add_partitions_to_txn, end_t
 from broker.api.handlers.spec import RequestContext
 from broker.api.security.authorizer import AllowAll
 from broker.api.security.session import Session
+from broker.coordinators.transactions.connections import ProducerConnections
 from broker.coordinators.transactions.requests import ProducerIdentity
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey
@@ -36,6 +37,7 @@ class Broker:
         topic = SimpleNamespace(partitions=(object(),))
         self.metadata = SimpleNamespace(state=SimpleNamespace(topic_named=lambda name: topic))
         self.transactions = self
+        self.connections = ProducerConnections()
         self.authorizer = AllowAll()
         self.groups = SimpleNamespace(
             topic=SimpleNamespace(ensure=self.committed_at_once),
