@@ -2,7 +2,8 @@
 
 h2 handles what is rare: settings, headers, pings and the states of streams. This module handles the
 frames that every message needs, DATA and WINDOW_UPDATE, because they are the cost of replication.
-h2 never sees them.
+h2 never sees them. It also sees no frames of unknown types, and no GOAWAY without an error, after
+which it would refuse the frames of the calls that continue.
 
     a frame (RFC 9113, section 4.1)
      0              3        4        5                    9
@@ -16,7 +17,8 @@ buffer is read directly into a buffer of its own.
 
 On a slow line, a message can be in transit for longer than any time-out. The connection reports its
 progress to the streams (`Http2Stream.on_transit`). The listening end also reports it to the caller,
-with a *receipt*: a ping that has the payload `_RECEIPT`.
+with a *receipt*: a ping that has the payload `_RECEIPT`. Other frames are no progress, because a
+proxy sends them also for a node that is dead.
 """
 
 from __future__ import annotations
@@ -52,10 +54,14 @@ _PART_BYTES_MIN: Final = 4 * 1024
 _MESSAGE_FRAME: Final = Struct(">IBIBI")
 """The length with the type in its last byte, the flags, the stream, and a message's prefix."""
 _WINDOW_UPDATE_FRAME: Final = Struct(">HBBBII")
-_DATA, _WINDOW_UPDATE = 0x0, 0x8
+_GOAWAY_FIELDS: Final = Struct(">II")
+"""The last stream that the peer processes, and an error code. Text for debugging may follow."""
+_DATA, _GOAWAY, _WINDOW_UPDATE, _LAST_KNOWN_TYPE = 0x0, 0x7, 0x8, 0x9
+_STREAM_ID_MASK: Final = 0x7FFFFFFF  # the first bit is reserved, and is ignored
 _END_STREAM, _PADDED = 0x1, 0x8
 _PREFACE_BYTES: Final = 24
 _RECEIPT: Final = b"arriving"
+_NO_MORE_CALLS: Final = "the peer accepts no more calls on this connection"
 
 _BUFFER_BYTES: Final = 64 * 1024
 _CONTROL_FRAME_BYTES_MAX: Final = 32 * 1024
@@ -77,6 +83,14 @@ class _H2Connection(h2.connection.H2Connection):
     MAX_CLOSED_STREAMS = 10 * STREAMS_MAX
     """h2 remembers these, to tolerate frames that were in transit at a reset. Its default of 65,536
     lets each connection grow by 10 MiB."""
+
+    def receive_data(self, data: Buffer) -> list[h2.events.Event]:
+        """Ignore content-length, which a proxy may add. h2 sees no DATA to compare it with."""
+        events = super().receive_data(data)
+        for event in events:
+            if isinstance(event, h2.events.RequestReceived | h2.events.ResponseReceived):
+                self.streams[event.stream_id]._expected_content_length = None
+        return events
 
 
 class Http2Connection(asyncio.BufferedProtocol):
@@ -103,7 +117,7 @@ class Http2Connection(asyncio.BufferedProtocol):
         self._on_lost = on_lost
         self._is_client = on_call is None
         self._h2 = _H2Connection(
-            h2.config.H2Configuration(client_side=self._is_client, header_encoding="utf-8")
+            h2.config.H2Configuration(client_side=self._is_client, header_encoding="latin-1")
         )
         self._streams: dict[int, Http2Stream] = {}
         self._peer_window = _INITIAL_WINDOW_BYTES
@@ -116,7 +130,8 @@ class Http2Connection(asyncio.BufferedProtocol):
         self._distance = DistanceWatch()
         self._arrivals = 0
         self._next_transit_at = 0.0
-        self._on_pong: Callable[[], None] | None = None
+        self._is_draining = False
+        """The peer has sent GOAWAY. The connection closes after its last call."""
         self._buffer = bytearray(_BUFFER_BYTES)
         self._view = memoryview(self._buffer)
         self._filled = 0
@@ -126,6 +141,10 @@ class Http2Connection(asyncio.BufferedProtocol):
         self._data_stream: Http2Stream | None = None
         self._data_left = 0
         self._data_ends: int | None = None
+        self._skip_left = 0
+        """Bytes to discard after `_data_left`: padding, or the payload of an unknown frame."""
+        self._has_advanced = False
+        """Whether the current read contains bytes of a message."""
         self._reads_into_body = False
         self._is_between_frames = self._is_client
 
@@ -148,6 +167,8 @@ class Http2Connection(asyncio.BufferedProtocol):
         """Begin a call. StreamClosed if the connection cannot start one."""
         if self._transport is None or self._transport.is_closing():
             raise StreamClosed("the connection was closed")
+        if self._is_draining:
+            raise StreamClosed(_NO_MORE_CALLS)
         try:
             stream_id = self._h2.get_next_available_stream_id()
             self._h2.send_headers(stream_id, headers)
@@ -169,9 +190,12 @@ class Http2Connection(asyncio.BufferedProtocol):
         if end:
             self._end(stream, "the response was sent")
 
-    def ping(self, on_pong: Callable[[], None]) -> None:
-        """Send a ping, and call `on_pong` when the next response to a ping arrives."""
-        self._on_pong = on_pong
+    def ping(self, stream: Http2Stream, on_pong: Callable[[], None]) -> None:
+        """Send a ping, and call `on_pong` when the next response to a ping arrives.
+
+        Each call has its own `on_pong`, because a proxy joins the calls of several nodes.
+        """
+        stream.on_pong = on_pong
         self._ping()
 
     def close(self) -> None:
@@ -323,6 +347,7 @@ class Http2Connection(asyncio.BufferedProtocol):
 
     def _receive_rest(self, position: int, count: int) -> None:
         """Process a read of `count` bytes, except for the first `position` bytes of the buffer."""
+        self._has_advanced = self._reads_into_body
         try:
             if self._reads_into_body:
                 self._reads_into_body = False
@@ -337,8 +362,12 @@ class Http2Connection(asyncio.BufferedProtocol):
             self._fail(f"the peer does not speak HTTP/2: {error}")
         except _Broken as error:
             self._fail(str(error))
-        self._is_between_frames = not (self._filled or self._data_left or self._preface_left)
-        if self._data_left or not all(one.is_between_messages for one in self._streams.values()):
+        self._is_between_frames = not (
+            self._filled or self._data_left or self._skip_left or self._preface_left
+        )
+        if self._has_advanced and (
+            self._data_left or not all(one.is_between_messages for one in self._streams.values())
+        ):
             self._report_transit()
 
     def _is_arriving(self) -> bool:
@@ -379,42 +408,68 @@ class Http2Connection(asyncio.BufferedProtocol):
                 self._received_data(view[position : position + taken])
                 position += taken
                 continue
-            if end - position < _FRAME.size:
+            if self._skip_left:
+                taken = min(self._skip_left, end - position)
+                self._skip_left -= taken
+            elif not (taken := self._begin_frame(view[position:])):
                 break
-            high, low, kind, flags, stream_id = _FRAME.unpack_from(view, position)
-            length = high << 8 | low
-            if kind == _DATA:
-                position += _FRAME.size
-                self._not_granted += length
-                self._begin_data(stream_id, length, flags)
-                continue
-            if length > _CONTROL_FRAME_BYTES_MAX:
-                raise _Broken(
-                    f"a frame of type {kind} has {length} bytes; the limit is "
-                    f"{_CONTROL_FRAME_BYTES_MAX}"
-                )
-            past = position + _FRAME.size + length
-            if past > end:
-                break
-            if kind == _WINDOW_UPDATE:
-                self._window_update(stream_id, view[position + _FRAME.size : past])
-            else:
-                self._handle(self._h2.receive_data(bytes(view[position:past])))
-            position = past
+            position += taken
         self._maybe_grant()
         return position
 
-    def _begin_data(self, stream_id: int, length: int, flags: int) -> None:
-        if flags & _PADDED:
-            raise _Broken("padded data is not supported")  # no gRPC library sends it
-        self._data_stream = self._streams.get(stream_id)
-        self._data_left = length
+    def _begin_frame(self, view: memoryview) -> int:
+        """Process the frame at the start of `view`, or only its header if the payload needs no
+        buffer. Return how many bytes that took; 0 if more must arrive first."""
+        if len(view) < _FRAME.size:
+            return 0
+        high, low, kind, flags, stream_id = _FRAME.unpack_from(view)
+        length, stream_id = high << 8 | low, stream_id & _STREAM_ID_MASK
+        if kind == _DATA and not flags & _PADDED:
+            self._begin_data(stream_id, length, flags)
+            return _FRAME.size
+        payload = view[_FRAME.size : _FRAME.size + length]
+        if kind == _DATA:  # its first byte is the length of the padding at its end
+            if length and not payload:
+                return 0
+            if not length or payload[0] >= length:
+                raise _Broken("a DATA frame is shorter than its padding")
+            self._skip_left = payload[0]
+            self._begin_data(stream_id, length, flags, padding_bytes=1 + payload[0])
+            return _FRAME.size + 1
+        if kind > _LAST_KNOWN_TYPE:
+            self._skip_left = length
+            return _FRAME.size
+        if length > _CONTROL_FRAME_BYTES_MAX:
+            raise _Broken(
+                f"a frame of type {kind} has {length} bytes; the limit is "
+                f"{_CONTROL_FRAME_BYTES_MAX}"
+            )
+        if len(payload) < length:
+            return 0
+        if kind == _WINDOW_UPDATE:
+            self._window_update(stream_id, payload)
+        elif kind == _GOAWAY:
+            self._go_away(stream_id, payload)
+        else:
+            self._handle(self._h2.receive_data(bytes(view[: _FRAME.size + length])))
+        return _FRAME.size + length
+
+    def _begin_data(self, stream_id: int, length: int, flags: int, padding_bytes: int = 0) -> None:
+        self._not_granted += length
+        stream = self._data_stream = self._streams.get(stream_id)
+        self._data_left = length - padding_bytes
         self._data_ends = stream_id if flags & _END_STREAM else None
-        if not length:
+        if stream is not None and padding_bytes:
+            try:
+                stream.received_padding(padding_bytes)
+            except MessageError as error:
+                self._refuse_stream(stream, error)
+        if not self._data_left:
             self._end_data()
 
     def _received_data(self, data: memoryview) -> None:
         stream = self._data_stream
+        self._has_advanced = True
         self._data_left -= len(data)
         if stream is not None:
             try:
@@ -470,6 +525,21 @@ class Http2Connection(asyncio.BufferedProtocol):
         else:
             found.window_opened()
 
+    def _go_away(self, stream_id: int, payload: memoryview) -> None:
+        """Without an error, the calls that the peer has accepted continue (RFC 9113, 6.8)."""
+        if stream_id or len(payload) < _GOAWAY_FIELDS.size:
+            raise _Broken("a GOAWAY frame is too short, or names a stream")
+        last_stream_id, code = _GOAWAY_FIELDS.unpack_from(payload)
+        if code:
+            raise _Broken(f"the peer closed the connection ({_name_of(code)})")
+        self._is_draining = True
+        if not self._streams:
+            self.close()
+        elif self._is_client:
+            for stream in [*self._streams.values()]:
+                if stream.stream_id > last_stream_id & _STREAM_ID_MASK:
+                    self._end(stream, _NO_MORE_CALLS)
+
     def _handle(self, events: list[h2.events.Event]) -> None:
         for event in events:
             match event:
@@ -483,16 +553,13 @@ class Http2Connection(asyncio.BufferedProtocol):
                     self._peer_is_done(stream_id)
                 case h2.events.StreamReset(stream_id=int(stream_id), error_code=code):
                     self._end_by_id(stream_id, f"the peer reset the call ({_name_of(code)})")
-                case h2.events.ConnectionTerminated(error_code=code):
-                    level = logging.INFO if code else logging.DEBUG  # 0: a normal end
-                    self._fail(f"the peer closed the connection ({_name_of(code)})", level)
                 case h2.events.RemoteSettingsChanged():
                     self._settings_changed()
                 case h2.events.PingReceived(ping_data=payload) if payload == _RECEIPT:
                     self._report_transit()
-                case h2.events.PingAckReceived() if self._on_pong is not None:
-                    on_pong, self._on_pong = self._on_pong, None
-                    on_pong()
+                case h2.events.PingAckReceived():
+                    for stream in [*self._streams.values()]:
+                        stream.received_pong()
         self._flush()
 
     def _on_response(self, event: h2.events.ResponseReceived | h2.events.TrailersReceived) -> None:
@@ -575,15 +642,17 @@ class Http2Connection(asyncio.BufferedProtocol):
         if not self._streams and self._transport is not None:
             self._watch_idleness()
             self._distance.stop()
+            if self._is_draining:
+                self.close()
 
-    def _fail(self, reason: str, level: int = logging.INFO) -> None:
+    def _fail(self, reason: str) -> None:
         """Close the connection and end its calls with `reason`."""
         streams, self._streams = self._streams, {}
         self._data_stream = None
         for stream in streams.values():
             stream.end(reason)
         if not self._is_client:
-            logger.log(level, "closing the connection of %s: %s", self.peer, reason)
+            logger.info("closing the connection of %s: %s", self.peer, reason)
         self.close()
 
     def _ping(self, payload: bytes = bytes(8)) -> None:
@@ -624,4 +693,4 @@ class _Broken(Exception):
 
 
 def _name_of(code: object) -> str:
-    return code.name if isinstance(code, h2.errors.ErrorCodes) else f"error {code}"
+    return next((one.name for one in h2.errors.ErrorCodes if one == code), f"error {code}")

@@ -205,8 +205,11 @@ class CallContext:
         return self._connection.peer
 
     def ping(self, on_pong: Callable[[], None]) -> None:
-        """Ping the caller's connection. gRPC's threads respond, even if its event loop is busy."""
-        self._connection.ping(on_pong)
+        """Ping the caller's connection. gRPC's threads respond, even if its event loop is busy.
+
+        A proxy responds too. A missing response shows a failure, but a response proves no life.
+        """
+        self._connection.ping(self._stream, on_pong)
 
     def fault_as(self, node_id: int) -> str | None:
         """Return why the caller may not act as this node; None if it may."""

@@ -60,6 +60,7 @@ class Http2Stream:
         "_window_bytes",
         "is_between_messages",
         "on_end",
+        "on_pong",
         "on_transit",
         "send_window",
         "stream_id",
@@ -79,6 +80,8 @@ class Http2Stream:
         """Bytes that this stream may send. Below zero if the peer has reduced its window."""
         self.on_end: Callable[[], object] | None = None
         """Called once when the call is over, but not when only the peer stops sending."""
+        self.on_pong: Callable[[], object] | None = None
+        """Called once, at the next response to a ping on the connection."""
         self.on_transit: Callable[[], object] | None = None
         """Called a few times a second while an incomplete message advances on the connection. A
         user that limits its wait for messages must count this as a sign of life."""
@@ -207,6 +210,16 @@ class Http2Stream:
             self._check_window()
             self._deliver(message)
             self._maybe_grant()
+
+    def received_padding(self, count: int) -> None:
+        """Padding uses the window too. FlowControlError if the peer exceeds it."""
+        self._count(count)
+        self._maybe_grant()
+
+    def received_pong(self) -> None:
+        on_pong, self.on_pong = self.on_pong, None
+        if on_pong is not None:
+            on_pong()
 
     def window_opened(self) -> None:
         """Resume writing, because the peer accepts more on this stream or on the connection."""

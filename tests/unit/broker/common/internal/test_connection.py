@@ -331,7 +331,10 @@ GREETING = PREFACE + frame(SETTINGS, 0, 0)
     [
         (b"GET / HTTP/1.1\r\nHost: x\r\n\r\n" + bytes(100), "HTTP/2"),
         (b"\x16\x03\x01" + bytes(200), "HTTP/2"),
-        (GREETING + frame(DATA, 8, 1, b"\x01x"), "padded"),
+        (GREETING + frame(DATA, 8, 1, b"\x02x"), "shorter than its padding"),
+        (GREETING + frame(DATA, 8, 1), "shorter than its padding"),
+        (GREETING + frame(7, 0, 0, bytes(7)), "GOAWAY frame is too short"),
+        (GREETING + frame(7, 0, 0, bytes(7) + b"\x02"), "closed the connection (INTERNAL_ERROR)"),
         (GREETING + FRAME.pack(1 << 15, 0, SETTINGS, 0, 0), "frame of type 4 has 8388608 bytes"),
         (GREETING + frame(SETTINGS, 0, 0, b"abc"), "HTTP/2"),
         (GREETING + frame(WINDOW_UPDATE, 0, 0, b"abc"), "has 3 bytes instead of 4"),
