@@ -8,7 +8,7 @@ import socket
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
-from queue import SimpleQueue
+from queue import Empty, SimpleQueue
 from typing import Any
 
 import grpc
@@ -17,6 +17,7 @@ from controller import distance
 from controller.channels import channel_options
 from controller.generated import raft_pb2, raft_pb2_grpc
 from controller.quorum.fragments import FRAGMENT_BYTES, FragmentSender, Receipts
+from controller.quorum.keepalives import KEEPALIVE_SECONDS, KEEPALIVES_SINCE
 from controller.quorum.messages import (
     HELLO,
     OTHER_CLUSTER,
@@ -57,7 +58,8 @@ def open_channel(where: Address, peer_id: int, tls: QuorumTls | None) -> grpc.Ch
 class Outgoing:
     """The messages of one call. The quorum's thread adds them, and a thread of gRPC sends them."""
 
-    def __init__(self) -> None:
+    def __init__(self, sends_keepalives: Callable[[], bool] = lambda: False) -> None:
+        self._sends_keepalives = sends_keepalives
         self._queue: SimpleQueue[raft_pb2.Message | None] = SimpleQueue()
         self._closed = False
         self._put_bytes = self._taken_bytes = 0  # each has one writer, so they need no lock
@@ -83,7 +85,15 @@ class Outgoing:
 
     def __iter__(self) -> Iterator[raft_pb2.Batch]:
         messages, size = [], 0
-        while (message := self._queue.get()) is not None and not self._closed:
+        while True:
+            try:
+                message = self._queue.get(timeout=KEEPALIVE_SECONDS)
+            except Empty:
+                if self._sends_keepalives():
+                    yield raft_pb2.Batch()
+                continue
+            if message is None or self._closed:
+                return
             messages.append(message)
             size += message.ByteSize()
             if size >= BATCH_BYTES_MAX or self._queue.empty():
@@ -101,9 +111,9 @@ class _Attempt:
 
     __slots__ = ("connected", "ended", "is_over", "outgoing", "receipts", "where")
 
-    def __init__(self, where: Address) -> None:
+    def __init__(self, where: Address, outgoing: Outgoing) -> None:
         self.where = where
-        self.outgoing = Outgoing()
+        self.outgoing = outgoing
         self.receipts = Receipts()
         self.ended = threading.Event()  # by either side, and the reason is reported
         self.connected = False
@@ -182,6 +192,11 @@ class Peer:
         """Dial without waiting for the next attempt: that voter has just called us, so it is up."""
         self._dial.set()
 
+    def dial_again(self) -> None:
+        """Replace the call, which a proxy may have kept open for a process that has ended."""
+        self._hang_up()
+        self._dial.set()
+
     def close(self) -> None:
         with self._event_lock:
             self._closing.set()
@@ -227,7 +242,7 @@ class Peer:
         """Open one call and return when it has ended."""
         self._refused = False
         hello = self._identity.hello(self._peer_id, self._call_number)
-        attempt = _Attempt(where)
+        attempt = _Attempt(where, Outgoing(lambda: self._events.level >= KEEPALIVES_SINCE))
         call: Any = stub.Exchange(
             iter(attempt.outgoing), metadata=((HELLO, hello.SerializeToString()),)
         )

@@ -7,7 +7,7 @@ import threading
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 import grpc
@@ -19,6 +19,7 @@ from controller.generated import raft_pb2, raft_pb2_grpc
 from controller.metadata.rules import RULES_FEATURE
 from controller.quorum.fragments import FragmentReceiver
 from controller.quorum.journal import AGAIN
+from controller.quorum.keepalives import KEEPALIVES_SINCE, Doubt
 from controller.quorum.messages import (
     HELLO,
     OTHER_CLUSTER,
@@ -33,7 +34,7 @@ from controller.quorum.mixed_port import MixedPort
 from controller.quorum.tls import QuorumTls, certificate_names, shown_chain
 from controller.quorum.voter_set import VOTERS_MAX
 from ottla.core.addresses import Address
-from ottla.core.clock import SystemClock
+from ottla.core.clock import Clock, SystemClock
 from ottla.core.errors import ConfigError, DecodeError
 from ottla.core.identifiers import Uuid
 
@@ -54,6 +55,7 @@ class _Link:
     number: tuple[int, int]
     process: int
     context: grpc.ServicerContext
+    doubt: Doubt = field(default_factory=Doubt)
 
     @property
     def sender(self) -> tuple[Uuid, int, int]:
@@ -63,7 +65,7 @@ class _Link:
 
 class RaftListener(raft_pb2_grpc.RaftServicer):
     """One server; see the module. It calls `called`, from any thread, with each voter that it
-    accepts."""
+    accepts. It calls `outlived` instead if the call of that voter's dead process was still open."""
 
     def __init__(
         self,
@@ -71,11 +73,15 @@ class RaftListener(raft_pb2_grpc.RaftServicer):
         events: Events,
         tls: QuorumTls | None,
         called: Callable[[int], None] = lambda peer_id: None,
+        outlived: Callable[[int], None] = lambda peer_id: None,
+        clock: Clock | None = None,
     ) -> None:
         self._identity = identity
         self._events = events
         self._tls = tls
         self._called = called
+        self._outlived = outlived
+        self._clock = clock or SystemClock()
         self._lock = threading.Lock()
         self._links: dict[int, _Link] = {}
         self.software: dict[int, Software] = {}
@@ -139,7 +145,7 @@ class RaftListener(raft_pb2_grpc.RaftServicer):
         if peer_id not in self._clocks:
             return None
         timestamp_ms, heard_ms = self._clocks[peer_id]
-        age_ms = SystemClock().now_ms() - heard_ms
+        age_ms = self._clock.now_ms() - heard_ms
         return timestamp_ms + age_ms if age_ms <= CLOCK_AGE_MS_MAX else None
 
     def Exchange(  # noqa: N802 - the name in the proto
@@ -154,24 +160,26 @@ class RaftListener(raft_pb2_grpc.RaftServicer):
         context.send_initial_metadata(((WELCOME, welcome.SerializeToString()),))
         shown = b"" if self._tls is None else shown_chain(context)
         encoded = None
-        fragments = FragmentReceiver(SystemClock())
+        fragments = FragmentReceiver(self._clock)
         try:
             for batch in request_iterator:
                 if self._tls is not None and (fault := self._tls.revocation_of(shown)):
                     self._refusals.warn(context.peer(), fault)
                     break
+                link.doubt.on_batch()
                 arrived: Sequence[raft_pb2.Message] = batch.messages
                 if batch.fragment:
                     yield raft_pb2.Nothing()
-                    if not (arrived := fragments.receive(batch)):
-                        continue
+                    arrived = fragments.receive(batch)
+                if not arrived:  # a keepalive, or more fragments follow
+                    continue
                 if encoded is None or arrived != encoded:  # an idle voter repeats itself
                     encoded = arrived
                     messages = [decode_message(message) for message in encoded]
                 if not self._is_current(link):
                     break
                 if batch.HasField("timestamp_ms"):
-                    self._clocks[link.peer_id] = batch.timestamp_ms, SystemClock().now_ms()
+                    self._clocks[link.peer_id] = batch.timestamp_ms, self._clock.now_ms()
                 self._events.received(link.peer_id, link.directory_id, messages)
         except DecodeError as error:
             _log.warning("voter %d is disconnected: %s", link.peer_id, error)
@@ -215,9 +223,12 @@ class RaftListener(raft_pb2_grpc.RaftServicer):
             if code != grpc.StatusCode.ABORTED:
                 self._refusals.warn(context.peer(), fault)
             context.abort(code, fault)
+        notify = self._called
         if current is not None:
+            if current.sender != link.sender and current.context.is_active():
+                notify = self._outlived
             current.context.cancel()
-        self._called(link.peer_id)
+        notify(link.peer_id)
         return link
 
     def _conflict(self, current: _Link, link: _Link) -> tuple[grpc.StatusCode, str] | None:
@@ -228,9 +239,9 @@ class RaftListener(raft_pb2_grpc.RaftServicer):
             if link.number > current.number:
                 return None
             return grpc.StatusCode.ABORTED, "a newer call of this voter is in use"
-        # The call of a process that has ended closes within 9.5 s (channels.py). A process with a
-        # copy of the folder must not silence the voter that runs (SAFETY.md, rule 23).
-        if current.context.is_active():
+        # A process with a copy of the folder must not silence the voter that runs (SAFETY.md,
+        # rule 23).
+        if self._may_be_alive(current):
             return (
                 grpc.StatusCode.ALREADY_EXISTS,
                 f"another process with the same metadata folder is connected as voter "
@@ -243,6 +254,13 @@ class RaftListener(raft_pb2_grpc.RaftServicer):
                 f"its current folder, or {AGAIN}",
             )
         return None
+
+    def _may_be_alive(self, claimed: _Link) -> bool:
+        """Without a proxy, the call of a dead process closes within 9.5 s (channels.py)."""
+        if not claimed.context.is_active():
+            return False
+        has_keepalives = self._events.level >= KEEPALIVES_SINCE
+        return not (has_keepalives and claimed.doubt.on_claim(self._clock.now_ms()))
 
     def _note(self, link: _Link, hello: raft_pb2.Hello) -> None:
         self._links[link.peer_id] = link

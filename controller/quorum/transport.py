@@ -11,7 +11,8 @@ The receiver accepts or refuses a call before it reads the first message (proto/
 accepts the call only if cluster id, both node ids, the voter's directory and, with TLS, the name in
 the certificate are right. A newer call of the same process ends the older one, and an older one is
 stale. The sender therefore never reuses a call number while its process lives, even if voters are
-removed. Another process of the same voter is accepted only after the open call has ended.
+removed. Another process of the same voter is accepted only after the open call has ended, or has
+stayed silent (keepalives.py).
 """
 
 from __future__ import annotations
@@ -58,7 +59,7 @@ class Transport:
         self._peers: dict[int, Peer] = {}
         self._dropped: list[Peer] = []
         self._call_numbers = itertools.count(1)
-        self._listener = RaftListener(identity, events, tls, self._dial_now)
+        self._listener = RaftListener(identity, events, tls, self._dial_now, self._dial_again)
         self.port = 0
         """The port of the listener; 0 until it is open."""
 
@@ -146,3 +147,8 @@ class Transport:
         peer = self._peers.get(peer_id)
         if peer is not None:
             peer.dial_now()
+
+    def _dial_again(self, peer_id: int) -> None:
+        peer = self._peers.get(peer_id)
+        if peer is not None:
+            peer.dial_again()
