@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import functools
 
 import hpack
 import pytest
@@ -19,6 +20,18 @@ STREAM_ID_MAX = 2**31 - 1
 in_any_pieces = pytest.mark.parametrize("piece_max", [1, 7, 1 << 20])
 
 
+def in_limited_time(test):
+    """A message that never arrives fails the test at once."""
+
+    @on_virtual_time
+    @functools.wraps(test)
+    async def run(**arguments) -> None:
+        async with asyncio.timeout(60):
+            await test(**arguments)
+
+    return run
+
+
 def message(body: bytes) -> bytes:
     return PREFIX.pack(0, len(body)) + body
 
@@ -32,7 +45,7 @@ def go_away(last_stream_id: int) -> bytes:
 
 
 @in_any_pieces
-@on_virtual_time
+@in_limited_time
 async def test_padding_is_no_part_of_a_message(piece_max: int) -> None:
     ends = Ends(piece_max=piece_max, window_bytes=100_000)
     _, called = await ends.call()
@@ -45,7 +58,7 @@ async def test_padding_is_no_part_of_a_message(piece_max: int) -> None:
         await called.read()
 
 
-@on_virtual_time
+@in_limited_time
 async def test_the_window_that_padding_has_used_is_granted_again() -> None:
     ends = Ends(window_bytes=1_000)
     caller, called = await ends.call()
@@ -58,7 +71,7 @@ async def test_the_window_that_padding_has_used_is_granted_again() -> None:
 
 
 @in_any_pieces
-@on_virtual_time
+@in_limited_time
 async def test_headers_may_be_padded_continued_and_extended(piece_max: int) -> None:
     ends = Ends(piece_max=piece_max)
     await turns()
@@ -83,7 +96,7 @@ async def test_headers_may_be_padded_continued_and_extended(piece_max: int) -> N
         pytest.param(frame(DATA, 0x40, 1), id="unknown flag"),
     ],
 )
-@on_virtual_time
+@in_limited_time
 async def test_extensions_are_ignored(ignored: bytes) -> None:
     ends = Ends(piece_max=1_000)
     caller, called = await ends.call()
@@ -92,7 +105,7 @@ async def test_extensions_are_ignored(ignored: bytes) -> None:
     assert await called.read() == b"abc"
 
 
-@on_virtual_time
+@in_limited_time
 async def test_the_reserved_bit_of_a_stream_id_is_ignored() -> None:
     ends = Ends()
     caller, called = await ends.call()
@@ -101,7 +114,7 @@ async def test_the_reserved_bit_of_a_stream_id_is_ignored() -> None:
     assert await called.read() == b"first"
 
 
-@on_virtual_time
+@in_limited_time
 async def test_accepted_calls_continue_after_a_graceful_goaway() -> None:
     """undici issue 5089. A proxy that drains sends two: for no call, then for the later calls."""
     ends = Ends()
@@ -122,7 +135,7 @@ async def test_accepted_calls_continue_after_a_graceful_goaway() -> None:
     assert ends.near.is_closing()
 
 
-@on_virtual_time
+@in_limited_time
 async def test_a_caller_that_has_sent_goaway_receives_its_response() -> None:
     """Kestrel issue 2703."""
     ends = Ends()
@@ -137,7 +150,7 @@ async def test_a_caller_that_has_sent_goaway_receives_its_response() -> None:
     assert ends.far.is_closing()
 
 
-@on_virtual_time
+@in_limited_time
 async def test_pings_of_a_proxy_are_no_progress_of_an_incomplete_message() -> None:
     """Envoy issue 2086. The node behind the proxy has died in the middle of a message."""
     ends = Ends()
@@ -154,7 +167,7 @@ async def test_pings_of_a_proxy_are_no_progress_of_an_incomplete_message() -> No
     assert len(signs) == 2
 
 
-@on_virtual_time
+@in_limited_time
 async def test_nodes_that_share_the_connection_of_a_proxy_each_get_their_pong() -> None:
     ends = Ends()
     pongs: list[int] = []

@@ -67,6 +67,8 @@ class Wire(asyncio.Transport):
         while self._waiting and not self.held and self.peer is not None:
             body_buffer = cast(memoryview, self.peer.get_buffer(-1))
             size = min(len(body_buffer), len(self._waiting), self._rng.randint(1, self._piece_max))
+            if not size:
+                break  # the peer has closed the connection, and frees its buffer no more
             body_buffer[:size] = self._waiting[:size]
             del self._waiting[:size]
             self.peer.buffer_updated(size)
