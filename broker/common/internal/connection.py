@@ -84,9 +84,9 @@ class _H2Connection(h2.connection.H2Connection):
     """h2 remembers these, to tolerate frames that were in transit at a reset. Its default of 65,536
     lets each connection grow by 10 MiB."""
 
-    def receive_data(self, data: Buffer) -> list[h2.events.Event]:
+    def receive_frame(self, data: bytes) -> list[h2.events.Event]:
         """Ignore content-length, which a proxy may add. h2 sees no DATA to compare it with."""
-        events = super().receive_data(data)
+        events = self.receive_data(data)
         for event in events:
             if isinstance(event, h2.events.RequestReceived | h2.events.ResponseReceived):
                 self.streams[event.stream_id]._expected_content_length = None
@@ -423,7 +423,8 @@ class Http2Connection(asyncio.BufferedProtocol):
         if len(view) < _FRAME.size:
             return 0
         high, low, kind, flags, stream_id = _FRAME.unpack_from(view)
-        length, stream_id = high << 8 | low, stream_id & _STREAM_ID_MASK
+        length: int = high << 8 | low
+        stream_id &= _STREAM_ID_MASK
         if kind == _DATA and not flags & _PADDED:
             self._begin_data(stream_id, length, flags)
             return _FRAME.size
@@ -451,7 +452,7 @@ class Http2Connection(asyncio.BufferedProtocol):
         elif kind == _GOAWAY:
             self._go_away(stream_id, payload)
         else:
-            self._handle(self._h2.receive_data(bytes(view[: _FRAME.size + length])))
+            self._handle(self._h2.receive_frame(bytes(view[: _FRAME.size + length])))
         return _FRAME.size + length
 
     def _begin_data(self, stream_id: int, length: int, flags: int, padding_bytes: int = 0) -> None:
