@@ -33,6 +33,7 @@ from broker.coordinators.groups.streams.requests import (
 )
 from broker.coordinators.groups.streams.topology import ManagedTopic, Subtopology, Topology
 from broker.coordinators.runtime.internal_topic import TOPIC as OFFSETS_TOPIC
+from broker.coordinators.transactions.connections import ProducerConnections
 from broker.coordinators.transactions.records import StoredTransaction
 from broker.coordinators.transactions.requests import ProducerIdentity, TransactionListing
 from broker.coordinators.transactions.states import TransactionState
@@ -268,6 +269,8 @@ def _transactions(changed: list[str]) -> Part:
         },
         partition_of=lambda transactional_id: SimpleNamespace(index=0, leader_id=1),
         topic=Part(changed, changes={"ensure": None}, metadata=None),
+        connections=ProducerConnections(),
+        offset_connections=ProducerConnections(),
     )
 
 

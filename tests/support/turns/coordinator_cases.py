@@ -19,6 +19,7 @@ from broker.coordinators.groups.requests import CommitRequest, OffsetToCommit, S
 from broker.coordinators.groups.settings import GroupSettings
 from broker.coordinators.runtime.internal_topic import TOPIC
 from broker.coordinators.runtime.runtime import CoordinatorRuntime
+from broker.coordinators.transactions.connections import ProducerConnections
 from broker.coordinators.transactions.marker_writer import MarkerWriter
 from broker.coordinators.transactions.records import Record, StoredTransaction
 from broker.coordinators.transactions.settings import TransactionSettings
@@ -182,6 +183,7 @@ async def offsets_that_load_and_end(meter: Meter) -> None:
     async with broker_with(count) as broker:
         services = broker.services
         services.replicas, services.admissions = broker, SimpleNamespace(verifies=False)
+        services.transactions = SimpleNamespace(offset_connections=ProducerConnections())
         logs = SimpleNamespace(partition=lambda *_: MemoryReplica())
         services.markers = MarkerWriter(logs, broker.groups)
         offsets = [in_transaction.TxnOffsetCommitRequestPartition(i, 1) for i in range(TOPIC_SIZE)]
