@@ -6,7 +6,9 @@ import pytest
 
 from broker.replication.interfaces import TransactionMarker
 from broker.replication.replica import UNREAD_APPENDS_MAX
+from broker.replication.state.progress import PartitionView
 from controller.metadata.rules import RULES_FEATURE
+from ottla.core.errors import ProtocolError
 from ottla.record.build import build_batch
 from tests.support.broker.partitions import Woken, fill, read_recent
 from tests.unit.broker.replication.replicating_brokers import Brokers
@@ -66,3 +68,23 @@ def test_a_follower_keeps_no_aborted_batch_in_memory() -> None:
     assert brokers.of[2].last_stable_offset == 2
     assert read_recent(brokers.of[2], 0, committed_only=True, may_follow=True) is None
     assert brokers.of[2].feed.recent.read(0, 1, 999, now_ms=0) is None
+
+
+def test_a_follower_does_not_call_an_offset_beyond_its_end_out_of_range() -> None:
+    brokers, _ = with_reader()
+    write(brokers)
+    brokers.of[2].check_can_serve(1)
+    brokers.leader.check_can_serve(2)
+    with pytest.raises(ProtocolError, match="NOT_LEADER_OR_FOLLOWER"):
+        brokers.of[2].check_can_serve(2)
+
+
+def test_a_follower_that_leaves_the_isr_sends_its_waiting_consumers_to_the_leader() -> None:
+    brokers, reader = with_reader()
+    follower = brokers.of[2]
+    assert read_recent(follower, 0, may_follow=True) is not None
+    follower.apply(PartitionView(1, 0, follower.machine.partition_epoch + 1, (1, 2, 3), (1, 3)))
+    assert reader.count == 1
+    assert read_recent(follower, 0, may_follow=True) is None
+    with pytest.raises(ProtocolError, match="NOT_LEADER_OR_FOLLOWER"):
+        follower.check_can_serve(0)

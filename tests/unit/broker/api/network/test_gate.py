@@ -1,0 +1,153 @@
+"""Each API says which confirmation it needs, and the gate applies that."""
+
+import asyncio
+from types import SimpleNamespace
+
+import pytest
+
+from broker.api.handlers import handlers
+from broker.api.handlers.spec import CloseConnection, RequestContext
+from broker.api.network import gate
+from broker.api.network.needs import NEEDS, Need
+from broker.api.security.forwarded import FORWARDED
+from broker.api.security.session import Session
+from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.slicing import Work
+from ottla.protocol.api import ApiKey, api_spec
+from ottla.protocol.entities import EntityType, paths
+from ottla.protocol.messages.metadata_request import MetadataRequestTopic
+from tests.support.broker.doubting_broker import PATIENCE_SECONDS, doubting_broker
+from tests.support.virtual_time import on_virtual_time
+
+COORDINATED = [
+    key for key, need in NEEDS.items() if need in (Need.COORDINATOR_READ, Need.COORDINATOR_WRITE)
+]
+
+
+def test_every_api_says_which_confirmation_it_needs():
+    assert NEEDS.keys() == {handler.api_key for handler in handlers(telemetry=True)}
+    assert {NEEDS[key] for key in FORWARDED} == {Need.COMMAND}
+
+
+@pytest.mark.parametrize("key", COORDINATED, ids=lambda key: key.name)
+def test_the_gate_finds_the_coordinator_of_every_version_of_a_request(key):
+    api = api_spec(key)
+    for version in range(api.min_version, api.max_version + 1):
+        named = {kind for kind, _ in paths(api.request_type, version)}
+        assert named & {EntityType.GROUP_ID, EntityType.TRANSACTIONAL_ID}
+
+
+class Request:
+    """A group or a transaction has the name of the topic whose partition coordinates it."""
+
+    def __init__(self, broker, key, **fields):
+        coordinator = SimpleNamespace(
+            partition_of=lambda name: broker.state.topic_named(name).partitions[0]
+        )
+        self._services = SimpleNamespace(
+            node_id=1,
+            confirmation=broker.confirmation,
+            metadata=broker.metadata,
+            replicas=SimpleNamespace(partition=lambda topic, index: topic),
+            groups=coordinator,
+            transactions=coordinator,
+        )
+        api = api_spec(key)
+        self.context = RequestContext(key, api.max_version, 0, None, Session("1", "CLIENTS"))
+        self._body = api.request_type(**fields)
+
+    def must_wait(self):
+        return gate.must_wait(self._services, self.context, self._body)
+
+    async def admit(self):
+        return await Work(lambda: gate.admit(self._services, self.context, self._body))
+
+
+async def silence(broker, *peers):
+    broker.peers |= dict.fromkeys(peers, "silent")
+    await asyncio.sleep(PATIENCE_SECONDS + 2)
+
+
+@pytest.mark.parametrize(
+    ("key", "fields", "waits_in_doubt", "waits_if_isolated"),
+    [
+        (ApiKey.API_VERSIONS, {}, False, False),
+        (ApiKey.FETCH, {}, False, True),
+        (ApiKey.PRODUCE, {"acks": -1}, False, True),
+        (ApiKey.PRODUCE, {"acks": 1}, True, True),
+        (ApiKey.PRODUCE, {"acks": 0}, True, True),
+        (ApiKey.METADATA, {"topics": [MetadataRequestTopic(name="t")]}, False, True),
+        (ApiKey.METADATA, {"topics": [MetadataRequestTopic(name="new")]}, True, True),
+        (ApiKey.METADATA, {"topics": None}, True, True),
+        (ApiKey.CREATE_TOPICS, {}, False, True),
+        (ApiKey.LIST_OFFSETS, {}, True, True),
+        (ApiKey.OFFSET_FETCH, {}, True, True),
+        (ApiKey.HEARTBEAT, {}, True, True),
+        (ApiKey.SHARE_FETCH, {}, True, True),
+    ],
+)
+@on_virtual_time
+async def test_only_what_a_successor_could_contradict_waits_in_doubt(
+    key, fields, waits_in_doubt, waits_if_isolated
+):
+    async with doubting_broker() as broker:
+        request = Request(broker, key, **fields)
+        assert request.must_wait() == waits_in_doubt
+        await silence(broker, 2, 3)
+        assert request.must_wait() == waits_if_isolated
+        broker.confirm(broker.confirmation.on_heartbeat())
+        assert not request.must_wait()
+
+
+@on_virtual_time
+async def test_a_handler_finds_only_the_confirmed_partitions():
+    async with doubting_broker() as broker:
+        await silence(broker, 3)
+        replicas = (await Request(broker, ApiKey.PRODUCE, acks=1).admit()).replicas
+        assert replicas.partition("pair", 0) == "pair"
+        with pytest.raises(ProtocolError) as refusal:
+            replicas.partition("t", 0)
+        assert refusal.value.code is ErrorCode.NOT_LEADER_OR_FOLLOWER
+
+
+@pytest.mark.parametrize(
+    ("key", "field", "others"),
+    [
+        (ApiKey.HEARTBEAT, "group_id", {}),
+        (ApiKey.END_TXN, "transactional_id", {}),
+        (ApiKey.ADD_OFFSETS_TO_TXN, "transactional_id", {"group_id": "t"}),
+        (ApiKey.TXN_OFFSET_COMMIT, "group_id", {"transactional_id": "t"}),
+    ],
+)
+@on_virtual_time
+async def test_only_a_confirmed_coordinator_serves(key, field, others):
+    async with doubting_broker() as broker:
+        await silence(broker, 3)
+        await Request(broker, key, **{field: "pair"}, **others).admit()
+        with pytest.raises(ProtocolError) as refusal:
+            await Request(broker, key, **{field: "t"}, **others).admit()
+        assert refusal.value.code is ErrorCode.NOT_COORDINATOR
+
+
+@pytest.mark.parametrize(
+    "key",
+    [ApiKey.FIND_COORDINATOR, ApiKey.DESCRIBE_ACLS, ApiKey.CREATE_TOPICS, ApiKey.LIST_GROUPS],
+)
+@on_virtual_time
+async def test_an_isolated_broker_closes_the_connection_of_any_other_request(key):
+    async with doubting_broker() as broker:
+        await Request(broker, key).admit()
+        await silence(broker, 2, 3)
+        with pytest.raises(CloseConnection):
+            await Request(broker, key).admit()
+
+
+@on_virtual_time
+async def test_a_request_is_dropped_if_its_client_has_left_during_the_doubt_but_no_record():
+    async with doubting_broker() as broker:
+        commit = Request(broker, ApiKey.OFFSET_COMMIT, group_id="t")
+        produce = Request(broker, ApiKey.PRODUCE, acks=0)
+        commit.context.session.has_left = produce.context.session.has_left = lambda: True
+        await produce.admit()
+        with pytest.raises(CloseConnection):
+            await commit.admit()
