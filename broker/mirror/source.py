@@ -10,9 +10,10 @@ import asyncio
 import contextlib
 import ssl
 import tempfile
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Concatenate, Final, ParamSpec, TypeVar, cast
 
@@ -46,6 +47,7 @@ if TYPE_CHECKING:
 
 P = ParamSpec("P")
 T = TypeVar("T")
+Item = TypeVar("Item")
 Response = TypeVar("Response", bound=Message)
 
 RETRIES_MS_MAX: Final = 5_000
@@ -126,6 +128,23 @@ class Source:
 
         return await self.call(send)
 
+    async def confirmed_topics(
+        self, names: Iterable[str] | None = None, *, retries: bool = True
+    ) -> SourceTopics:
+        """Like `topics`, but asks all brokers, and most of them must respond.
+
+        A broker that is cut off reports old ends and offsets without an error. Call this before
+        reading the facts for a switch or a verdict. Later calls use the broker with this view.
+        """
+        wanted = None if names is None else [*names]
+
+        def read(cluster: Cluster) -> SourceTopics:
+            attempt = partial(cluster.confirm_once, wanted)
+            view = cluster.retry("confirming the leaders", attempt) if retries else attempt()
+            return _topics_of(cluster, view, is_complete=wanted is None)
+
+        return await self.call(read)
+
     async def topics(self, names: Iterable[str] | None = None) -> SourceTopics:
         """None means all topics that the link's user may describe."""
         return await self.call(read_topics, None if names is None else [*names])
@@ -184,10 +203,14 @@ class Source:
 
 
 def read_topics(cluster: Cluster, names: Collection[str] | None) -> SourceTopics:
-    """Also updates the leaders that `cluster` knows."""
-    response = cluster.retry("listing the topics", lambda: cluster.metadata(names))
+    """The newest view of a few brokers. Also updates the leaders that `cluster` knows."""
+    response = cluster.retry("listing the topics", lambda: cluster.metadata(names, compare=True))
+    return _topics_of(cluster, response, is_complete=names is None)
+
+
+def _topics_of(cluster: Cluster, response: MetadataResponse, *, is_complete: bool) -> SourceTopics:
     topics = SourceTopics(response.cluster_id or "")
-    if names is None:
+    if is_complete:
         cluster.topics.clear()
     for topic in response.topics:
         name = topic.name or ""
@@ -260,16 +283,20 @@ class _SourceCluster(Cluster):
                 connection.close()
 
     def for_brokers(self, node_ids: Iterable[int], function: Callable[[int], T]) -> list[T]:
-        """Each broker has a thread, so neither round trips nor time-outs add up."""
         node_ids = [*node_ids]
-        if len(node_ids) < 2:
-            return super().for_brokers(node_ids, function)
-        with contextlib.suppress(ClientError):  # `function` reports each unreachable broker
-            self._find_addresses(node_ids)
+        if len(node_ids) > 1:
+            with contextlib.suppress(ClientError):  # `function` reports each unreachable broker
+                self._find_addresses(node_ids)
+        return super().for_brokers(node_ids, function)
+
+    def _each(self, items: Sequence[Item], function: Callable[[Item], T]) -> list[T]:
+        """Each broker has a thread, so neither round trips nor time-outs add up."""
+        if len(items) < 2:
+            return super()._each(items, function)
         self._has_threads = True
         try:
             with ThreadPoolExecutor(_BROKERS_AT_ONCE_MAX, "mirror-source") as threads:
-                futures = [threads.submit(function, node_id) for node_id in node_ids]
+                futures = [threads.submit(function, item) for item in items]
         finally:
             self._has_threads = False
         return [one.result() for one in futures]
@@ -279,15 +306,16 @@ class _SourceCluster(Cluster):
         if any(one is None or one.closed for one in map(self._connections.get, node_ids)):
             self.metadata([])
 
-    def _connect(self, address: Address) -> Connection:
-        connection = super()._connect(address)
+    def _connect(self, address: Address, step_ms: int) -> Connection:
+        connection = super()._connect(address, step_ms)
         try:
             if connection.version_of(ApiKey.FETCH) < _FETCH_VERSION_MIN:
                 raise UnsupportedApiError(f"the broker at {address} is older than Kafka 2.1")
             request = MetadataRequest([], allow_auto_topic_creation=False)
             found = connection.request(ApiKey.METADATA, request, MetadataResponse).cluster_id
             if self._cluster_id and found != self._cluster_id:
-                self.brokers, self._rotation = {}, self._rotation + 1
+                self.brokers = {}
+                self._witnesses.note_failure(address)
                 raise SourceError(
                     ErrorCode.INCONSISTENT_CLUSTER_ID,
                     f"the broker at {address} belongs to cluster {found}, but the link follows "

@@ -17,6 +17,10 @@ class ConnectionLostError(ClientError):
     """A connection failed, was closed, or received no response in time. A retry may help."""
 
 
+class UnconfirmedError(ConnectionLostError):
+    """A broker's metadata may be outdated, and too few other brokers respond to confirm it."""
+
+
 class AuthenticationError(ClientError):
     """The broker refused the client's user, password or token, or it expects one. A retry does not
     help."""

@@ -288,6 +288,7 @@ def consume(
     target = find_target(bootstrap)
     options = common.client_options(security=target.security)
     with until_interrupted() as interrupted, Cluster(target.bootstrap, options) as cluster:
+        cluster.confirm([topic], required=False)  # a replaced leader would report an early end
         decoder = None
         if decode or has_filter:
             decoder = _decoder(cluster, target, topic, schema, registry)

@@ -101,6 +101,7 @@ def reset_offsets(
         raise typer.BadParameter("choose the partitions with --topic or --all-topics")
     moment_ms = None if to_datetime is None else _moment_ms(to_datetime, execute=execute)
     with common.admin(bootstrap) as admin:
+        admin.cluster.confirm(required=execute)
         found = _described(admin, group_id)
         # Before version 4, Kafka describes an unknown group as Dead.
         is_new = found is None or found.state == "Dead"

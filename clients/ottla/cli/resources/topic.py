@@ -89,6 +89,7 @@ def create(
     results: list[dict[str, Any]] = []
     failure: ProtocolError | None = None
     with common.admin(bootstrap) as admin:
+        admin.cluster.confirm([], required=False)  # a cut-off broker would only time out
         for name in names:
             new = NewTopic(name, partitions or -1, replication_factor or -1, configs)
             try:

@@ -90,6 +90,7 @@ def delete(
     with common.admin(bootstrap) as admin:
         if execute and not is_explicit:
             _refuse_internal(bootstrap, names)
+        admin.cluster.confirm([], required=execute and purge)  # a purge chooses by the view
         deleted = _deleted_already(admin, names, topic_id) if purge else {}
         if not execute or must_ask(yes):
             _note_stopped_copies(bootstrap, names)
@@ -234,6 +235,7 @@ def delete_records(
             raise typer.BadParameter(f"'{before}' is in the future; 'end' deletes all records")
     offset = OffsetSpec.LATEST if place.offset is None else place.offset
     with common.admin(bootstrap) as admin:
+        admin.cluster.confirm([name], required=execute)
         indexes = partition or [p.index for p in admin.describe_topic(name).partitions]
         wanted: dict[TopicPartition, int] = {(name, index): offset for index in indexes}
         if place.moment is not None:

@@ -215,6 +215,8 @@ def abort(
 
     execute = is_executed(dry_run, execute, by_default=False)
     with common.admin(bootstrap) as admin:
+        # To a replaced coordinator, a running transaction looks like a hanging one.
+        admin.cluster.confirm(required=execute)
         found = [
             producer
             for producer in _producers(admin, topic, partition)

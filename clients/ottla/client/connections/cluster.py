@@ -2,19 +2,32 @@
 
 Requests that any broker can serve use one *control* connection. Records use separate connections,
 one per broker, so that no request waits behind a long poll.
+
+The control broker may be cut off from its cluster without knowing it. The client compares its view
+with those of other brokers (`witnesses`, `views`), and makes the broker with the newest view its
+control broker. It does so when:
+
+- a leader epoch is lower than one that the client has seen;
+- an operation keeps failing, or the metadata does not explain an error;
+- a decision cannot be undone (`confirm`).
 """
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Callable, Collection, Iterable, Sequence
+from dataclasses import replace
 from types import TracebackType
-from typing import Self, TypeVar
+from typing import Final, Self, TypeVar
 
 from ottla.client.connections.connection import Address, Connection
+from ottla.client.connections.views import LeaderEpochs, brokers_of
+from ottla.client.connections.witnesses import Witnesses
 from ottla.client.errors import (
     ConnectionLostError,
     DeadlineError,
     NoClusterError,
+    UnconfirmedError,
     protocol_error,
     sentence,
 )
@@ -31,11 +44,15 @@ from ottla.protocol.messages.metadata_response import (
     MetadataResponseTopic,
 )
 
+Item = TypeVar("Item")
 Result = TypeVar("Result")
 Response = TypeVar("Response", bound=Message)
 
 DEFAULT_PORT = 9092
 _METADATA_WITH_CURRENT_EPOCHS = 9
+LOYALTY_MS: Final = 2_000
+"""How long an operation fails before the client prefers another control broker. An earlier change
+could lead to a broker that has not applied the client's latest change yet."""
 
 
 class ClientContext:
@@ -106,7 +123,8 @@ class Cluster(ClientContext):
         this."""
         self._control: Connection | None = None
         self._connections: dict[int, Connection] = {}
-        self._rotation = 0
+        self._witnesses = Witnesses(options, self._connect, self._each)
+        self._epochs = LeaderEpochs()
         self._was_connected = False
         self._has_current_epochs = True
 
@@ -120,31 +138,42 @@ class Cluster(ClientContext):
                 connection.close()
         self._control = None
         self._connections.clear()
+        self._witnesses.close()
 
     def now_ms(self) -> int:
         return self.options.clock.now_ms()
 
     def control(self) -> Connection:
         """A connection to any broker. NoClusterError: no broker responds."""
-        if self._control is not None and not self._control.closed:
-            return self._control
-        candidates = list(dict.fromkeys([*self.brokers.values(), *self.bootstrap]))
-        reasons: dict[str, None] = {}
-        for attempt in range(len(candidates)):
-            address = candidates[(self._rotation + attempt) % len(candidates)]
+        if self._control is not None:
+            if not self._control.closed:
+                return self._control
+            self._witnesses.note_failure(self._control.address)
+            self._control = None
+        candidates = self._witnesses.by_promise([*self.brokers.values(), *self.bootstrap])
+        full_ms = self.options.connect_timeout_ms
+        # A silent broker delays the others only briefly. It gets its full time if they fail too.
+        first_ms = min(self._witnesses.step_ms, full_ms) if len(candidates) > 1 else full_ms
+        attempts = [(address, first_ms) for address in candidates]
+        reasons: dict[Address, str] = {}
+        while attempts:
+            address, step_ms = attempts.pop(0)
+            started_ms = self.now_ms()
             try:
-                self._control = self._connect(address)
+                self._control = self._connect(address, step_ms)
             except ConnectionLostError as error:
-                reasons[str(error)] = None
+                reasons[address] = str(error)
+                self._witnesses.note_failure(address)
+                if step_ms < full_ms and self.now_ms() - started_ms >= step_ms - 1:
+                    attempts.append((address, full_ms))
                 continue
-            # If this connection fails later, the next attempt begins with another broker.
-            self._rotation += attempt + 1
+            self._witnesses.note_connection(self.now_ms() - started_ms)
             self._was_connected = True
             return self._control
-        raise self._no_cluster(", ".join(map(str, candidates)), reasons)
+        raise self._no_cluster(", ".join(map(str, candidates)), dict.fromkeys(reasons.values()))
 
-    def _connect(self, address: Address) -> Connection:
-        return Connection.open(address, self.options)
+    def _connect(self, address: Address, step_ms: int) -> Connection:
+        return Connection.open(address, replace(self.options, connect_timeout_ms=step_ms))
 
     def _no_cluster(self, addresses: str, reasons: Collection[str]) -> NoClusterError:
         remedy = "start one with 'ottla up', or name another with --bootstrap"
@@ -184,7 +213,10 @@ class Cluster(ClientContext):
         A subclass may run the calls in parallel. Each may therefore use only `connection`, and only
         with its own id.
         """
-        return [function(node_id) for node_id in node_ids]
+        return self._each([*node_ids], function)
+
+    def _each(self, items: Sequence[Item], function: Callable[[Item], Result]) -> list[Result]:
+        return [function(item) for item in items]
 
     def fencing_epoch(self, leader_epoch: int) -> int:
         """What a request names as the current leader epoch, given that of the metadata.
@@ -198,8 +230,9 @@ class Cluster(ClientContext):
         """Open a new connection, which the caller has to close. The message of a
         ConnectionLostError is a whole sentence."""
         try:
-            return self._connect(address)
+            return self._connect(address, self.options.connect_timeout_ms)
         except ConnectionLostError as error:
+            self._witnesses.note_failure(address)
             self.stale = True
             raise ConnectionLostError(
                 f"the broker at {address} does not answer ({error})"
@@ -212,31 +245,134 @@ class Cluster(ClientContext):
         long.
         """
         connection.close()
+        self._witnesses.note_failure(connection.address)
         if self._control is not None and self._control.address == connection.address:
             self._control.close()
         self.stale = True
         return ConnectionLostError(f"the broker at {connection.address} does not answer")
 
-    def metadata(self, topics: Iterable[str] | None, *, create: bool = False) -> MetadataResponse:
+    def metadata(
+        self, topics: Iterable[str] | None, *, create: bool = False, compare: bool = False
+    ) -> MetadataResponse:
         """Request the metadata of `topics` (None: all topics) once, and update the known brokers.
 
-        With `create`, the cluster creates missing topics if its settings allow that.
+        With `create`, the cluster creates missing topics if its settings allow that. With
+        `compare`, the response is the newest of a few brokers, unless they were just compared.
+        UnconfirmedError: leader epochs have fallen, and no other broker confirms that.
         """
-        wanted = None if topics is None else [MetadataRequestTopic(name=name) for name in topics]
-        request = MetadataRequest(wanted, allow_auto_topic_creation=create)
-        response = self.ask(ApiKey.METADATA, request, MetadataResponse)
-        version = self.control().version_of(ApiKey.METADATA)
-        self._has_current_epochs = version >= _METADATA_WITH_CURRENT_EPOCHS
-        self.brokers = {
-            broker.node_id: Address(broker.host, broker.port) for broker in response.brokers
-        }
-        return response
+        return self._metadata(topics, create=create, is_suspect=lambda _: compare)
 
     def refresh(self, topics: Iterable[str], *, create: bool = False) -> dict[str, ProtocolError]:
         """Update the metadata of `topics` with one request. Return the error of each topic without
         metadata."""
+        return self._store(
+            self._metadata(
+                topics,
+                create=create,
+                is_suspect=lambda view: self.stale and self._epochs.equals(view),
+            )
+        )
+
+    def confirm(self, topics: Iterable[str] | None = None, *, required: bool = True) -> None:
+        """Continue with the broker that has the newest metadata of `topics` (None: all topics).
+
+        Call this before reading the facts for a decision that cannot be undone. If `required`, all
+        brokers are asked, and DeadlineError means that no majority responds. Otherwise a few are
+        asked, and none has to respond.
+        """
+        names = None if topics is None else [*topics]
+
+        def attempt() -> None:
+            if required:
+                self.confirm_once(names)
+            else:
+                self._store(self.metadata(names, compare=True))
+
+        self.retry("confirming the metadata", attempt)
+
+    def confirm_once(self, topics: Iterable[str] | None) -> MetadataResponse:
+        """Like `confirm`, without retries. UnconfirmedError: no majority responds."""
+        request = _metadata_request(topics)
+        view, absent = self._compare(request, self._ask_metadata(request), asks_all=True)
+        if absent:
+            raise UnconfirmedError(
+                f"the broker at {self.control().address} may be cut off from its cluster, and too "
+                f"few brokers confirm its metadata; check {', '.join(map(str, absent))}"
+            )
+        self._store(self._adopt(view))
+        return view
+
+    def check_leaders(self, topics: Iterable[str]) -> None:
+        """Set `stale` if a witness knows newer leaders. A replaced leader may report no error."""
+        sample = self._witnesses.sample(self.brokers.values())
+        views = self._witnesses.ask(sample, _metadata_request(topics))
+        if newer := [address for address, view in views.items() if self._epochs.is_behind(view)]:
+            self._move_control(newer[0])
+            self.stale = True
+
+    def _metadata(
+        self,
+        topics: Iterable[str] | None,
+        *,
+        create: bool,
+        is_suspect: Callable[[MetadataResponse], bool],
+    ) -> MetadataResponse:
+        request = _metadata_request(topics)
+        view = self._ask_metadata(replace(request, allow_auto_topic_creation=create))
+        if self._epochs.is_ahead_of(view) or (self._witnesses.is_due and is_suspect(view)):
+            view, absent = self._compare(request, view)
+            if self._epochs.rejects(view, self.now_ms(), is_confirmed=not absent):
+                address = self.control().address
+                raise UnconfirmedError(f"the broker at {address} reports outdated leaders")
+        return self._adopt(view)
+
+    def _ask_metadata(self, request: MetadataRequest) -> MetadataResponse:
+        view = self.ask(ApiKey.METADATA, request, MetadataResponse)
+        version = self.control().version_of(ApiKey.METADATA)
+        self._has_current_epochs = version >= _METADATA_WITH_CURRENT_EPOCHS
+        return view
+
+    def _compare(
+        self,
+        request: MetadataRequest,
+        own: MetadataResponse,
+        *,
+        asks_all: bool = False,
+        prefers_others: bool = False,
+    ) -> tuple[MetadataResponse, list[Address]]:
+        """Move the control connection to the newest view; see `Witnesses.compare`."""
+        control = self.control().address
+        known = [*self.brokers.values(), *self.bootstrap]
+        best, view, absent = self._witnesses.compare(
+            request, control, own, known, asks_all=asks_all, prefers_others=prefers_others
+        )
+        if best != control:
+            self._move_control(best)
+        return view, absent
+
+    def _move_control(self, witness: Address) -> None:
+        if self._control is not None:
+            self._control.close()
+        self._control = self._witnesses.take(witness)
+
+    def _try_another_broker(self) -> None:
+        """Leave the control broker, unless its view is the newest or no other broker responds."""
+        if self._control is None or self._control.closed:
+            return
+        request = _metadata_request([])
+        with contextlib.suppress(OttlaError):
+            own = self._control.request(ApiKey.METADATA, request, MetadataResponse, LOYALTY_MS)
+            self._adopt(self._compare(request, own, prefers_others=True)[0])
+            self.stale = True
+
+    def _adopt(self, view: MetadataResponse) -> MetadataResponse:
+        self._epochs.adopt(view)
+        self.brokers = brokers_of(view)
+        return view
+
+    def _store(self, view: MetadataResponse) -> dict[str, ProtocolError]:
         failures: dict[str, ProtocolError] = {}
-        for topic in self.metadata(topics, create=create).topics:
+        for topic in view.topics:
             name = topic.name or ""
             if topic.error_code:
                 failures[name] = protocol_error(topic.error_code, f"topic '{name}'")
@@ -301,6 +437,7 @@ class Cluster(ClientContext):
         if timeout_ms is None:
             timeout_ms = self.options.timeout_ms
         deadline_ms = self.now_ms() + timeout_ms
+        loyal_until_ms = self.now_ms() + LOYALTY_MS
         backoff = Backoff(BACKOFF_MS_MIN, BACKOFF_MS_MAX)
         while True:
             try:
@@ -315,6 +452,9 @@ class Cluster(ClientContext):
                     ) from error
             self.options.on_retry(f"{what}: {reason}; trying again")
             self.pause(backoff.next_ms())
+            if self.now_ms() >= loyal_until_ms:
+                self._try_another_broker()
+                loyal_until_ms = self.now_ms() + LOYALTY_MS
 
     def may_retry(self, error: OttlaError) -> bool:
         """Whether a retry may help."""
@@ -343,6 +483,11 @@ class Cluster(ClientContext):
 
 class _GiveUp(OttlaError):
     """Ends `Cluster.retry` early with an error that it would otherwise retry."""
+
+
+def _metadata_request(topics: Iterable[str] | None) -> MetadataRequest:
+    wanted = None if topics is None else [MetadataRequestTopic(name=name) for name in topics]
+    return MetadataRequest(wanted, allow_auto_topic_creation=False)
 
 
 def describe_topic(topic: MetadataResponseTopic) -> TopicDescription:

@@ -4,6 +4,9 @@ The fetcher requests a partition only while it has no buffered records of that p
 keeps the bytes of at most one response per partition. A partition's position advances with each
 record that `poll` returns, never before. Records that were fetched and not returned are therefore
 fetched again after a commit and a restart.
+
+A leader that was replaced may not know it. It then returns no new records, and calls later offsets
+out of range. So the fetcher asks other brokers before a reset, and while a partition is idle.
 """
 
 from __future__ import annotations
@@ -34,6 +37,8 @@ PARTITION_BYTES = 1024 * 1024
 FETCH_WAIT_MS_MAX = 500
 _RESPONSE_MARGIN_MS = 2_000
 _WAIT_MS_MAX = 1_000  # interval at which overdue responses are noticed
+IDLE_CHECK_MS = 15_000  # interval at which the leaders of idle partitions are checked
+FIRST_CHECK_MS = 2_000  # the first metadata comes from one broker, which may be cut off
 _LOOK_MS = 10  # checking the sockets for every record would cost more than the record
 
 Unpack = Callable[[memoryview, int, BatchHeader, int], Iterator["Record | ConsumerRecord"]]
@@ -150,6 +155,8 @@ class _InFlight:
     connection: Connection
     pending: Pending
     offsets: dict[TopicPartition, int]
+    leaders: dict[TopicPartition, tuple[int | None, int]]
+    """The id and the epoch of each partition's leader when the request was sent."""
     sent_ms: int
 
 
@@ -185,6 +192,9 @@ class Fetcher:
         self._retry_at_ms = 0
         self._backoff = Backoff(BACKOFF_MS_MIN, BACKOFF_MS_MAX)
         self._looked_ms = 0
+        self._check_at_ms = cluster.now_ms() + FIRST_CHECK_MS
+        self._active: set[TopicPartition] = set()
+        """The partitions that have received records since the last check."""
         self._error: OttlaError | None = None
         """Of one partition. It waits so that no records of others are dropped."""
 
@@ -251,6 +261,7 @@ class Fetcher:
         `wait_ms`."""
         self._resolve()
         self._fetch(long_poll_ms)
+        self._check_idle_leaders()
         self._collect(wait_ms)
         self._looked_ms = self._cluster.now_ms()
 
@@ -289,6 +300,14 @@ class Fetcher:
             for key, listed in list_offsets(self._cluster, wanted, self._isolation).items():
                 self._partitions[key].position = listed.offset or 0
 
+    def _check_idle_leaders(self) -> None:
+        if self._cluster.now_ms() < self._check_at_ms or not self._in_flight:
+            return
+        idle = {topic for topic, _ in self._partitions.keys() - self._active}
+        if idle and len(self._cluster.brokers) > 1:
+            self._cluster.check_leaders(idle)
+        self._check_at_ms, self._active = self._cluster.now_ms() + IDLE_CHECK_MS, set()
+
     def _fetch(self, max_wait_ms: int) -> None:
         """Send a long poll to every leader that has none in flight."""
         if self._cluster.now_ms() < self._retry_at_ms:
@@ -321,11 +340,12 @@ class Fetcher:
             self._send(leader_id, partitions, max_wait_ms)
 
     def _send(self, leader_id: int, partitions: list[_Partition], max_wait_ms: int) -> None:
-        offsets, leader_epochs = {}, {}
+        offsets, leader_epochs, leaders = {}, {}, {}
         for partition in partitions:
             key = partition.key
             if partition.position is not None and (known := self._cluster.leader(*key)):
                 offsets[key] = partition.position
+                leaders[key] = known.leader_id, known.leader_epoch
                 leader_epochs[key] = self._cluster.fencing_epoch(known.leader_epoch)
         request = fetch_request(
             offsets,
@@ -341,7 +361,9 @@ class Fetcher:
         except ConnectionLostError as error:
             self._failed(partitions, error)
             return
-        self._in_flight[leader_id] = _InFlight(connection, pending, offsets, self._cluster.now_ms())
+        self._in_flight[leader_id] = _InFlight(
+            connection, pending, offsets, leaders, self._cluster.now_ms()
+        )
 
     def _collect(self, wait_ms: int) -> None:
         if not self._in_flight:
@@ -376,16 +398,17 @@ class Fetcher:
                 raise error
             self._failed(self._asked(flight), error)
             return
+        out_of_range: list[_Partition] = []
         for key, data in fetched_partitions(response):
             partition = self._partitions.get(key)
             # A new assignment or a reset may have changed the position since the request.
             if partition is None or partition.position != flight.offsets.get(key):
                 continue
+            if data.error_code == ErrorCode.OFFSET_OUT_OF_RANGE:
+                out_of_range.append(partition)
+                continue
             if data.error_code:
-                try:
-                    self._take_error(partition, data)
-                except DeadlineError as late:
-                    self._error, partition.failing_since_ms = late, None
+                self._retry(partition, protocol_error(data.error_code, partition.subject))
                 continue
             partition.failing_since_ms = None
             self._backoff.reset()
@@ -397,27 +420,56 @@ class Fetcher:
                 (one.producer_id, one.first_offset) for one in data.aborted_transactions or ()
             )
             partition.records = self._decode(partition, memoryview(data.records), aborted)
+            self._active.add(key)
+        if out_of_range:
+            self._on_out_of_range(out_of_range, flight)
 
-    def _take_error(self, partition: _Partition, data: PartitionData) -> None:
-        error = protocol_error(data.error_code, partition.subject)
-        if data.error_code != ErrorCode.OFFSET_OUT_OF_RANGE:
-            if not error.retriable:
-                raise error
+    def _retry(self, partition: _Partition, error: OttlaError) -> None:
+        """Fetch a partition again later. An error that is not retriable is raised."""
+        if not self._cluster.may_retry(error):
+            raise error
+        try:
             self._failed([partition], error)
-        elif self._reset is None:
+        except DeadlineError as late:
+            self._error, partition.failing_since_ms = late, None
+
+    def _on_out_of_range(self, partitions: list[_Partition], flight: _InFlight) -> None:
+        """Give up a position only if other brokers confirm the leader that has refused it."""
+        cluster, doubt = self._cluster, None
+        try:
+            cluster.confirm_once({partition.key[0] for partition in partitions})
+        except OttlaError as error:
+            doubt = error
+        for partition in partitions:
+            key, known = partition.key, cluster.leader(*partition.key)
+            try:
+                if known is None or (known.leader_id, known.leader_epoch) != flight.leaders[key]:
+                    raise protocol_error(ErrorCode.NOT_LEADER_OR_FOLLOWER, partition.subject)
+                # No successor could bring back deleted records, so a lone survivor may skip them.
+                if doubt and flight.offsets[key] >= self._offset(key, OffsetSpec.EARLIEST):
+                    raise doubt
+            except DeadlineError as late:
+                self._error = late
+            except OttlaError as error:
+                self._retry(partition, error)
+            else:
+                self._give_up_position(partition)
+
+    def _offset(self, key: TopicPartition, spec: OffsetSpec) -> int:
+        return list_offsets(self._cluster, {key: spec})[key].offset or 0
+
+    def _give_up_position(self, partition: _Partition) -> None:
+        if self._reset is None:
             # The response does not say at which offsets the partition begins and ends.
-            start, end = (
-                list_offsets(self._cluster, {partition.key: spec})[partition.key].offset
-                for spec in (OffsetSpec.EARLIEST, OffsetSpec.LATEST)
-            )
+            start = self._offset(partition.key, OffsetSpec.EARLIEST)
+            end = self._offset(partition.key, OffsetSpec.LATEST)
             raise protocol_error(
-                data.error_code,
+                ErrorCode.OFFSET_OUT_OF_RANGE,
                 partition.subject,
                 f"it has no offset {partition.position}; it begins at {start} and ends before "
                 f"{end}",
             )
-        else:
-            partition.start, partition.position = self._reset, None
+        partition.start, partition.position = self._reset, None
 
     def _failed(self, partitions: list[_Partition], error: OttlaError) -> None:
         """Try these partitions again a little later, or give up after the deadline."""

@@ -1,0 +1,114 @@
+"""Decides which broker has the newest metadata. Pure logic.
+
+A broker that is cut off from its cluster may keep serving its old metadata, and report itself as
+the leader. Two facts expose it: other brokers report higher leader epochs (KIP-320), and they omit
+it from their list of brokers.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+from ottla.core.addresses import Address
+from ottla.core.errors import ErrorCode
+from ottla.core.identifiers import Uuid
+from ottla.protocol.messages.metadata_response import MetadataResponse
+
+LOWER_EPOCHS_MS: Final = 5_000
+"""How long a client rejects lower leader epochs that no other broker confirms."""
+
+_Partition = tuple[Uuid, int]
+"""A topic's id, which is nil before Kafka 2.8, and a partition's index."""
+
+
+def brokers_of(view: MetadataResponse) -> dict[int, Address]:
+    return {broker.node_id: Address(broker.host, broker.port) for broker in view.brokers}
+
+
+class LeaderEpochs:
+    """The leader epochs of one cluster. Another cluster id or topic id begins a new history."""
+
+    def __init__(self) -> None:
+        self._cluster_id: str | None = None
+        self._topics: dict[str, dict[_Partition, int]] = {}
+        self._rejected_since_ms: int | None = None
+
+    def is_ahead_of(self, view: MetadataResponse) -> bool:
+        """Whether `view` has a lower epoch for some partition."""
+        return any(reported < known for known, reported in self._pairs(view))
+
+    def is_behind(self, view: MetadataResponse) -> bool:
+        """Whether `view` has a higher epoch for some partition."""
+        return any(reported > known for known, reported in self._pairs(view))
+
+    def equals(self, view: MetadataResponse) -> bool:
+        """Whether `view` has known partitions, and repeats their epochs."""
+        return {reported == known for known, reported in self._pairs(view)} == {True}
+
+    def rejects(self, view: MetadataResponse, now_ms: int, *, is_confirmed: bool) -> bool:
+        """Whether the client waits for a better view than this one, which is the newest at hand.
+
+        Epochs fall for good after `ottla recover`, and a lone survivor has no witnesses. Lower
+        epochs are therefore accepted if other brokers confirm them, and otherwise after a while.
+        """
+        if is_confirmed:
+            self._rejected_since_ms = None
+        if is_confirmed or not self.is_ahead_of(view):
+            return False
+        if self._rejected_since_ms is None:
+            self._rejected_since_ms = now_ms
+        return now_ms - self._rejected_since_ms < LOWER_EPOCHS_MS
+
+    def adopt(self, view: MetadataResponse) -> None:
+        """Store the epochs of `view`, even lower ones."""
+        if view.cluster_id != self._cluster_id:
+            self._cluster_id, self._topics = view.cluster_id, {}
+        for topic in view.topics:
+            if topic.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+                self._topics.pop(topic.name or "", None)
+            elif not topic.error_code:
+                self._topics[topic.name or ""] = {
+                    (topic.topic_id, one.partition_index): one.leader_epoch
+                    for one in topic.partitions
+                }
+
+    def _pairs(self, view: MetadataResponse) -> Iterator[tuple[int, int]]:
+        """The known and the reported epoch of each partition that has both."""
+        for topic in view.topics if view.cluster_id == self._cluster_id else ():
+            epochs = self._topics.get(topic.name or "", {})
+            for one in topic.partitions:
+                known = epochs.get((topic.topic_id, one.partition_index), -1)
+                if known >= 0 and one.leader_epoch >= 0:
+                    yield known, one.leader_epoch
+
+
+def newest(views: Mapping[Address, MetadataResponse]) -> Address:
+    """The broker with the newest view. Among equals, it is the first.
+
+    A broker that most views omit loses even with higher epochs: `ottla recover` may have left it
+    behind.
+    """
+    listed = {address: {*brokers_of(view).values()} for address, view in views.items()}
+    listings = Counter(address for addresses in listed.values() for address in addresses)
+    highest: dict[tuple[str | None, _Partition], int] = {}
+    for view in views.values():
+        for key, leader_epoch in _epochs(view):
+            highest[key] = max(leader_epoch, highest.get(key, 0))
+
+    def rank(address: Address) -> tuple[bool, int, int]:
+        # A bootstrap address may be another name for any of the brokers that it lists.
+        names = {address} & listed[address] or listed[address]
+        votes = min((listings[name] for name in names), default=0)
+        outdated = sum(leader_epoch < highest[key] for key, leader_epoch in _epochs(views[address]))
+        return 2 * votes >= len(views), -outdated, votes
+
+    return max(views, key=rank)
+
+
+def _epochs(view: MetadataResponse) -> Iterator[tuple[tuple[str | None, _Partition], int]]:
+    for topic in view.topics:
+        for one in topic.partitions:
+            if one.leader_epoch >= 0:
+                yield (topic.name, (topic.topic_id, one.partition_index)), one.leader_epoch

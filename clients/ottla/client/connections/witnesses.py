@@ -1,0 +1,165 @@
+"""Asks other brokers for their metadata, so that a client does not depend on one broker's view.
+
+A *witness* is such a broker. It has a connection of its own, since the connection for records may
+be in a long poll. The client waits only briefly for a witness, because it can do without one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from typing import Final, Protocol, TypeVar
+
+from ottla.client.connections.connection import Address, Connection
+from ottla.client.connections.views import brokers_of, newest
+from ottla.client.options import ClientOptions
+from ottla.core.errors import OttlaError
+from ottla.protocol.api import ApiKey
+from ottla.protocol.messages.metadata_request import MetadataRequest
+from ottla.protocol.messages.metadata_response import MetadataResponse
+
+Item = TypeVar("Item")
+Result = TypeVar("Result")
+
+HURRIED_CONNECT_MS: Final = 500
+"""The wait for each step of a new connection, while another broker could serve instead."""
+SAMPLE_SIZE: Final = 2
+"""The number of witnesses of a routine comparison. Two can outvote the control broker."""
+_INTERVAL_MS: Final = 1_000
+"""The shortest time between two routine comparisons."""
+_RESPONSE_FACTOR: Final = 4
+"""A response may take this many times as long as a step of a connection."""
+_SAMPLE_MS: Final = 30_000
+"""Then the sample changes, since a whole sample may be cut off together with the control broker."""
+_AVOIDED_MS: Final = 10_000
+"""How long a sample leaves out a broker that has failed."""
+
+
+class Each(Protocol):
+    """Calls a function with each item, perhaps in parallel."""
+
+    def __call__(
+        self, items: Sequence[Item], function: Callable[[Item], Result]
+    ) -> list[Result]: ...
+
+
+class Witnesses:
+    """The connections to witnesses, and the addresses that have failed lately."""
+
+    def __init__(
+        self, options: ClientOptions, connect: Callable[[Address, int], Connection], each: Each
+    ) -> None:
+        """`connect` receives the time-out of each step in ms."""
+        self._options = options
+        self._connect = connect
+        self._each = each
+        self._connections: dict[Address, Connection] = {}
+        self._failed_ms: dict[Address, int] = {}
+        """In the order of the failures."""
+        self._compared_ms: int | None = None
+        self.step_ms = HURRIED_CONNECT_MS
+        """The wait for each step of a hurried connection. It is longer on a slow network."""
+
+    @property
+    def is_due(self) -> bool:
+        """Whether the last comparison is old enough for a routine one."""
+        last_ms = self._compared_ms
+        return last_ms is None or self._options.clock.now_ms() - last_ms >= _INTERVAL_MS
+
+    def close(self) -> None:
+        while self._connections:
+            self._connections.popitem()[1].close()
+
+    def note_connection(self, duration_ms: int) -> None:
+        """A connection to some broker took this long to open."""
+        self.step_ms = max(HURRIED_CONNECT_MS, 2 * duration_ms)
+
+    def note_failure(self, address: Address) -> None:
+        self._failed_ms.pop(address, None)
+        self._failed_ms[address] = self._options.clock.now_ms()
+
+    def by_promise(self, addresses: Iterable[Address]) -> list[Address]:
+        """Each address once. Those that have failed come last, and the latest failure very last."""
+        unique, failed = dict.fromkeys(addresses), [*self._failed_ms]
+        return [one for one in unique if one not in failed] + [a for a in failed if a in unique]
+
+    def sample(self, addresses: Iterable[Address]) -> list[Address]:
+        """The witnesses of a routine comparison."""
+        now_ms = self._options.clock.now_ms()
+        able = [
+            address
+            for address in addresses
+            if address not in self._failed_ms or now_ms - self._failed_ms[address] >= _AVOIDED_MS
+        ]
+        first = now_ms // _SAMPLE_MS % max(len(able), 1)
+        return (able[first:] + able[:first])[:SAMPLE_SIZE]
+
+    def compare(
+        self,
+        request: MetadataRequest,
+        control: Address,
+        own: MetadataResponse,
+        known: Iterable[Address],
+        *,
+        asks_all: bool,
+        prefers_others: bool,
+    ) -> tuple[Address, MetadataResponse, list[Address]]:
+        """Compare `own`, the view of the broker at `control`, with those of a sample or of all.
+
+        Returns the broker with the newest view, that view, and an empty list if it is confirmed.
+        Otherwise the list has the brokers that are missing for a majority. The `known` addresses
+        are asked if `own` names no other broker. With `prefers_others`, an equal view wins.
+        """
+        named = [*brokers_of(own).values()]
+        if len(named) < 2:
+            named = [one for one in dict.fromkeys(known) if one not in named]
+        others = [one for one in named if one != control]
+        found = self.ask(others if asks_all else self.sample(others), request)
+        found = {one: view for one, view in found.items() if view.cluster_id == own.cluster_id}
+        views = {**found, control: own} if prefers_others else {control: own, **found}
+        self._compared_ms = self._options.clock.now_ms()
+        best = newest(views)
+        listed = brokers_of(views[best]).values()
+        absent = [one for one in listed if one not in views]
+        majority = len(listed) // 2 + 1
+        needed = majority if asks_all else min(majority, SAMPLE_SIZE)
+        if len(listed) < 2 or len(listed) - len(absent) >= needed:
+            return best, views[best], []
+        if asks_all:  # they may only be slow
+            self.step_ms = min(2 * self.step_ms, self._options.connect_timeout_ms)
+        return best, views[best], absent
+
+    def ask(
+        self, addresses: Sequence[Address], request: MetadataRequest
+    ) -> dict[Address, MetadataResponse]:
+        """The views of the witnesses that respond.
+
+        The connections stay open until a call does not need them.
+        """
+        for address in self._connections.keys() - addresses:
+            self._connections.pop(address).close()
+        views = self._each(addresses, lambda address: self._view(address, request))
+        return {address: view for address, view in zip(addresses, views, strict=True) if view}
+
+    def take(self, address: Address) -> Connection:
+        """Hand over the connection to a witness that has just responded."""
+        return self._connections.pop(address)
+
+    def _view(self, address: Address, request: MetadataRequest) -> MetadataResponse | None:
+        options, kept, step_ms = self._options, self._connections.get(address), self.step_ms
+        timeout_ms = min(_RESPONSE_FACTOR * step_ms, options.request_timeout_ms)
+        started_ms = options.clock.now_ms()
+        try:
+            if kept is None:
+                step_ms = min(step_ms, options.connect_timeout_ms)
+                self._connections[address] = self._connect(address, step_ms)
+            connection = self._connections[address]
+            view = connection.request(ApiKey.METADATA, request, MetadataResponse, timeout_ms)
+        except OttlaError:
+            if address in self._connections:
+                self._connections.pop(address).close()
+            if kept is not None and options.clock.now_ms() - started_ms < step_ms:
+                return self._view(address, request)  # brokers close idle connections
+            self.note_failure(address)
+            return None
+        self._failed_ms.pop(address, None)
+        return view if view.brokers else None
