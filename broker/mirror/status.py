@@ -67,6 +67,13 @@ def _lag_records(report: CopyReport) -> int | None:
     return lag
 
 
+def in_doubt(part: TopicStatus, reason: str) -> TopicStatus:
+    """The lag is unknown, because the source's leader may have been replaced."""
+    return replace(
+        part, lag_records=None, lag_ms=None, total_records=None, reason=part.reason or reason
+    )
+
+
 def summed(parts: Sequence[TopicStatus]) -> TopicStatus:
     """Of one or more parts of a topic. What one part does not know is unknown."""
     lags, times = [one.lag_records for one in parts], [one.lag_ms for one in parts]

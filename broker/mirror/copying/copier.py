@@ -56,6 +56,10 @@ class Copier:
         arriving = slow_bytes(link)
         return [copy.report(arriving) for copy in self._of_link(link) if copy.partition.is_leader]
 
+    async def confirm(self, link: str) -> str:
+        """See `Router.confirm`."""
+        return await self._routers[link][0].confirm() if link in self._routers else ""
+
     def copied_bytes(self, link: str) -> int:
         """What this process has appended as a leader."""
         return self._earlier_bytes[link] + sum(copy.copied_bytes for copy in self._of_link(link))

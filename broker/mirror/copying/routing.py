@@ -21,6 +21,7 @@ if TYPE_CHECKING:
 REFRESH_MS_MIN: Final = 250
 REFRESH_MS_MAX: Final = 5_000
 """Without an error, the metadata is read so often: a replaced leader may not know that it is."""
+CONFIRMATION_MS_MAX: Final = 2_500
 
 
 class Router:
@@ -34,6 +35,8 @@ class Router:
         self._copies: dict[PartitionCopy, bytes] = {}
         self._fetchers: dict[int, Fetcher] = {}
         self._is_stale = asyncio.Event()
+        self._confirmation: asyncio.Task[None] | None = None
+        self._doubt = ""
 
     def assign(self, copies: dict[PartitionCopy, bytes]) -> None:
         """Replace the partitions. Each has its topic's id at the source, if that is known."""
@@ -65,6 +68,30 @@ class Router:
                     with contextlib.suppress(TimeoutError):
                         async with asyncio.timeout(REFRESH_MS_MAX / 1000):
                             await self._is_stale.wait()
+
+    async def confirm(self) -> str:
+        """Ask all brokers of the source for the leaders. Returns why they are in doubt, or "".
+
+        A copy whose leader was replaced has an unknown lag afterwards. On a slow line, the result
+        is that of the last confirmation that has ended.
+        """
+        if self._confirmation is None or self._confirmation.done():
+            self._confirmation = asyncio.create_task(self._confirm())
+        await asyncio.wait([self._confirmation], timeout=CONFIRMATION_MS_MAX / 1000)
+        return self._doubt
+
+    async def _confirm(self) -> None:
+        copies = [*self._copies]
+        try:
+            names = {copy.partition.topic for copy in copies}
+            topics = await self.source.confirmed_topics(names, retries=False)
+        except SourceError as error:
+            self._doubt = error.message
+            return
+        self._doubt, before = "", {*self._fetchers}
+        await for_each(copies, partial(self._route, topics))
+        if self._fetchers.keys() - before:
+            self._is_stale.set()  # `run` starts the new fetchers
 
     async def _refresh(self) -> bool:
         copies = [*self._copies]

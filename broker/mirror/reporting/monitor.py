@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
 from broker.mirror import status
+from broker.mirror.calls import together
 from broker.mirror.definition import described
 from broker.mirror.differences import as_notes
 from broker.mirror.switches.switch_state import differences_at_failover
@@ -34,6 +36,7 @@ LEADER_MS_MAX: Final = 3_000
 DOUBT_MS_MAX: Final = 15_000
 _OF_LINK: Final = "status.link"
 _OF_LEADER: Final = "status.leader"
+_CONFIRM: Final = "status.confirm"
 
 
 class Monitor:
@@ -54,6 +57,7 @@ class Monitor:
         context.actions[Action.STATUS] = lambda call: run_coroutine(self._respond(call))
         context.serve(_OF_LINK, lambda name: run_coroutine(self._with_clients(name)))
         context.serve(_OF_LEADER, lambda name: run_coroutine(self._of_leader(name)))
+        context.serve(_CONFIRM, lambda name: run_coroutine(self._confirm(name)))
 
     def problems(self) -> Iterator[Problem]:
         for name, problems in self._problems.items():
@@ -113,26 +117,34 @@ class Monitor:
         else:
             for one in differences_at_failover(self._context.link(name)):
                 late += as_notes(one.kind, [f"At the failover: {one.text}"])
-        return replace(await self._collect(name, late), clients=clients)
+        return replace(await self._collect(name, late, confirms=True), clients=clients)
 
     async def differences(self, name: str, topics: Sequence[str]) -> list[Difference]:
         """Those that concern these topics, or all. Raises ProtocolError."""
         found = await self._collect(name)
         return [one for one in found.differences if status.concerns(one, topics)]
 
-    async def _collect(self, name: str, after_switch: Sequence[Difference] = ()) -> LinkStatus:
+    async def _collect(
+        self, name: str, after_switch: Sequence[Difference] = (), *, confirms: bool = False
+    ) -> LinkStatus:
+        """With `confirms`, a lag counts only if most brokers of the source confirm its leader."""
         context = self._context
 
-        async def ask(broker_id: int) -> Any:
+        async def ask(broker_id: int) -> Sequence[TopicStatus]:
+            doubt = ""
+            if confirms:
+                with contextlib.suppress(ProtocolError):  # Ottla 0.5 does not know the call
+                    doubt = await context.call(broker_id, _CONFIRM, name, LEADER_MS_MAX)
             try:
-                return await context.call(broker_id, _OF_LEADER, name, LEADER_MS_MAX)
+                found = _decoded(await context.call(broker_id, _OF_LEADER, name, LEADER_MS_MAX))
             except ProtocolError:  # the lag of its partitions is then unknown
                 return []
+            return [status.in_doubt(one, doubt) for one in found] if doubt else found
 
         live = [i for i, broker in context.state.brokers.items() if not broker.fenced]
         parts = defaultdict(list)
-        for reported in await asyncio.gather(*map(ask, live)):
-            for part in _decoded(reported):
+        for reported in await together(*map(ask, live)):
+            for part in reported:
                 parts[part.name].append(part)
         link, runner, topics = context.link(name), self._runners.of(name), []
         for copy in paced(context.state.topics_of_link(name)):
@@ -154,6 +166,12 @@ class Monitor:
         )
         of_link = [*after_switch, *runner.differences()]
         return status.with_differences(found, of_link, context.schemas_topic)
+
+    async def _confirm(self, name: str) -> str:
+        parts = await self._of_leader(name)
+        if all(one.lag_records is None or one.is_first_copy for one in parts):
+            return ""  # nobody could take these copies for complete
+        return await self._copier.confirm(name)
 
     async def _of_leader(self, name: str) -> list[TopicStatus]:
         parts = defaultdict(list)

@@ -101,9 +101,9 @@ class Verifier:
         differences: list[str] = []
         keys: list[TopicPartition] = []
         async with self._opened(link) as source:
+            theirs = (await source.confirmed_topics(wanted.topics or None)).found
             if not wanted.topics:
                 return await self._compare_lists(link, source)
-            theirs = (await source.topics(wanted.topics)).found
             settings = await source.call(topics.read_settings, [*theirs])
             for name in paced(wanted.topics):
                 copy = self._copy(link, name)

@@ -173,7 +173,7 @@ class Reversal:
 
     async def _read_other(self) -> None:
         context, link = self._context, self._link
-        found = await self._source.topics()
+        found = await self._source.confirmed_topics()
         link = replace(link, source_cluster_id=found.cluster_id)
         if found.cluster_id == context.cluster_id:
             raise Refused("--from names this cluster; it must name the promoted one")

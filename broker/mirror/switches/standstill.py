@@ -2,6 +2,9 @@
 
 A producer that pauses for longer than the time between the samples passes. Only the source's rights
 can exclude that, and late_writes.py reports it afterwards.
+
+A broker that is cut off from the source's other nodes stands still too. Most brokers must therefore
+confirm the leaders of each sample.
 """
 
 from __future__ import annotations
@@ -42,7 +45,7 @@ async def sample(
 
 
 async def _logs(source: Source, names: Collection[str]) -> Sample:
-    topics = await source.topics()
+    topics = await source.confirmed_topics()
     found = [topics.found[name] for name in names if name in topics.found]
     partitions = [(topic.name, one.index) for topic in found for one in topic.partitions]
     stable_offsets = await source.offsets(partitions, isolation=IsolationLevel.READ_COMMITTED)
@@ -52,6 +55,7 @@ async def _logs(source: Source, names: Collection[str]) -> Sample:
 async def _groups(link: MirrorLink, source: Source, names: Collection[str]) -> SourceGroups:
     if not link.syncs_groups:
         return SourceGroups()
+    await source.confirmed_topics()  # a replaced coordinator would report old offsets
     return await source.call(
         read_groups, link.selects_group, names.__contains__, require_stable=True
     )

@@ -177,6 +177,8 @@ class LinkRunner:
         Returns `CopiedGroups.kept`. Raises ProtocolError if anything is missing.
         """
         before = self._partition_counts(topics)
+        sources = map(self._source, ("topics", "groups", "settings"))
+        await together(*(source.confirmed_topics(topics) for source in sources))
         groups: CopiedGroups
         groups, *_ = await together(
             self._final_groups(topics), self._sync_topics(topics), self._sync_settings(group_ids)

@@ -129,6 +129,7 @@ async def running(settings=None):
         broker = Broker(target)
         source = SimpleNamespace(
             topics=lambda: target.source.topics(None),
+            confirmed_topics=lambda: target.source.topics(None),
             offsets=broker.offsets,
             call=broker.read,
             close=target.source.close,
