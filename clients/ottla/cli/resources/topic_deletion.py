@@ -90,7 +90,8 @@ def delete(
     with common.admin(bootstrap) as admin:
         if execute and not is_explicit:
             _refuse_internal(bootstrap, names)
-        admin.cluster.confirm([], required=execute and purge)  # a purge chooses by the view
+        # The controller decides on a deletion, but a purge rests on this broker's list of topics.
+        admin.cluster.confirm(None if purge else [], required=execute and purge)
         deleted = _deleted_already(admin, names, topic_id) if purge else {}
         if not execute or must_ask(yes):
             _note_stopped_copies(bootstrap, names)

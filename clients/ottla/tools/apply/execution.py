@@ -54,7 +54,7 @@ class Applier:
         # Checked first, so that the wrong cluster receives no login with the file's passwords.
         if refusal := file_refusal(wanted, cluster_id, options):
             return Plan(cluster_id, refusals=[refusal])
-        self._admin.cluster.confirm([], required=options.prune)
+        self._admin.cluster.confirm(None if options.prune else [], required=options.prune)
         state = observe(self._admin, wanted.sections, wanted)
         if forbidden := forbidden_sections(state, wanted.sections):
             refusal = (
