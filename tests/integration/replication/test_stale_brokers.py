@@ -178,6 +178,7 @@ def test_a_consumer_leaves_a_follower_whose_disk_is_full():
             assert consumer.poll(SECONDS_MAX).value() == b"first"
             cluster.fill_disk(2)
             producer.send("orders", b"second")
+            producer.flush()
             assert consumer.poll(SECONDS_MAX).value() == b"second"
         assert fetch_error(cluster, 2, "orders", offset=1) == NOT_LEADER
 
