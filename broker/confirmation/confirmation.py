@@ -66,6 +66,7 @@ class Confirmation:
         self.is_isolated = False
         self.on_isolation: Callable[[], None] = lambda: None
         """Called when `is_isolated` has changed."""
+        self.wait_count = 0
         self._node_id = node_id
         self._metadata = metadata
         self._control = control
@@ -97,6 +98,7 @@ class Confirmation:
 
         This takes at most twice the patience, apart from the time in which this process is paused.
         """
+        self.wait_count += 1
         machine, metadata = self._machine, self._metadata
         ticket = self._ticket = machine.number
         if machine.unconfirmed_ms > self._heartbeat_ms + OVERDUE_MS:

@@ -203,6 +203,15 @@ groups:
           remedy: "Check the network and the firewall between their internal listeners; 'ottla doctor' names the address."
           procedure: "docs/operate/recovery.md#two-brokers-cannot-reach-each-other"
 
+      - alert: OttlaBrokerIsolated
+        expr: ottla_node_problem{kind="broker_isolated"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} is cut off from its cluster, and sends its clients away"
+          remedy: "Repair the network to the other nodes, or start them. If they stay down, 'ottla broker serve-reads ID' lets clients read."
+          procedure: "docs/operate/recovery.md#a-broker-is-isolated"
+
       - alert: OttlaDiskSlow
         expr: ottla_node_problem{kind="disk_slow"} == 1
         for: 1m

@@ -417,6 +417,7 @@ tests:
       - {series: 'ottla_node_problem{instance="a",kind="duplicate_node_id"}', values: "0x8 1x30 0x8"}
       - {series: 'ottla_node_problem{instance="a",kind="foreign_controller"}', values: "0x8 1x30 0x8"}
       - {series: 'ottla_node_problem{instance="a",kind="broker_unreachable"}', values: "0x8 1x30 0x8"}
+      - {series: 'ottla_node_problem{instance="a",kind="broker_isolated"}', values: "0x8 1x30 0x8"}
       - {series: 'ottla_node_problem{instance="a",kind="disk_slow"}', values: "0x8 1x30 0x8"}
       - {series: 'ottla_node_problem{instance="a",kind="records_damaged"}', values: "0x8 1x30 0x8"}
       - {series: 'ottla_node_problem{instance="a",kind="disk_damages_data"}', values: "0x8 1x30 0x8"}
@@ -454,6 +455,7 @@ tests:
           - {labels: '{alertname="OttlaDuplicateNodeId", kind="duplicate_node_id"}', value: 1}
           - {labels: '{alertname="OttlaForeignController", kind="foreign_controller"}', value: 1}
           - {labels: '{alertname="OttlaBrokerUnreachable", kind="broker_unreachable"}', value: 1}
+          - {labels: '{alertname="OttlaBrokerIsolated", kind="broker_isolated"}', value: 1}
           - {labels: '{alertname="OttlaDiskSlow", kind="disk_slow"}', value: 1}
           - {labels: '{alertname="OttlaRecordsDamaged", kind="records_damaged"}', value: 1}
           - {labels: '{alertname="OttlaDiskDamagesData", kind="disk_damages_data"}', value: 1}

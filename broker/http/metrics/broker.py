@@ -10,6 +10,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from broker.api.network.listener import Server
 from broker.coordinators.groups.positions import log_bounds
 from broker.http.metrics.archive import archive_families
+from broker.http.metrics.confirmation import confirmation_families
 from broker.http.metrics.coordinators import (
     group_families,
     runtime_families,
@@ -48,6 +49,7 @@ def broker_families(
         "Offset up to which this broker has applied the metadata log.",
         metadata.offset,
     )
+    yield from confirmation_families(broker.confirmation)
     cluster_clock = cluster_clock_of(clock)
     yield GaugeMetricFamily(
         "ottla_clock_offset_seconds",

@@ -1,0 +1,33 @@
+"""Whether other nodes confirm that the broker is current."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
+
+from broker.confirmation.confirmation import Confirmation
+from broker.http.metrics.families import Family, with_series
+
+_STATES: Final = ("confirmed", "in_doubt", "isolated")
+
+
+def confirmation_families(confirmation: Confirmation) -> Iterator[Family]:
+    if confirmation.is_isolated:
+        state = "isolated"
+    else:
+        state = "confirmed" if confirmation.is_confirmed() else "in_doubt"
+    yield with_series(
+        GaugeMetricFamily(
+            "ottla_broker_confirmation",
+            "1 for the broker's state: confirmed by a controller, in doubt, or isolated.",
+            labels=["state"],
+        ),
+        [([one], int(one == state)) for one in _STATES],
+    )
+    yield CounterMetricFamily(
+        "ottla_broker_confirmation_waits",
+        "Requests that waited while the broker asked other nodes to confirm its role.",
+        confirmation.wait_count,
+    )
