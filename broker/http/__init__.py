@@ -2,5 +2,6 @@
 
 server.py      accepts connections, with or without TLS
 connection.py  uvicorn's protocol, with a limit on every wait
+needs.py       which routes need a confirmation that the broker is current
 app.py         the Starlette application; it passes the paths of a `Site` on to site/
 """

@@ -26,6 +26,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.slicing import Work, paced
 
 if TYPE_CHECKING:
+    from broker.confirmation.confirmation import Confirmation
     from broker.control.client import ControllerClient
     from broker.control.metadata_cache import MetadataCache
     from broker.coordinators.groups.group_coordinator import GroupCoordinator
@@ -78,9 +79,11 @@ class SchemaStore:
         clock: Clock,
         call: Call,
         reserved: Reserved | None = None,
+        confirmation: Confirmation | None = None,
     ) -> None:
         """`reserved` is None without an archive."""
         self._reserved = reserved
+        self._confirmation = confirmation
         self.topic = topic
         self._ignored_groups = ignored_groups
         self._replica_count_min = replica_count_min
@@ -144,6 +147,7 @@ class SchemaStore:
                     ]
                 )
             )
+        await self._confirm_leadership()
         topic = self._metadata.state.topic_named(self.topic)
         if topic is None:
             raise ProtocolError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
@@ -153,6 +157,22 @@ class SchemaStore:
         if self._reserved is not None and not self._replicas.log_config(topic).is_backed_up:
             await self._turn_backup_on()
         return await self._leader.serve(topic.topic_id, partition, request)
+
+    async def _confirm_leadership(self) -> None:
+        """A replaced leader would report an old end, and so hide its successor's schemas.
+
+        Replication proves an append, so only its read needs the confirmation.
+        """
+        if self._confirmation is None or self._confirmation.is_confirmed():
+            return
+        if (verdict := await self._confirmation.wait(is_read=True)) is None:
+            return
+        state = self._metadata.state
+        topic = state.topic_named(self.topic)
+        if topic is not None and not verdict.covers(state, topic.partitions[0], is_read=True):
+            raise ProtocolError(
+                ErrorCode.NOT_LEADER_OR_FOLLOWER, "no other node confirms the role of its leader"
+            )
 
     def _check_not_mirrored(self) -> None:
         state = self._metadata.state

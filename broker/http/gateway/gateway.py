@@ -13,6 +13,7 @@ from collections import OrderedDict
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from broker.api.network.gate import UNCONFIRMED
 from broker.api.network.listener import Server
 from broker.common.certificates import Renewed
 from broker.common.internal.link_service import LinkService
@@ -118,6 +119,14 @@ class Gateway:
         """The session under which this broker serves a user, whose token names `groups`."""
         return self._parts()[1].session(principal, host, listener_name, groups)
 
+    async def is_current(self) -> bool:
+        """Whether other nodes confirm this broker's metadata. In doubt, this waits for them."""
+        confirmation = self.broker.services.confirmation
+        if confirmation is None or confirmation.is_confirmed():
+            return True
+        verdict = await confirmation.wait(is_read=True)
+        return verdict is None or verdict.is_metadata_current
+
     async def forward(self, broker_id: int, session: Session, frame: bytes) -> memoryview:
         """Send a Kafka request and return its response, both without a length. QuotaExceeded."""
         throttle_key = (session.principal, broker_id, frame[:2])
@@ -174,6 +183,7 @@ class Gateway:
                 clock=services.clock,
                 call=self._call_schemas,
                 reserved=services.topic_creation.reserved,
+                confirmation=services.confirmation,
             )
             self._schemas = _Schemas(store, SchemaFollower(store))
         return self._schemas
@@ -212,6 +222,8 @@ class Gateway:
             case "pulse":
                 response = await run_coroutine(reports.pulse(self.broker, server.dispatcher))
             case "logs":
+                if not await self.is_current():  # the caller may not know of a new leader yet
+                    raise ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER, UNCONFIRMED)
                 response = await Work(lambda: reports.logs(self.broker, request.logs))
             case "session" if self.on_session is not None:
                 response = self.on_session(request.session)

@@ -19,6 +19,7 @@ from broker.api.security.sasl.exchange import CannotCheck
 from broker.common.fair_share import Budget, owner_of
 from broker.http.connection import CONNECTION
 from broker.http.gateway.gateway import Gateway, QuotaExceeded
+from broker.http.needs import needs_confirmation
 from broker.http.routes import API, CONSOLE, OPENAPI, REGISTRY_JSON, is_registry, registry_error
 from broker.http.site import messages
 from broker.http.site.base_path import without_base
@@ -124,6 +125,8 @@ class WebSite:
             if (location := self._check(request, exchange)) is not None:
                 await exchange.respond(Respond(307, {"location": location}, b"", has_more=False))
                 return
+            if needs_confirmation(exchange.path):
+                await self._confirm()
             await exchange.find_user()
             bytes_max = LOGIN_FORM_BYTES_MAX if exchange.login is None else BODY_BYTES_MAX
             principal = None if exchange.login is None else exchange.login.principal
@@ -149,6 +152,15 @@ class WebSite:
         """
         key = self.settings.cluster_id if principal is None else cookie or self._secret
         return hmac.digest(key.encode(), repr(principal).encode(), "sha256").hex()
+
+    async def _confirm(self) -> None:
+        """Problem 503 unless the metadata is current. A login depends on it too."""
+        if not await self.gateway.is_current():
+            raise Problem(
+                503,
+                f"broker {self.settings.node_id} may be cut off from its cluster, so its data may "
+                "be old; ask another broker, or run 'ottla doctor'",
+            )
 
     def _check(self, request: Request, exchange: _Exchange) -> str | None:
         """Return the address at which the request belongs, if it is another one."""

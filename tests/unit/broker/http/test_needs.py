@@ -1,0 +1,35 @@
+"""Every HTTP route declares whether it needs a confirmation.
+
+integration/web/test_isolated_broker.py checks the routes that the node serves itself.
+"""
+
+import pytest
+
+from broker.http.needs import NEEDS, needs_confirmation, section_of
+from broker.http.routes import CONSOLE, OPENAPI, REGISTRY_ID, REGISTRY_VERSION
+from broker.http.site.messages import SIGNED_ON
+from broker.web.api.app import OPERATIONS
+from broker.web.console.app import PAGES
+from broker.web.registry.app import ROUTES
+
+WITH_DATA = [
+    *(CONSOLE + page.path for page in PAGES),
+    *(CONSOLE + path for path in ("/login", SIGNED_ON)),
+    *(operation.path for operation in OPERATIONS),
+    *ROUTES,
+    *("/", REGISTRY_ID, REGISTRY_VERSION),
+]
+WITHOUT_DATA = ["/health/live", "/metrics", OPENAPI, "/console/static/a.css", "/console/logout"]
+
+
+def test_the_table_names_the_section_of_every_route_and_no_other():
+    assert {*map(section_of, WITH_DATA + WITHOUT_DATA)} == NEEDS.keys()
+
+
+def test_exactly_the_routes_that_read_the_metadata_need_a_confirmation():
+    assert [*filter(needs_confirmation, WITH_DATA + WITHOUT_DATA)] == WITH_DATA
+
+
+@pytest.mark.parametrize("path", ["/console/new", "/v1/new", "/exporters", "//subjects/", "/v1"])
+def test_an_unknown_or_unusual_path_needs_a_confirmation(path):
+    assert needs_confirmation(path)
