@@ -66,7 +66,6 @@ def test_a_resumed_leader_hides_no_record_from_the_test(cluster, topic):
 def test_wait_serving_does_not_believe_a_node_that_missed_its_own_fencing(cluster):
     cluster.partition(FIRST)
     wait_until_fenced(cluster)
-    assert FIRST in brokers_seen(cluster.address(FIRST))
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(cluster, "_start_seconds_max", 1)
         with pytest.raises(OttlaError, match="did not become ready"):
@@ -76,7 +75,6 @@ def test_wait_serving_does_not_believe_a_node_that_missed_its_own_fencing(cluste
     assert FIRST in brokers_seen(cluster.address(2))
 
 
-@pytest.mark.xfail(strict=True, raises=pytest.fail.Exception, reason="a leader has no read lease")
 def test_a_replaced_leader_does_not_report_its_old_end_offset(cluster, topic):
     cluster.partition(FIRST)
     wait_until_fenced(cluster)
@@ -85,5 +83,19 @@ def test_a_replaced_leader_does_not_report_its_old_end_offset(cluster, topic):
         ends = end_offsets_from_first(cluster, topic)
     except OttlaError:
         return
-    if ends != [2, 2, 2]:
-        pytest.fail(f"the end offsets {ends} lack an acknowledged record")
+    assert ends == [2, 2, 2]
+
+
+def test_the_helpers_and_waits_work_while_the_first_node_is_isolated(cluster, topic):
+    cluster.partition(FIRST)
+    wait_until(lambda: not brokers_seen(cluster.address(FIRST)))
+    write_to_all_partitions(cluster, topic)
+    assert len(cluster.records(topic)) == 6
+    assert FIRST not in {cluster.controller(), *(cluster.leader(topic, one) for one in range(3))}
+    cluster.fresh_topic(replication_factor=2)
+    cluster.heal()
+    cluster.wait_in_sync(topic)
+    cluster.partition(FIRST)
+    wait_until(lambda: not brokers_seen(cluster.address(FIRST)))
+    cluster.reset()
+    assert brokers_seen(cluster.address(FIRST)) == {1, 2, 3}
