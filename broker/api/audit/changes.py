@@ -15,7 +15,7 @@ from broker.api.audit.partitions import Leaf, Place, Results, leaves, split
 from broker.api.audit.refusals import first_error, name_of
 from broker.api.audit.summary import summary, word
 from broker.api.configs.resources import BROKER_TYPE, KINDS
-from ottla.core.extensions.archive_names import ARCHIVE, CLOCK, MIRROR, MOVES, SCRUB
+from ottla.core.extensions.archive_names import ARCHIVE, CLOCK, CONFIRMATION, MIRROR, MOVES, SCRUB
 from ottla.core.security.accounts import USERS
 from ottla.core.security.acls import ResourceType
 from ottla.core.slicing import paced
@@ -171,7 +171,7 @@ def _quota_name(part: Any) -> str:
 
 
 def _config_type(part: Any) -> str:
-    for prefix in (ARCHIVE, SCRUB, CLOCK, MIRROR, MOVES):
+    for prefix in (ARCHIVE, SCRUB, CLOCK, CONFIRMATION, MIRROR, MOVES):
         if part.resource_type == BROKER_TYPE and part.resource_name.startswith(prefix):
             return prefix.strip("/").upper()
     if _is_account(part):

@@ -19,7 +19,15 @@ from broker.api.security.access import Operation
 from ottla.core.configs.config_changes import ConfigChange, ConfigOperation
 from ottla.core.configs.config_spec import shown
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.extensions.archive_names import ARCHIVE, CLOCK, HEALING, MIRROR, MOVES, SCRUB
+from ottla.core.extensions.archive_names import (
+    ARCHIVE,
+    CLOCK,
+    CONFIRMATION,
+    HEALING,
+    MIRROR,
+    MOVES,
+    SCRUB,
+)
 from ottla.core.security.accounts import USERS
 from ottla.core.slicing import paced
 from ottla.protocol.api import ApiKey
@@ -39,6 +47,7 @@ if TYPE_CHECKING:
 _CALLS: Final = {
     ARCHIVE: ("archive", "call_archive"),
     CLOCK: ("clock", "confirm_clock"),
+    CONFIRMATION: ("confirmation", "serve_reads"),
     HEALING: ("healing", "healing_status"),
     MIRROR: ("mirror", "call_mirror"),
     MOVES: ("moves", "call_mover"),

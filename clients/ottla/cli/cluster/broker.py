@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 import typer
 
 from ottla.cli.cluster.ok_to_stop import ok_to_stop
+from ottla.cli.cluster.serve_reads import serve_reads
 from ottla.cli.moves.broker_moves import BrokerArgument, drain, fill, remove, unregister
 from ottla.cli.options import common
 from ottla.cli.options.common import BootstrapOption, JsonOption
@@ -19,7 +20,7 @@ if TYPE_CHECKING:
 
 app = typer.Typer(no_args_is_help=True)
 app.command(name="ok-to-stop")(ok_to_stop)
-for command in (drain, fill, remove, unregister):
+for command in (drain, fill, remove, unregister, serve_reads):
     app.command()(command)
 
 

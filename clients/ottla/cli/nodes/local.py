@@ -119,11 +119,15 @@ def status(
     """
     from ottla.client.admin import Admin
     from ottla.tools.local.health import observe
+    from ottla.tools.local.isolation import explaining_isolation
 
     cluster, target = chosen_cluster(context, data, bootstrap)
     if cluster is not None:
         running_bootstrap(cluster)
-    with Admin(target.bootstrap, timeout_seconds=10.0, security=target.security) as admin:
+    with (
+        explaining_isolation(target.bootstrap, target.security),
+        Admin(target.bootstrap, timeout_seconds=10.0, security=target.security) as admin,
+    ):
         seen = observe(
             admin, target.bootstrap, cluster, internal=internal, security=target.security
         )

@@ -206,6 +206,8 @@ def _addresses(facts: ClusterFacts) -> Iterator[Finding]:
             continue
         if address.address in alive and _has(facts, *_NOT_REGISTERED):
             continue
+        if address.failure is DialFailure.ISOLATED:
+            continue  # it is among the reported problems
         if address.failure is DialFailure.REFUSED_CLIENT:
             yield Finding(
                 address.error,

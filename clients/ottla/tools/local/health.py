@@ -6,7 +6,8 @@ from __future__ import annotations
 import contextlib
 import shutil
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
@@ -15,7 +16,7 @@ from ottla.client.admin import Admin
 from ottla.client.configs import ConfigResource, ResourceKind
 from ottla.client.connections.cluster import parse_bootstrap
 from ottla.client.connections.connection import Address
-from ottla.client.errors import AuthenticationError, UnsupportedApiError
+from ottla.client.errors import AuthenticationError, NoClusterError, UnsupportedApiError
 from ottla.client.inspection.demotion import demoted_brokers
 from ottla.client.inspection.group_progress import lags_of, positions_of_all
 from ottla.client.inspection.stalled_members import REMEDY, stalled_members
@@ -41,6 +42,7 @@ from ottla.tools.local.doctor import (
     PartitionFacts,
     ReportedProblem,
 )
+from ottla.tools.local.isolation import Isolation, isolated_among_fenced, isolation_at
 from ottla.tools.local.plan import EVERYWHERE
 from ottla.tools.local.probes import brokers_seen as brokers_seen
 from ottla.tools.local.probes import cluster_at as cluster_at
@@ -249,10 +251,13 @@ def observe_for_doctor(
     dialled: dict[str, AddressFacts] = {}
     partitions: list[PartitionFacts] = []
     places: dict[int, BrokerPlace] = {}
+    isolated: list[Isolation] = []
     waiting = list(known)
     while waiting:
         address = waiting.pop(0)
-        facts, brokers, reported_partitions = _dial(address, security, with_topics=not partitions)
+        facts, brokers, reported_partitions = _dial(
+            address, security, isolated.append, with_topics=not partitions
+        )
         dialled[address] = facts
         partitions = partitions or reported_partitions
         for broker in brokers:
@@ -263,6 +268,8 @@ def observe_for_doctor(
                 waiting.append(where)
     by_id = {**known, **advertised}
     responding = [facts.address for facts in dialled.values() if facts.error is None]
+    if responding:
+        isolated += isolated_among_fenced(responding[0], dialled, security)
     controller_id, silent_voters = None, []
     for address in responding[:QUORUM_ATTEMPTS_MAX]:  # a broker may be cut off from the quorum
         if (controller_id := active_controller(address, security)) is not None:
@@ -288,7 +295,10 @@ def observe_for_doctor(
         data_folder=None if folder is None else str(folder),
         free_bytes=None if folder is None else _free_bytes(folder),
         asked=asked,
-        problems=[*_problems(addresses, nodes, local, http_addresses, security)],
+        problems=[
+            *(one.problem for one in isolated),
+            *_problems(addresses, nodes, local, http_addresses, security),
+        ],
         silent_voters=silent_voters,
         places=places,
     )
@@ -420,11 +430,15 @@ def _problems(
             if broker_id is not None:
                 yield from problems_of_broker(address, broker_id, security)
     else:
-        for node_id in (node.node_id for node in nodes if node.process_alive):
+
+        def problems_of(node_id: int) -> list[ReportedProblem]:
             if (http := local.plan.http_address(node_id)) is None:
-                yield from problems_of_broker(local.plan.address(node_id), node_id, security)
-            else:
-                yield from problems_at(http, f"node {node_id}") or ()
+                return problems_of_broker(local.plan.address(node_id), node_id, security)
+            return problems_at(http, f"node {node_id}") or []
+
+        with ThreadPoolExecutor() as pool:  # each paused node takes its whole time limit
+            for problems in pool.map(problems_of, (n.node_id for n in nodes if n.process_alive)):
+                yield from problems
     for address in http_addresses:
         found = problems_at(address, address)
         if found is None:
@@ -437,7 +451,11 @@ def _problems(
 
 
 def _dial(
-    address: str, security: Security | None, *, with_topics: bool
+    address: str,
+    security: Security | None,
+    on_isolated: Callable[[Isolation], None],
+    *,
+    with_topics: bool,
 ) -> tuple[AddressFacts, Sequence[BrokerDescription], list[PartitionFacts]]:
     """Ask the broker at one address for the cluster's state, the brokers, and the partitions."""
     try:
@@ -448,6 +466,10 @@ def _dial(
         failure = DialFailure.REFUSED_CLIENT
         return AddressFacts(address, None, error=str(error), failure=failure), (), []
     except OttlaError as error:
+        if not isinstance(error, NoClusterError) and (found := isolation_at(address, security)):
+            on_isolated(found)
+            failure = DialFailure.ISOLATED
+            return AddressFacts(address, None, failure.value, failure), found.others, []
         reason = _reason(str(error))
         return AddressFacts(address, None, error=reason, failure=failure_of(reason)), (), []
     facts = AddressFacts(

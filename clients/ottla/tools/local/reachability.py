@@ -21,6 +21,7 @@ class DialFailure(Enum):
     CLOSED = "the connection was accepted and closed at once"
     REFUSED_CLIENT = "the broker does not accept the client's user, or expects one"
     SILENT = "there is no response, or no route to the address"
+    ISOLATED = "the broker reports that it is cut off from its cluster"
     OTHER = "anything else"
 
 

@@ -10,12 +10,22 @@ from __future__ import annotations
 import http.client
 import json
 from collections.abc import Iterable, Mapping
+from contextlib import closing
 
 from ottla.client.admin import Admin
-from ottla.client.configs import ConfigResource, ResourceKind
+from ottla.client.configs import ResourceKind
+from ottla.client.connections.cluster import parse_bootstrap
+from ottla.client.connections.connection import Connection
+from ottla.client.options import ClientOptions
 from ottla.client.security import Security
 from ottla.core.errors import OttlaError
 from ottla.core.health.problems import PROBLEMS_SETTING
+from ottla.protocol.api import ApiKey
+from ottla.protocol.messages.describe_configs_request import (
+    DescribeConfigsRequest,
+    DescribeConfigsResource,
+)
+from ottla.protocol.messages.describe_configs_response import DescribeConfigsResponse
 from ottla.tools.local.doctor import ReportedProblem
 
 ANSWER_SECONDS_MAX = 5.0
@@ -50,11 +60,18 @@ def problems_at(http_address: str, node: str) -> list[ReportedProblem] | None:
 def problems_of_broker(
     address: str, broker_id: int, security: Security | None = None
 ) -> list[ReportedProblem]:
-    """The problems that a broker reports to a client with DescribeConfigs on the cluster."""
-    resource = ConfigResource(ResourceKind.BROKER, str(broker_id))
+    """The problems that a broker reports to a client with DescribeConfigs on the cluster.
+
+    The request goes directly to `address`, since an isolated broker is not in its own metadata.
+    """
+    resource = DescribeConfigsResource(ResourceKind.BROKER, str(broker_id), [PROBLEMS_SETTING])
+    options = ClientOptions.make(ANSWER_SECONDS_MAX, security=security)
     try:
-        with Admin(address, timeout_seconds=ANSWER_SECONDS_MAX, security=security) as admin:
-            entries = admin.describe_configs(resource, [PROBLEMS_SETTING])
+        with closing(Connection.open(parse_bootstrap(address)[0], options)) as connection:
+            response = connection.request(
+                ApiKey.DESCRIBE_CONFIGS, DescribeConfigsRequest([resource]), DescribeConfigsResponse
+            )
+        entries = (entry for result in response.results for entry in result.configs)
         text = next((entry.value for entry in entries if entry.name == PROBLEMS_SETTING), None)
         return _problems(f"node {broker_id}", json.loads(text or "[]"))
     except (OttlaError, ValueError, KeyError, TypeError):
@@ -62,13 +79,15 @@ def problems_of_broker(
 
 
 def _problems(node: str, listed: Iterable[Mapping[str, object]]) -> list[ReportedProblem]:
-    def text(value: object) -> str:
-        return "".join(one if one.isprintable() else "?" for one in str(value))
-
     return [
-        ReportedProblem(node, text(one["kind"]), text(one["cause"]), text(one["remedy"]))
+        ReportedProblem(node, *(printable(one[name]) for name in ("kind", "cause", "remedy")))
         for one in listed
     ]
+
+
+def printable(value: object) -> str:
+    """A node's text, without what would control the terminal."""
+    return "".join(one if one.isprintable() else "?" for one in str(value))
 
 
 def _get_ready(http_address: str, timeout_seconds: float) -> tuple[int, bytes]:

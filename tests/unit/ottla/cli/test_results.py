@@ -88,6 +88,7 @@ CHANGING = {
     "broker demote": CONTROLLER,
     "broker promote": CONTROLLER,
     "broker unregister": CONTROLLER,
+    "broker serve-reads": "the broker responds after the change, or refuses it",
     "reassign apply": MOVES,
     "reassign cancel": f"{CONTROLLER}; it fails if a move has begun again",
     "healing pause": CONTROLLER,

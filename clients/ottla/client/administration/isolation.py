@@ -1,0 +1,89 @@
+"""The call that lets an isolated broker serve reads.
+
+Such a broker leaves itself out of its metadata, so these functions use no `Cluster`. They connect
+to addresses directly.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from dataclasses import dataclass
+from typing import Final
+
+from ottla.client.administration.calls import call
+from ottla.client.connections.cluster import parse_bootstrap
+from ottla.client.connections.connection import Address, Connection
+from ottla.client.errors import ConnectionLostError
+from ottla.client.options import ClientOptions
+from ottla.core.backup import from_json
+from ottla.core.errors import OttlaError
+from ottla.core.extensions.archive_names import CONFIRMATION, CONFIRMATION_ARGUMENTS
+from ottla.core.health.standing import Standing
+
+VERDICT_MS_MAX: Final = 12_000
+"""A broker in doubt responds when it knows whether it is isolated: by default within 10 s."""
+
+
+@dataclass(frozen=True, slots=True)
+class _NoArguments:
+    pass
+
+
+@contextmanager
+def connected(address: Address, options: ClientOptions) -> Iterator[tuple[Connection, Standing]]:
+    """Ask the broker at `address`, and keep the connection open.
+
+    ConnectionLostError. UnsupportedApiError: this kind of broker is never isolated.
+    """
+    for is_last in (False, True):
+        with closing(Connection.open(address, options)) as connection:
+            try:
+                standing = _call(connection, validate_only=True)
+            except ConnectionLostError:
+                if is_last:
+                    raise
+                continue  # a broker closes all connections when its isolation begins
+            yield connection, standing
+            return
+
+
+def serve_reads(
+    bootstrap: str, options: ClientOptions, broker_id: int, *, validate_only: bool
+) -> str:
+    """Return the address in `bootstrap` at which the broker responds.
+
+    OttlaError: there is none, or the broker refuses.
+    """
+    misses = []
+    for address in parse_bootstrap(bootstrap):
+        try:
+            with connected(address, options) as (connection, standing):
+                if standing.broker_id != broker_id:
+                    misses.append(f"{address} is broker {standing.broker_id}")
+                    continue
+                if standing.refusal:
+                    raise OttlaError(standing.refusal)
+                if not validate_only:
+                    _call(connection, validate_only=False)
+                return str(address)
+        except ConnectionLostError as error:
+            misses.append(f"{address}: {error}")
+    raise OttlaError(
+        f"broker {broker_id} responds at no bootstrap address ({'; '.join(misses)}); name its "
+        "address with --bootstrap"
+    )
+
+
+def _call(connection: Connection, *, validate_only: bool) -> Standing:
+    found = call(
+        connection,
+        CONFIRMATION + "serve-reads",
+        CONFIRMATION_ARGUMENTS,
+        _NoArguments(),
+        validate_only=validate_only,
+        timeout_ms=VERDICT_MS_MAX,
+        if_unknown=f"the broker at {connection.address} is never isolated, because it does not "
+        "run Ottla 0.6 or later",
+    )
+    return from_json(Standing, found)

@@ -1,0 +1,92 @@
+"""Finds isolated brokers, for `ottla doctor` and `ottla status`.
+
+To an ordinary client, such a broker only closes connections, and the other brokers do not list it.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from functools import partial
+from typing import Final
+
+from ottla.client.admin import Admin
+from ottla.client.administration.isolation import connected
+from ottla.client.connections.cluster import parse_bootstrap
+from ottla.client.connections.connection import Address
+from ottla.client.errors import DeadlineError
+from ottla.client.model import BrokerDescription
+from ottla.client.options import ClientOptions
+from ottla.client.security import Security
+from ottla.core.errors import OttlaError
+from ottla.core.health.problems import ProblemKind
+from ottla.protocol.api import ApiKey
+from ottla.protocol.messages.metadata_request import MetadataRequest
+from ottla.protocol.messages.metadata_response import MetadataResponse
+from ottla.tools.local.doctor import ReportedProblem
+from ottla.tools.local.readiness import printable
+
+SECONDS_MAX: Final = 3.0
+
+
+@dataclass(frozen=True, slots=True)
+class Isolation:
+    problem: ReportedProblem
+    others: Sequence[BrokerDescription]
+    """The brokers to which the isolated one sends its clients."""
+
+
+def isolation_at(address: str, security: Security | None) -> Isolation | None:
+    """None: the broker is not isolated, does not respond, or refuses this user."""
+    (parsed,) = parse_bootstrap(address)
+    options = ClientOptions.make(SECONDS_MAX, security=security)
+    try:
+        with connected(parsed, options) as (connection, standing):
+            if not standing.cause:
+                return None
+            metadata = connection.request(ApiKey.METADATA, MetadataRequest([]), MetadataResponse)
+    except OttlaError:
+        return None
+    problem = ReportedProblem(
+        f"node {standing.broker_id}",
+        ProblemKind.BROKER_ISOLATED.value,
+        printable(standing.cause),
+        printable(standing.remedy),
+    )
+    others = [
+        BrokerDescription(one.node_id, one.host, one.port, one.rack)
+        for one in metadata.brokers
+        if one.node_id != standing.broker_id
+    ]
+    return Isolation(problem, others)
+
+
+def isolated_among_fenced(
+    address: str, asked: Collection[str], security: Security | None
+) -> list[Isolation]:
+    """Ask each broker that the one at `address` reports as fenced, unless it was `asked`."""
+    try:
+        with Admin(address, timeout_seconds=SECONDS_MAX, security=security) as admin:
+            brokers = admin.describe_cluster(include_fenced=True).brokers
+    except OttlaError:
+        return []
+    fenced = (str(Address(one.host, one.port)) for one in brokers if one.fenced)
+    return _isolated_among((one for one in fenced if one not in asked), security)
+
+
+@contextlib.contextmanager
+def explaining_isolation(bootstrap: str, security: Security | None) -> Iterator[None]:
+    """Replace a DeadlineError with its cause, if a broker in `bootstrap` is isolated."""
+    try:
+        yield
+    except DeadlineError as error:
+        if found := _isolated_among(map(str, parse_bootstrap(bootstrap)), security):
+            raise OttlaError(f"{found[0].problem.cause}; {found[0].problem.remedy}") from error
+        raise
+
+
+def _isolated_among(addresses: Iterable[str], security: Security | None) -> list[Isolation]:
+    with ThreadPoolExecutor() as pool:
+        return [*filter(None, pool.map(partial(isolation_at, security=security), addresses))]

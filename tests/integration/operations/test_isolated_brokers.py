@@ -1,0 +1,99 @@
+"""The doctor names an isolated broker, and `ottla broker serve-reads` makes a survivor readable."""
+
+import json
+
+import pytest
+from confluent_kafka import OFFSET_BEGINNING, Consumer, TopicPartition
+
+from ottla.testing import Cluster
+from ottla.tools.local.probes import brokers_seen
+from ottla.tools.local.readiness import problems_at
+from tests.support.cluster.operating import documented, ottla, reported, write
+from tests.support.waiting import wait_until
+
+pytestmark = pytest.mark.default_leases
+
+SERVE_READS = "ottla broker serve-reads ID"
+CONSUME = "ottla consume TOPIC --partition N --from-beginning --to-end"
+
+
+@pytest.fixture
+def cluster(tmp_path):
+    settings = {
+        "auto.leader.rebalance.enable": False,
+        "audit.log.file": f"{tmp_path}/audit-{{node.id}}.log",
+    }
+    with Cluster(settings=settings) as cluster:
+        yield cluster
+
+
+def is_isolated(cluster, node_id):
+    problems = problems_at(cluster.http_address(node_id), "")
+    return any(one.kind == "broker_isolated" for one in problems)
+
+
+def isolation_findings(cluster, node_id):
+    """What the doctor reports if it is given only the address of this node."""
+    done = ottla(cluster, f"ottla doctor --json --bootstrap {cluster.address(node_id)}", code=1)
+    return [one for one in done.json["findings"] if one["procedure"].endswith("is-isolated")]
+
+
+def read_with_librdkafka(cluster, topic, count):
+    with Consumer({"bootstrap.servers": cluster.bootstrap, "group.id": "unused"}) as consumer:
+        consumer.assign([TopicPartition(topic, 0, OFFSET_BEGINNING)])
+        return [int(one.value()) for one in consumer.consume(count, 60)]
+
+
+def test_a_survivor_of_silent_nodes_serves_reads_after_the_doctors_command(cluster, tmp_path):
+    topic = cluster.fresh_topic(partitions=1, replication_factor=3)
+    write(cluster, topic, range(3))
+    survivor = cluster.leader(topic, 0)
+    silent = sorted({*cluster.node_ids} - {survivor})
+    command = f"ottla broker serve-reads {survivor}"
+    assert f"broker {survivor} is not isolated" in ottla(cluster, command, code=1).error
+    for node_id in silent:
+        cluster.pause(node_id)
+
+    (finding,) = isolation_findings(cluster, survivor)
+    assert f"'{command}'" in finding["remedy"]
+    only = ("--bootstrap", cluster.address(survivor))
+    assert f"'{command}'" in ottla(cluster, "ottla status", *only, code=1).error
+    wrong = ottla(cluster, f"ottla broker serve-reads {silent[0]}", *only, code=1)
+    assert f"{cluster.address(survivor)} is broker {survivor}" in wrong.error
+    assert "would serve" in ottla(cluster, command, "--dry-run", *only, code=0).output
+    assert is_isolated(cluster, survivor)
+
+    assert "may lack their newer records" in documented(cluster, SERVE_READS, ID=survivor)
+    assert documented(cluster, CONSUME, TOPIC=topic, N=0).split() == ["0", "1", "2"]
+    assert read_with_librdkafka(cluster, topic, 3) == [0, 1, 2]
+    entries = map(json.loads, (tmp_path / f"audit-{survivor}.log").read_text().splitlines())
+    results = [one["result"] for one in entries if one.get("resource_type") == "CONFIRMATION"]
+    assert results == ["allowed"]
+
+    for node_id in silent:
+        cluster.resume(node_id)
+    write(cluster, topic, [3])
+    cluster.wait_in_sync(topic)
+    cluster.wait_serving(survivor)
+    cluster.partition(survivor)
+    wait_until(lambda: is_isolated(cluster, survivor), "the end of the command's effect")
+
+
+def test_the_doctor_names_one_isolated_broker_of_three_through_any_address(cluster):
+    cluster.partition(1)
+    assert "no controller confirms broker 1" in reported(cluster, 1, "broker_isolated")
+    for node_id in (1, 2):
+        (finding,) = isolation_findings(cluster, node_id)
+        assert finding["problem"].startswith("node 1: ")
+    cluster.heal()
+    wait_until(lambda: ottla(cluster, "ottla doctor").code == 0)
+
+
+def test_a_broker_that_another_reports_as_fenced_refuses_to_serve_reads():
+    with Cluster(4) as cluster:
+        cluster.partition(1, [2, 3])  # node 4 is no controller
+        wait_until(lambda: is_isolated(cluster, 1))
+        wait_until(lambda: brokers_seen(cluster.address(4)) == {2, 3, 4})
+        refused = ottla(cluster, "ottla broker serve-reads 1", code=1)
+        assert "broker 4 reports broker 1 as fenced" in refused.error
+        assert is_isolated(cluster, 1)
