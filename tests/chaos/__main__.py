@@ -189,7 +189,14 @@ def _run(
 ) -> Result:
     connect = None if security is None else security.client
     campaign = Campaign(
-        cluster, plan.seed, churn=plan.churn, shares=True, network=network, connect=connect, say=say
+        cluster,
+        plan.seed,
+        churn=plan.churn,
+        shares=True,
+        probes=True,
+        network=network,
+        connect=connect,
+        say=say,
     )
     with security or contextlib.nullcontext(), busy_cores(plan.load):
         result = campaign.run(plan.seconds, plan.kinds, plan.rounds_max)

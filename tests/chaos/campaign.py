@@ -10,8 +10,9 @@ be whole again within a bound:
 
 At the end, after a quiet time, the history of every send, read and commit is judged (checker.py,
 availability.py) against what another client reads, and the replicas on the disks of the stopped
-brokers are compared. The composition follows from the seed; what real processes make of it does
-not, so that a failing seed need not fail again. Its folder is kept.
+brokers are compared. With a prober, so are the responses of each broker with what had been
+acknowledged before (responses/). The composition follows from the seed; what real processes make of
+it does not, so that a failing seed need not fail again. Its folder is kept.
 
 As root the brokers and the clients are hosts of a network of their own (namespaces.py, hosts.py);
 else they share loopback, and there are no faults of networks and disks.
@@ -43,6 +44,8 @@ from tests.chaos.namespaces import Network
 from tests.chaos.overload import expired_leases, unharmed
 from tests.chaos.replicas import compare, verify
 from tests.chaos.report import Result, rows_of, told_by_logs
+from tests.chaos.responses.checker import check_responses
+from tests.chaos.responses.prober import Prober
 from tests.chaos.scene import Scene
 from tests.chaos.schedule import rounds
 from tests.chaos.shares.load import SHARE_TOPIC, ShareLoad
@@ -79,12 +82,14 @@ class Campaign:
         *,
         churn: bool = True,
         shares: bool = False,
+        probes: bool = False,
         network: Network | None = None,
         connect: Mapping[str, str] | None = None,
         say: Callable[[str], None],
     ) -> None:
         """`connect` holds the settings with which the clients of the load reach the cluster.
-        With `shares`, the load includes a share group, and the cluster needs SHARE_SETTINGS."""
+        With `shares`, the load includes a share group, and the cluster needs SHARE_SETTINGS.
+        With `probes`, each broker's responses are checked, and the cluster needs level 30."""
         self.topics = {
             name: TopicHistory(name, partitions, once)
             for name, partitions, once in (
@@ -112,6 +117,9 @@ class Campaign:
         if shares:
             log = cluster.directory / "workers.log"
             self.shares = ShareLoad(cluster.bootstrap, self.topics[SHARE_TOPIC], self._connect, log)
+        self.prober: Prober | None = None
+        if probes:
+            self.prober = Prober({node: cluster.address(node) for node in cluster.node_ids}, seed)
         self._followed = [*READERS, READER]
         """Readers that have to see every record."""
         self._producers: list[Producer] = []
@@ -128,6 +136,8 @@ class Campaign:
         try:
             self._settle("the start")
             self._break(result, kinds, rounds_max)
+            if self.prober is not None:
+                self.prober.stop()
             if self._churn is not None:
                 self._churn.finish()
                 self._wait_in_sync("topics that came and went")
@@ -137,6 +147,8 @@ class Campaign:
         finally:
             if self._churn is not None:
                 self._churn.stop()
+            if self.prober is not None:
+                self.prober.stop()
             if result.failure is not None:
                 self._revive()
             for producer in self._producers:
@@ -198,6 +210,8 @@ class Campaign:
             self.shares.start()
         if self._churn is not None:
             self._churn.start()
+        if self.prober is not None:
+            self.prober.start()
 
     def _acknowledged(self) -> int:
         return sum(len(topic.acks) for topic in self.topics.values())
@@ -274,6 +288,8 @@ class Campaign:
             if self.shares is not None:
                 self.shares.close()
         result.violations += check_group(self.group.history)
+        if self.prober is not None:
+            self._judge_responses(self.prober, result)
         times = self._times()
         # A client of librdkafka's defaults waits a minute for a broker that is silent, and tells
         # nothing of the partition.
@@ -311,6 +327,12 @@ class Campaign:
         result.violations += violations
         result.workers_killed = len(shares.history.kills)
         result.failure = result.failure or behind
+
+    def _judge_responses(self, prober: Prober, result: Result) -> None:
+        result.responses, violations = check_responses(prober.history)
+        result.violations += violations
+        if unchecked := [api for api, count in result.responses.checked.items() if not count]:
+            result.failure = result.failure or f"the prober has no response to {unchecked}"
 
     def _finish_readers(self) -> None:
         for reader in self._readers:

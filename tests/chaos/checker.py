@@ -56,6 +56,14 @@ class Kind(Enum):
     """The count is lower than before, or has not risen after a confirmed release."""
     UNEXPLAINED = "unexplained redelivery"
     """A share group delivered a record again, and the history has no cause for it."""
+    STALE_END = "stale end offset"
+    """ListOffsets reported an end below a record that was acknowledged before the request."""
+    STALE_COMMIT = "stale committed offset"
+    """OffsetFetch reported an offset that an acknowledged commit had replaced before."""
+    OUT_OF_RANGE = "wrongly out of range"
+    """Fetch returned OFFSET_OUT_OF_RANGE for an offset that acknowledged records had reached."""
+    UNKNOWN_TOPIC = "wrongly unknown topic"
+    """Metadata returned UNKNOWN_TOPIC_OR_PARTITION for a topic whose creation was acknowledged."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -184,7 +192,7 @@ def check_group(history: GroupHistory) -> list[Violation]:
     committed before: who asks after it was acknowledged must be told that much. Only an offset
     whose commit failed may be told instead: such a commit can come late, and take effect then.
     """
-    committed: dict[Place, _Highest] = defaultdict(_Highest)
+    committed: dict[Place, Highest] = defaultdict(Highest)
     failed: dict[Place, set[int]] = defaultdict(set)
     for commit in sorted(history.commits, key=lambda c: c.at):
         if commit.is_acknowledged:
@@ -202,7 +210,7 @@ def check_group(history: GroupHistory) -> list[Violation]:
         if resume.offset not in failed[resume.place]
         and (highest := committed[resume.place].before(resume.at)) > resume.offset
     ]
-    told: dict[Place, _Highest] = defaultdict(_Highest)
+    told: dict[Place, Highest] = defaultdict(Highest)
     for seen in sorted(history.observations, key=lambda o: o.at):
         offset = -1 if seen.offset is None else seen.offset
         if offset in failed[seen.place]:
@@ -226,7 +234,7 @@ def check_group(history: GroupHistory) -> list[Violation]:
     return found
 
 
-class _Highest:
+class Highest:
     """The highest value until a time. Values are noted in the order of time."""
 
     def __init__(self) -> None:

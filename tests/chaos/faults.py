@@ -25,6 +25,7 @@ from tests.chaos.hosts import JUMPING_CLOCK
 from tests.chaos.kind import Harm, Kind, Steps
 from tests.chaos.mistakes import MISTAKES
 from tests.chaos.namespaces import CLIENTS, Drop, cut_between, cut_off, lossy
+from tests.chaos.responses.writer import PARTITIONS, PROBED_TOPIC
 from tests.chaos.scene import NotNow, Scene
 from tests.chaos.shares.load import SHARE_GROUP, SHARE_TOPIC
 
@@ -168,6 +169,15 @@ def pause(scene: Scene, rng: random.Random, seconds: float) -> Steps:
     return _pause(scene, choose(rng), seconds)
 
 
+def _probed_leader(scene: Scene, rng: random.Random) -> int:
+    return scene.leader_of((PROBED_TOPIC, rng.randrange(PARTITIONS)), rng)
+
+
+def pause_leader(scene: Scene, rng: random.Random, seconds: float) -> Steps:
+    """A leader is replaced during its pause, and then finds requests of clients in its sockets."""
+    return _pause(scene, _probed_leader(scene, rng), seconds)
+
+
 def long_pause(scene: Scene, rng: random.Random, seconds: float) -> Steps:
     """SIGSTOP of the active controller, which leads too: fenced by its lease, rejoins by itself."""
     node = scene.take(scene.controller(rng))
@@ -202,6 +212,15 @@ def isolate_from_brokers(scene: Scene, rng: random.Random, seconds: float) -> St
     """One node is cut off from the other brokers; clients still reach it, and it may believe that
     it leads."""
     node = rng.choice([scene.leader, scene.controller, scene.anyone])(rng)
+    return _cut_from_brokers(scene, node, rng, seconds)
+
+
+def cut_off_leader(scene: Scene, rng: random.Random, seconds: float) -> Steps:
+    """A leader is cut off from the other nodes and replaced, while clients still reach it."""
+    return _cut_from_brokers(scene, _probed_leader(scene, rng), rng, seconds)
+
+
+def _cut_from_brokers(scene: Scene, node: int, rng: random.Random, seconds: float) -> Steps:
     others = [other for other in scene.nodes if other != node]
     drops = tuple(drop for other in others for drop in cut_between(node, other))
     harm = Harm(f"node {node} for {seconds:.1f} s", seconds, frozenset({node}))
@@ -305,9 +324,11 @@ KINDS: dict[str, Kind] = {
     "terminate all": Kind(terminate_all, (0.0, 2.0), 20),
     "rolling restart": Kind(rolling_restart, (0.0, 0.0), 10, alone=True),
     "pause": Kind(pause, (0.5, 12.0), 15),
+    "pause leader": Kind(pause_leader, (8.0, 12.0), 15, early=True),
     "long pause": Kind(long_pause, (30.0, 30.0), 15, alone=True),
     "isolate": Kind(isolate, (1.0, 15.0), 15, needs="network"),
     "isolate from brokers": Kind(isolate_from_brokers, (1.0, 15.0), 25, needs="network"),
+    "cut off leader": Kind(cut_off_leader, (8.0, 15.0), 25, needs="network", early=True),
     "one way": Kind(one_way, (1.0, 15.0), 25, needs="network"),
     "between two": Kind(between_two, (1.0, 15.0), 25, needs="network"),
     "packet loss": Kind(loss, (3.0, 15.0), 15, stops=True, needs="network"),

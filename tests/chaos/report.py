@@ -24,6 +24,7 @@ from tests.chaos.history import (
     key_and_number,
 )
 from tests.chaos.overload import expired_leases
+from tests.chaos.responses.checker import ResponseCounts
 from tests.chaos.shares.checker import Account
 from tests.chaos.shares.history import ShareHistory
 
@@ -61,6 +62,7 @@ class Result:
     """How often the lease of a broker expired although no fault concerned the broker."""
     shares: Account | None = None
     workers_killed: int = 0
+    responses: ResponseCounts | None = None
     rows: dict[str, Row] = field(default_factory=dict)
     violations: list[Violation] = field(default_factory=list)
     failure: str | None = None
@@ -134,6 +136,8 @@ def summary(result: Result) -> str:
     ]
     if result.shares is not None:
         lines.append(f"share group, {result.workers_killed} workers killed: {result.shares}")
+    if result.responses is not None:
+        lines.append(str(result.responses))
     if result.is_clean:
         lines.append("nothing lost, moved, duplicated, reordered, phantom or unavailable too long")
     counts = Counter(violation.kind for violation in result.violations)

@@ -62,7 +62,10 @@ class Scene:
 
     def leader(self, rng: random.Random, topic: str | None = None) -> int:
         """Who leads a partition that the dice choose; anyone when nobody says."""
-        topic, partition = self._place(rng, topic)
+        return self.leader_of(self._place(rng, topic), rng)
+
+    def leader_of(self, place: Place, rng: random.Random) -> int:
+        topic, partition = place
         return self._ask(
             lambda admin: admin.describe_topic(topic).partitions[partition].leader_id, rng
         )

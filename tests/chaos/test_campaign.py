@@ -18,7 +18,8 @@ KINDS = ("kill again", "kill two", "pause", "terminate")
 
 def test_nothing_is_lost_and_everything_heals(capsys: pytest.CaptureFixture[str]) -> None:
     with Cluster(brokers=3, settings=SETTINGS | SHARE_SETTINGS) as cluster:
-        result = Campaign(cluster, SEED, shares=True, say=print).run(SECONDS_MAX, KINDS, ROUNDS)
+        campaign = Campaign(cluster, SEED, shares=True, probes=True, say=print)
+        result = campaign.run(SECONDS_MAX, KINDS, ROUNDS)
     with capsys.disabled():
         print(f"\n{table(result.rows)}\n{summary(result)}")  # noqa: T201
     assert set(result.rows) == set(KINDS)
