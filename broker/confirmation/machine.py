@@ -151,6 +151,7 @@ class ConfirmationMachine:
             frozenset(dead),
             is_survivor=2 * len(reports) < len(unfenced) or (bool(others) and not reports),
             is_isolated=self.is_isolated(brokers, offset, patience_ms),
+            is_outnumbered=len(others - dead - reports.keys()) > len(reports),
         )
         if verdict.is_survivor:
             is_unanimous = is_read and others <= heard.keys()
