@@ -1,30 +1,36 @@
 """A broker: the product's log manager, control client, replica manager and handlers, wired as
 broker/node/node.py wires them, on a simulated disk and network.
 
-What is left out: the Kafka network layer (requests come as messages of the protocol already),
-groups, and the quorum role.
+What is left out: the Kafka network layer (requests come as messages of the protocol already, and
+pass only its gate), groups, and the quorum role.
 """
 
 from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from dataclasses import dataclass, field
 from functools import partial
 from types import SimpleNamespace
 from typing import Any
 
+from broker.api.discovery.departures import Departures
+from broker.api.discovery.metadata_responses import MetadataResponses
 from broker.api.fetching.sessions import FetchSessionCache
 from broker.api.fetching.settings import FetchSettings
-from broker.api.handlers import delete_records, fetch, produce
+from broker.api.handlers import delete_records, fetch, list_offsets, metadata, offset_fetch, produce
 from broker.api.handlers.deadlines import Deadlines
 from broker.api.handlers.refused_batches import RefusedBatches
-from broker.api.handlers.spec import RequestContext
+from broker.api.handlers.spec import CloseConnection, EncodedResponse, HandlerSpec, RequestContext
+from broker.api.network import gate
 from broker.api.security.authorizer import AllowAll
 from broker.api.security.session import Session
 from broker.common.internal.stream import StreamClosed
 from broker.common.measures import ErrorCounts
+from broker.confirmation import questions
+from broker.confirmation.confirmation import Confirmation
+from broker.confirmation.verdict import Verdict
 from broker.control.client import ControllerClient
 from broker.control.disk_reports import measure_disks
 from broker.control.errors import Superseded
@@ -48,8 +54,9 @@ from controller.callers import PlaintextCaller
 from controller.metadata.state import Endpoint
 from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid, random_uuid
-from ottla.protocol.api import ApiKey
+from ottla.core.slicing import start
 from ottla.protocol.messages.fetch_request import FetchRequest
+from ottla.protocol.messages.metadata_response import MetadataResponse
 from ottla.protocol.messages.produce_request import ProduceRequest
 from storage.checkpoints.cache import Checkpoints
 from storage.manager.housekeeping import RETENTION_INTERVAL_MS
@@ -63,8 +70,16 @@ from tests.simulation.streams import End
 
 CLUSTER_ID = "simulated-cluster-0000"
 EXPECTED_ENDS = ("offline", "Input/output error", "No space left")
-PRODUCE_VERSION = 13
-FETCH_VERSION = 13
+KAFKA_CALLS: dict[str, tuple[HandlerSpec, int]] = {
+    "produce": (produce.HANDLER, 13),
+    "fetch": (fetch.HANDLER, 13),
+    "delete records": (delete_records.HANDLER, 2),
+    "list offsets": (list_offsets.HANDLER, 7),
+    "describe topics": (metadata.HANDLER, 12),
+    "fetch offsets": (offset_fetch.HANDLER, 7),
+}
+"""The handler and the version for each kind of call."""
+ROLE_CALL_S = 0.5
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,6 +92,8 @@ class BrokerTimes:
     replica_lag_max: int = 2_000
     keepalive: int = 250
     handshake_max: int = 1_000
+    patience: int = 1_500
+    """After this time without a confirmation, a broker may be isolated."""
 
 
 @dataclass(slots=True)
@@ -117,6 +134,19 @@ class WatchedReplicas(ReplicaManager):
         if change.slow is not None:
             partition.log.ledger.slow_replicas += 1
         super().propose(partition, change)
+
+
+class WatchedConfirmation(Confirmation):
+    def __init__(self, *arguments: Any, **options: Any) -> None:
+        super().__init__(*arguments, **options)
+        self.verdicts: list[Verdict] = []
+        """One for each request that other brokers decided, because no controller responded."""
+
+    async def wait(self, *, is_read: bool) -> Verdict | None:
+        verdict = await super().wait(is_read=is_read)
+        if verdict is not None:
+            self.verdicts.append(verdict)
+        return verdict
 
 
 def watched_move(partition: Partition) -> None:
@@ -167,6 +197,7 @@ class BrokerNode:
         self.process: Process
         self.client: ControllerClient
         self.cache: MetadataCache
+        self.confirmation: WatchedConfirmation
         self.replicas: WatchedReplicas | None = None
         self.serving = False
         self.ended = ""
@@ -276,14 +307,30 @@ class BrokerNode:
             rng=random.Random(chance.getrandbits(64)),
         )
         self.cache, self.client, self.replicas = cache, client, replicas
+        confirmation = self.confirmation = client.confirmation = WatchedConfirmation(
+            self.broker_id,
+            cache,
+            client,
+            SimpleNamespace(call=self._ask_role),
+            refuses=lambda host, port: self._network.refuses(host),
+            now_ms=process.now_ms,
+            heartbeat_ms=times.heartbeat,
+            patience_ms=times.patience,
+        )
         self._services: Any = SimpleNamespace(
             node_id=self.broker_id,
-            confirmation=None,
+            cluster_id=self.cluster_id,
+            confirmation=confirmation,
             replicas=replicas,
             metadata=cache,
             controller=client,
             clock=process,
-            settings=SimpleNamespace(fetching=FetchSettings(bytes_max=1 << 20)),
+            settings=SimpleNamespace(
+                fetching=FetchSettings(bytes_max=1 << 20),
+                control=SimpleNamespace(auto_create_topics=False),
+            ),
+            departures=Departures(),
+            metadata_responses=MetadataResponses(),
             errors=ErrorCounts(),
             deadlines=Deadlines(),
             refused_batches=RefusedBatches(),
@@ -318,6 +365,7 @@ class BrokerNode:
         await self._until(replicas.opened)
         ready.set()
         await self._until(client.unfenced)
+        group.create_task(confirmation.run())
         self.serving = True
         await self._stop.wait()
         await client.controlled_shutdown(2_000)
@@ -326,6 +374,14 @@ class BrokerNode:
 
     async def call_repair(self, broker_id: int, request: bytes, on_transit=None) -> bytes:
         return await run_on(self._network, broker_id, lambda node: node.repair.serve(request), 2.0)
+
+    async def _ask_role(self, broker_id: int, question: bytes, on_transit=None) -> bytes:
+        def respond(node: BrokerNode) -> Awaitable[bytes]:
+            if (node.cluster_id, node.broker_id) != (self.cluster_id, broker_id):
+                raise ProtocolError(ErrorCode.INCONSISTENT_CLUSTER_ID)
+            return questions.respond(node.cache, question)
+
+        return await run_on(self._network, broker_id, respond, ROLE_CALL_S)
 
     def new_cache(self, logs: LogManager) -> MetadataCache:
         return MetadataCache()
@@ -395,12 +451,6 @@ class BrokerNode:
         if not self.serving:
             return None
         match kind:
-            case "produce":
-                response = produce.handle(self._services, _context(kind), request)
-            case "fetch":
-                response = fetch.handle(self._services, _context(kind), request)
-            case "delete records":
-                response = delete_records.handle(self._services, _context(kind), request)
             case "metadata":
                 return self._topics()
             case "create topic":
@@ -412,9 +462,36 @@ class BrokerNode:
             case "administer":
                 return await self._administer(request)
             case _:
-                raise AssertionError(kind)
-        if isinstance(response, Awaitable):
-            response = await response
+                return await self._serve_kafka(kind, request)
+
+    async def handle(self, spec: HandlerSpec, version: int, session: Session, request: Any) -> Any:
+        """Pass the gate and call the handler, as the dispatcher does. None: it disconnects."""
+        context = RequestContext(spec.api_key, version, 0, None, session)
+
+        def admit_and_handle() -> list[Any]:
+            try:
+                services = gate.admit(self._services, context, request)
+            except ProtocolError as error:
+                return [spec.fail(request, version, error.code, None)]
+            return [spec.handle(services, context, request)]
+
+        try:
+            if gate.must_wait(self._services, context, request):
+                handled = start(admit_and_handle)
+                (reply,) = await handled if isinstance(handled, Coroutine) else handled
+            else:
+                reply = spec.handle(self._services, context, request)
+            return await reply if isinstance(reply, Awaitable) else reply
+        except CloseConnection:
+            return None
+
+    async def _serve_kafka(self, kind: str, request: Any) -> Any:
+        spec, version = KAFKA_CALLS[kind]
+        response = await self.handle(spec, version, Session("", "PLAINTEXT"), request)
+        if response is None:
+            return None
+        if kind == "describe topics" and isinstance(response, EncodedResponse):
+            return MetadataResponse.decode(response.body, version)
         if kind == "produce" and request.acks == 1:
             self._check_written(response)
         if kind == "fetch":
@@ -486,17 +563,6 @@ def as_sent(records: Any) -> bytes:
     if isinstance(records, LogSlice):
         return records.file.pread(records.size, records.position)
     return bytes(records or b"")
-
-
-def _context(kind: str) -> RequestContext:
-    is_produce = kind == "produce"
-    return RequestContext(
-        api_key=ApiKey.PRODUCE if is_produce else ApiKey.FETCH,
-        api_version=PRODUCE_VERSION if is_produce else FETCH_VERSION,
-        correlation_id=0,
-        client_id=None,
-        session=Session("", "PLAINTEXT"),
-    )
 
 
 def _leaves(group: BaseExceptionGroup[BaseException]) -> list[BaseException]:

@@ -34,6 +34,7 @@ from tests.simulation.moves.settings import MOVES_FROM, MoveSettings, draw_moves
 from tests.simulation.moves.world import MoveWorld
 from tests.simulation.planted import PLANTED, Planted
 from tests.simulation.report import EventLog, Report
+from tests.simulation.responses.planted import RESPONSE_PLANTED
 from tests.simulation.settings import KINDS, Settings, settings_of
 from tests.simulation.shares.planted import SHARE_PLANTED
 from tests.simulation.shares.world import ShareWorld
@@ -42,6 +43,7 @@ from tests.simulation.world import World
 
 ALL_PLANTED = (
     *PLANTED,
+    *RESPONSE_PLANTED,
     *SHARE_PLANTED,
     *MISTAKE_PLANTED,
     *ARCHIVE_PLANTED,

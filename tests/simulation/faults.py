@@ -258,7 +258,7 @@ class Faults:
             node.host.name for node in self.world.controllers.values()
         ]
 
-    def _cut(self, links: list[tuple[str, str]]) -> bool:
+    def _cut(self, links: list[tuple[str, str]], shortest_s: float = 0.1) -> bool:
         network = self.world.network
         for link in links:
             network.cut_link(*link)
@@ -269,15 +269,27 @@ class Faults:
             for link in links:
                 network.mend_link(*link)
 
-        self._later(0.1, 4.0, mend)
+        self._later(shortest_s, 4.0, mend)
         return True
 
     def cut_off(self) -> bool:
         nodes = self._nodes()
         one = self.chance.choice(nodes)
         hosts = [*self.world.network.hosts] if self.chance.random() < 0.5 else nodes
-        others = [host for host in hosts if host != one]
-        return self._cut([(one, o) for o in others] + [(o, one) for o in others])
+        shortest_s = 0.1
+        if self.chance.random() < self.world.settings.leader_cut_share:
+            one, hosts, shortest_s = self._leader() or one, nodes, 2.5
+        side = [one]
+        active = f"c{self.world.quorum.leader_id}"
+        if active in nodes and one in self.world.broker_hosts and self.chance.random() < 0.4:
+            side.append(active)  # as on a node with both roles
+        links = [(inside, other) for inside in side for other in hosts if other not in side]
+        return self._cut(links + [(other, inside) for inside, other in links], shortest_s)
+
+    def _leader(self) -> str | None:
+        partitions = self.world.oracle.state.partitions()
+        leaders = [f"b{one.leader_id}" for one in partitions if one.leader_id is not None]
+        return self.chance.choice(leaders) if leaders else None
 
     def cut_off_one_way(self) -> bool:
         nodes = self._nodes()

@@ -386,6 +386,7 @@ class Ledger:
         if ledger is None:
             return
         self.acknowledged += records
+        ledger.acknowledged_end = max(ledger.acknowledged_end, base + records)
         if self.on_acknowledge is not None:
             self.on_acknowledge((topic_id, index), base, crc)
         found = ledger.at(base)

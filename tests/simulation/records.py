@@ -75,6 +75,8 @@ class PartitionLedger:
         self.committed: list[Batch] = []
         self.bases: list[int] = []
         self.committed_end = 0
+        self.acknowledged_end = 0
+        """The end of the records whose acknowledgement with acks=all has reached a producer."""
         self.replicas: dict[int, Replica] = {}
         self.written: dict[tuple[int, int], Batch] = {}
         """By (leader epoch, base offset)."""

@@ -98,6 +98,8 @@ class Settings:
     slow_links: Literal["all", "between brokers", "to controllers"] = "all"
     aims_at_joining: bool = False
     """Whether faults prefer a broker that a leader has just proposed for its ISR."""
+    leader_cut_share: float = 0.2
+    """Of the hosts that are cut off: a leader, until it is replaced, while clients reach it."""
     slow_share: float = 1.0
     """Of the messages on a slow link, so many are late; what follows them on their stream waits."""
     slow_both_share: float = 0.5

@@ -44,6 +44,7 @@ def test_every_replica_returns_what_was_written() -> None:
         "compactions",
         "transactions ended",
         "offsets of groups compared",
+        "responses checked: OffsetFetch",
         "share verdicts confirmed",
         "archive: tables compared",
         "archive: remote fetches",

@@ -26,6 +26,8 @@ def test_nothing_acknowledged_is_lost_whatever_fails() -> None:
     assert report.counts["recoveries"] == len(SEEDS)
     for what in ("truncations", "elections from the ELR", "elections by log ends"):
         assert report.counts[what], what
+    for api in ("ListOffsets", "Fetch", "Metadata", "acks=1"):
+        assert report.counts[f"responses checked: {api}"] >= 100, api
 
 
 def test_nothing_is_lost_while_partitions_are_reassigned_and_controllers_upgraded() -> None:

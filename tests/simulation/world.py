@@ -40,6 +40,7 @@ from tests.simulation.observer import Observer
 from tests.simulation.quorum import Entry, Quorum
 from tests.simulation.reassigner import Reassigner
 from tests.simulation.report import EventLog, Report, report_of
+from tests.simulation.responses.prober import Prober
 from tests.simulation.settings import Settings
 from tests.simulation.upgrader import Upgrader
 from tests.support.pauses import pausing_everywhere
@@ -59,6 +60,7 @@ class World:
 
     ledger_type = Ledger
     faults_type = Faults
+    prober_type = Prober
     pauses_s: tuple[float, ...] = (0,) * 21 + (0.001, 0.002, 0.01)
     """Each pause of long work has one of these lengths."""
 
@@ -313,12 +315,15 @@ class World:
         if settings.upgraded:
             operator = self.new_client("upgrader")
             operator.process.spawn(Upgrader(self, operator).run())
+        prober = self.prober_type(self)
+        probing = prober.client.process.spawn(prober.run())
         await faults.run(settings.trouble_s)
         self.troubled = False
         faults.mend_everything()
         self.note("world", "everything is mended")
         start = self.loop.now
         self.producing = False
+        await probing
         await self.wait_healthy()
         self.counts["recoveries"] += 1
         self.counts["recovery ms, in all"] += int((self.loop.now - start) * 1000)
@@ -344,6 +349,11 @@ class World:
     @property
     def broker_hosts(self) -> list[str]:
         return [f"b{broker_id}" for broker_id in self.brokers]
+
+    @property
+    def creates_probed_topics(self) -> bool:
+        """The checks of other worlds know all their topics."""
+        return type(self) is World
 
     def record_timestamp_ms(self) -> int:
         return RECORDS_MS

@@ -47,6 +47,7 @@ class AgeingNode(ArchiveNode, ShareNode):
             self.world.random(),
             node_id=self.broker_id,
         )
+        self._services.groups, self._services.transactions = self.groups, self.transactions
         self.markers = MarkerWriter(self.replicas, self.groups)
         tasks.create_task(self.groups.run())
 

@@ -29,7 +29,7 @@ from tests.simulation.shares.settings import TOPIC as QUEUE
 from tests.simulation.shares.settings import GroupSettings
 
 
-def _run(seconds: float, *faults: str, **plan: Any) -> Settings:
+def short_ageing(seconds: float, *faults: str, **plan: Any) -> Settings:
     """A small cluster under a light load, with only these faults."""
     return replace(
         short_run(*faults, lag_ms_max=1_000, local_bytes=20_000),
@@ -104,14 +104,16 @@ _AGREED = "41: compaction never removes what a replica still needs in order to a
 _AGED = "42: age belongs to records, not to processes"
 _CLOCKS = "45: no single clock deletes"
 
-_ROT = _run(4.0, rots=("records",), rot_pause_s=0.03, rot_again_share=0.8, audit_pause_s=0.05)
-_absence = partial(_run, 8.0, "long absence", audit_pause_s=5.0)
+_ROT = short_ageing(
+    4.0, rots=("records",), rot_pause_s=0.03, rot_again_share=0.8, audit_pause_s=0.05
+)
+_absence = partial(short_ageing, 8.0, "long absence", audit_pause_s=5.0)
 _KEYS = _absence(transactions=0, jump_days=(2,))
 _TRANSACTIONS = _absence(jump_days=(2,), commit_share=0.0, tombstone_share=0.0)
 _MONTHS = _absence(transactions=0, jump_days=(60,))
-_AHEAD = _run(3.0, "wrong clock", wrong_days=(365,))
-_BEHIND = _run(3.0, "wrong clock", wrong_days=(-365,))
-_QUIET = _run(1.0, transactions=1)
+_AHEAD = short_ageing(3.0, "wrong clock", wrong_days=(365,))
+_BEHIND = short_ageing(3.0, "wrong clock", wrong_days=(-365,))
+_QUIET = short_ageing(1.0, transactions=1)
 
 
 def _planted(

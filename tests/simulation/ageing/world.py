@@ -27,6 +27,7 @@ from tests.simulation.ageing.faults import AgeingFaults
 from tests.simulation.ageing.history import table_of
 from tests.simulation.ageing.ledger import AgeingLedger, Stored
 from tests.simulation.ageing.node import AgeingNode
+from tests.simulation.ageing.prober import GroupProber
 from tests.simulation.ageing.settings import DAY_MS, TABLE
 from tests.simulation.ageing.writers import Writer
 from tests.simulation.archive.node import call
@@ -52,6 +53,7 @@ class AgeingWorld(ArchiveWorld, ShareWorld):
 
     ledger_type = AgeingLedger
     faults_type = AgeingFaults
+    prober_type = GroupProber
     archive_oracle_type = AgeingArchiveOracle
     ledger: AgeingLedger
 

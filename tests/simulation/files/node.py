@@ -3,18 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, Awaitable, Iterator, Mapping
+from collections.abc import AsyncGenerator, Iterator, Mapping
 from typing import TYPE_CHECKING, Any
 
-from broker.api.handlers import list_offsets
 from broker.api.handlers.scrub import range_problems
-from broker.api.handlers.spec import RequestContext
-from broker.api.security.session import Session
 from broker.control.requests import ReplicaState
 from broker.replication.health.unproven_replicas import UnprovenReplicas
 from broker.replication.logs.replica_logs import PartitionKey
 from ottla.core.health.problems import Problem
-from ottla.protocol.api import ApiKey
 from storage.compaction.cleaner import clean
 from storage.compaction.compactor import Compactor
 from storage.compaction.job import CompactionJob, Outcome
@@ -78,16 +74,8 @@ class FileNode(BrokerNode):
         yield from self.scrubber.problems(self.broker_id)
 
     async def serve(self, kind: str, request: Any) -> Any:
-        if kind == "list offsets":
-            context = RequestContext(
-                api_key=ApiKey.LIST_OFFSETS,
-                api_version=7,
-                correlation_id=0,
-                client_id=None,
-                session=Session("", "PLAINTEXT"),
-            )
-            response = list_offsets.handle(self._services, context, request)
-            return await response if isinstance(response, Awaitable) else response
+        if kind == "list offsets":  # also before the broker serves clients
+            return await self._serve_kafka(kind, request)
         return await BrokerNode.serve(self, kind, request)
 
 

@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable
 from typing import TYPE_CHECKING, Any
 
 from broker.api.handlers import share_acknowledge, share_fetch
-from broker.api.handlers.spec import RequestContext
 from broker.api.security.session import Session
 from broker.shares.delivery.dead_letters.writer import DeadLetterWriter
 from broker.shares.delivery.settings import DeadLetterSettings, ShareSettings
@@ -16,7 +14,6 @@ from broker.shares.state.client import ShareStateClient
 from broker.shares.state.interfaces import ShareKey, ShareState
 from broker.shares.state.settings import ShareStateSettings
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.share_fetch_request import ShareFetchRequest
 from tests.simulation.broker_node import BrokerNode, as_sent
 from tests.simulation.network import Unreachable
@@ -145,18 +142,11 @@ class ShareNode(BrokerNode):
         if session is None:
             return None
         is_fetch = isinstance(request, ShareFetchRequest)
-        context = RequestContext(
-            api_key=ApiKey.SHARE_FETCH if is_fetch else ApiKey.SHARE_ACKNOWLEDGE,
-            api_version=_VERSION,
-            correlation_id=0,
-            client_id=None,
-            session=session,
-        )
-        response = (share_fetch if is_fetch else share_acknowledge).handle(
-            self._services, context, request
-        )
-        if isinstance(response, Awaitable):
-            response = await response
+        session.has_left = lambda: (member_id, connection) not in self._connections
+        spec = (share_fetch if is_fetch else share_acknowledge).HANDLER
+        response = await self.handle(spec, _VERSION, session, request)
+        if response is None:
+            return await self.serve("disconnect", (member_id, connection))
         if not response.error_code:
             if (session.connection_id, session_epoch) in self._served:
                 self.world.ledger.fail(f"{self.host.name} applies a request of {member_id} twice")
