@@ -121,7 +121,9 @@ class ConfirmationMachine:
         ]
         if any(report.is_fenced and report.offset >= offset for report in reports):
             return True
-        return not self._has_consent and len(silent & self._unfenced(brokers)) > len(reports)
+        # Fenced brokers may be gone for good. If nobody responds, they may also have returned.
+        counted = silent & self._unfenced(brokers) if reports else silent
+        return not self._has_consent and len(counted) > len(reports)
 
     def verdict(
         self,
@@ -151,7 +153,6 @@ class ConfirmationMachine:
             frozenset(dead),
             is_survivor=2 * len(reports) < len(unfenced) or (bool(others) and not reports),
             is_isolated=self.is_isolated(brokers, offset, patience_ms),
-            is_outnumbered=len(others - dead - reports.keys()) > len(reports),
         )
         if verdict.is_survivor:
             is_unanimous = is_read and others <= heard.keys()

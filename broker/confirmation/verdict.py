@@ -33,17 +33,10 @@ class Verdict:
     """Whether fewer than half of the other brokers respond. A firewall may then be what refuses the
     connections, so a dead broker confirms only reads."""
     is_isolated: bool
-    is_outnumbered: bool = False
-    """Whether more of the other brokers are silent than respond. This includes fenced ones, which
-    may have returned while this broker is cut off."""
 
     @property
     def is_metadata_current(self) -> bool:
         return not (self.is_isolated or self._newer_reports())
-
-    @property
-    def may_deny_topics(self) -> bool:
-        return self.is_metadata_current and not self.is_outnumbered
 
     def covers(self, state: ClusterState, partition: PartitionMetadata, *, is_read: bool) -> bool:
         """Whether this broker leads the partition, and no other replica can have succeeded it."""

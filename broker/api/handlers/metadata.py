@@ -104,7 +104,7 @@ def handle(
         request.include_cluster_authorized_operations,
         needs_names=context.session.client_software.startswith("apache-kafka-java/"),
     )
-    if context.verdict is not None and not context.verdict.may_deny_topics:
+    if context.verdict is not None and not context.verdict.is_metadata_current:
         return _referral(services, context, requested, context.verdict)
     if requested.topics is not None:
         missing = _to_create(services, request, context.api_version, requested.topics)

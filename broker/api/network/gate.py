@@ -124,7 +124,7 @@ class _ConfirmedReplicas:
         state = self._metadata.state
         partition = None if topic_id is None else state.partition(topic_id, index)
         if partition is None:
-            is_confirmed = self._verdict.may_deny_topics
+            is_confirmed = self._verdict.is_metadata_current
         else:
             is_confirmed = self._verdict.covers(state, partition, is_read=self._is_read)
         if not is_confirmed:

@@ -199,3 +199,16 @@ async def test_a_silent_replica_outside_the_isr_counts_only_if_it_could_be_elect
         broker.peers[3] = "silent"
         served, seconds = await broker.served(is_read=False)
         assert ("t" in served, seconds < 1) == (is_served, True)
+
+
+@pytest.mark.parametrize(("second", "is_isolated"), [("silent", True), ("responds", False)])
+@on_virtual_time
+async def test_fenced_brokers_count_as_silent_only_if_no_broker_responds(second, is_isolated):
+    async with doubting_broker() as broker:
+        broker.cluster.fence(2)
+        broker.cluster.fence(3)
+        broker.state.adopt(broker.cluster.state.copy())
+        broker.metadata.applied_offset = broker.cluster.index
+        broker.peers = {2: second, 3: "silent"}
+        await lose_patience()
+        assert broker.confirmation.is_isolated == is_isolated
