@@ -10,6 +10,7 @@ from typing import Any, Final
 from broker.api.handlers.fetch import Fetch
 from broker.api.network import gate
 from broker.api.network.needs import Need, need_of
+from broker.confirmation.machine import ConfirmationMachine
 from broker.confirmation.verdict import Verdict
 from controller.active.confirmations import Confirmations
 from ottla.protocol.api import ApiKey
@@ -55,7 +56,13 @@ def _silent_replica_confirms() -> list[Patch]:
 
 
 def _fenced_brokers_not_counted() -> list[Patch]:
-    return [(Verdict, "may_deny_topics", Verdict.is_metadata_current)]
+    real = ConfirmationMachine.is_isolated
+
+    def is_isolated(self: ConfirmationMachine, brokers: Any, *arguments: Any) -> bool:
+        unfenced = {one: broker for one, broker in brokers.items() if not broker.fenced}
+        return real(self, unfenced, *arguments)
+
+    return [(ConfirmationMachine, "is_isolated", is_isolated)]
 
 
 def _light(**weights: Any) -> Callable[[int], Settings]:
@@ -110,7 +117,7 @@ RESPONSE_PLANTED = (
     _planted(
         "fenced brokers not counted",
         _fenced_brokers_not_counted,
-        rule="56: a broker denies no topic while most brokers are silent, even fenced ones",
+        rule="56: a broker that hears nobody is isolated, even if the others are fenced",
         known_seed=2,
     ),
     _planted(

@@ -219,3 +219,15 @@ def test_a_log_of_level_28_leads_to_the_same_state(seed: int, fingerprint: str) 
     for _ in range(1_500):
         story.step()
     assert story.fingerprint() == fingerprint
+
+
+@pytest.mark.parametrize(
+    ("seed", "fingerprint"),
+    [(1, "e6f9adb2635f90c9"), (2, "e17b86ebbf6bd36a"), (3, "cbb1d99136299fe9")],
+)
+def test_a_log_of_level_29_leads_to_the_same_state(seed: int, fingerprint: str) -> None:
+    story = Story(seed)
+    story.begin(29)
+    for _ in range(1_500):
+        story.step()
+    assert story.fingerprint() == fingerprint
