@@ -16,6 +16,7 @@ from controller.quorum.keepalives import KEEPALIVES_SINCE, SILENCE_MS_MAX, Doubt
 from controller.quorum.listening import RaftListener
 from ottla.core.addresses import Address
 from ottla.tools.local.ports import free_ports
+from tests.support.controller.transports import Seen, transport
 from tests.support.waiting import SECONDS_MAX
 from tests.unit.controller.quorum.handshakes import (
     IDENTITY,
@@ -24,7 +25,6 @@ from tests.unit.controller.quorum.handshakes import (
     Recorder,
     hello_message,
 )
-from tests.unit.controller.quorum.test_transport import Seen, transport
 
 SOFTWARE = control_pb2.Software(level_max=KEEPALIVES_SINCE)
 

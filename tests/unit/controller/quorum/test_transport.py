@@ -10,41 +10,16 @@ import pytest
 from controller.quorum import transport as transport_module
 from controller.quorum.dialing import Peer
 from controller.quorum.fragments import FRAGMENT_BYTES
-from controller.quorum.messages import Identity, Message
+from controller.quorum.messages import Identity
 from controller.quorum.timings import Timings
 from controller.quorum.transport import Transport
 from ottla.core.addresses import Address
 from ottla.core.errors import DecodeError
 from ottla.tools.local.ports import free_ports
+from tests.support.controller.transports import Nobody, Seen, transport
 from tests.support.waiting import SECONDS_MAX, attempts
 
 IDENTITY = Identity("cluster", 1, b"a" * 16, 1)
-
-
-class Nobody:
-    """Events that must not happen."""
-
-    level = 25
-
-    def fault_of(self, peer_id: int, directory_id: bytes) -> str | None:
-        return None
-
-    def committed_voters(self) -> tuple[int, bytes]:
-        raise AssertionError
-
-    def told_voters(self, index: int, voters: bytes) -> None:
-        raise AssertionError
-
-    def connected(self, peer_id: int, directory_id: bytes) -> None:
-        raise AssertionError
-
-    def disconnected(self, peer_id: int) -> None:
-        raise AssertionError
-
-    def gone(self, peer_id: int) -> None: ...
-
-    def received(self, peer_id: int, directory_id: bytes, messages: list[Message]) -> None:
-        raise AssertionError
 
 
 def test_a_quorum_of_one_neither_listens_nor_dials() -> None:
@@ -64,27 +39,6 @@ def test_messages_to_a_voter_that_is_not_connected_are_dropped() -> None:
     transport.send(3, {"type": "response_vote", "term": 1})  # of whom nothing is known
     assert not transport.has_credit(3)
     transport.stop()
-
-
-class Seen(Nobody):
-    """Tells when the way to a voter is open."""
-
-    def __init__(self) -> None:
-        self.open = threading.Event()
-
-    def connected(self, peer_id: int, directory_id: bytes) -> None:
-        self.open.set()
-
-    def disconnected(self, peer_id: int) -> None:
-        pass
-
-    def gone(self, peer_id: int) -> None: ...
-
-
-def transport(node_id: int, voters: dict[int, tuple[str, int]], seen: Seen) -> Transport:
-    own = Identity("cluster", node_id, bytes([node_id]) * 16, 1)
-    timings = Timings(dial_retry_ms=600_000)
-    return Transport(own, voters[node_id], seen, timings=timings)
 
 
 def test_who_is_called_calls_back_at_once(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -28,8 +28,8 @@ from ottla.protocol.messages.add_partitions_to_txn_request import (
 from ottla.protocol.messages.end_txn_request import EndTxnRequest
 from ottla.protocol.messages.init_producer_id_request import InitProducerIdRequest
 from ottla.protocol.messages.txn_offset_commit_request import TxnOffsetCommitRequest
+from tests.support.coordinators.transaction_handlers import TOPICS, Broker
 from tests.support.in_loop import in_loop, turns
-from tests.unit.broker.api.handlers.test_add_partitions_to_txn import TOPICS, Broker
 
 REQUESTS = {
     "end": (end_txn, EndTxnRequest("x", 7, 0, True)),

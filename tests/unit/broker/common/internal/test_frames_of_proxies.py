@@ -10,9 +10,9 @@ import pytest
 
 from broker.common.internal.messages import PREFIX
 from broker.common.internal.stream import StreamClosed
+from tests.support.broker.http2_ends import DATA, HEADERS, Ends, frame
 from tests.support.in_loop import turns
 from tests.support.virtual_time import on_virtual_time
-from tests.unit.broker.common.internal.test_connection import DATA, HEADERS, Ends, frame
 
 HEADERS_FRAME, PRIORITY, SETTINGS, PING, GOAWAY, CONTINUATION = 1, 2, 4, 6, 7, 9
 END_STREAM, END_HEADERS, PADDED, HAS_PRIORITY = 0x1, 0x4, 0x8, 0x20
