@@ -1,9 +1,11 @@
 from __future__ import annotations
 
+import gzip
+
 import pytest
 from crc32c import crc32c
 
-from ottla.record.batch import ATTRIBUTES_POSITION, CRC_POSITION
+from ottla.record.batch import ATTRIBUTES_POSITION, CRC_POSITION, HEADER_SIZE
 from ottla.record.build import build_batch
 from storage.config import LogConfig, TimestampType
 from storage.log.log import Log
@@ -86,6 +88,8 @@ def test_a_batch_that_does_not_decompress_gives_its_start() -> None:
     log = Disk().open()
     data = bytearray(build_batch([(b"k", b"v" * 50, (), 1_000)]))
     data[ATTRIBUTES_POSITION + 1] |= 1  # says gzip
+    # A whole gzip header, as an append demands it, before a block of a type that does not exist.
+    data[HEADER_SIZE : HEADER_SIZE + 11] = gzip.compress(b"")[:10] + b"\xff"
     data[CRC_POSITION : CRC_POSITION + 4] = crc32c(data[ATTRIBUTES_POSITION:]).to_bytes(4, "big")
     append(log, memoryview(data))
     assert log.offset_for_timestamp(900, 1) == (1_000, 0, 0)
