@@ -7,17 +7,26 @@ also closes the connection, because librdkafka prefers an open one for its next 
 
 from __future__ import annotations
 
+import asyncio
 from typing import TYPE_CHECKING, Final
 
 from ottla.core.errors import ErrorCode
 from ottla.core.slicing import paced
 
 if TYPE_CHECKING:
+    from broker.api.security.session import Session
     from broker.confirmation.verdict import Verdict
     from controller.metadata.state import ClusterState
     from ottla.protocol.messages.metadata_response import MetadataResponse
 
 _ABSENT: Final = (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.UNKNOWN_TOPIC_ID)
+CLOSE_DELAY_MS: Final = 250
+"""kafka-python discards a response if it reads the end of the connection together with it."""
+
+
+def close_after_response(session: Session, reason: str) -> None:
+    """Close the connection once the client has had time to read the current response."""
+    asyncio.get_running_loop().call_later(CLOSE_DELAY_MS / 1000, session.end, reason)
 
 
 def refer_to_others(response: MetadataResponse, state: ClusterState, verdict: Verdict) -> None:

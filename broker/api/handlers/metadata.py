@@ -19,13 +19,12 @@ share an encoded response, unless a topic has to be created first.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Awaitable, Coroutine, Iterable, Set
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, cast
 
 from broker.api.discovery.endpoints import controller_for_clients, last_endpoint, live_endpoint
-from broker.api.discovery.referral import refer_to_others
+from broker.api.discovery.referral import close_after_response, refer_to_others
 from broker.api.handlers.spec import (
     CloseConnection,
     EncodedResponse,
@@ -125,7 +124,7 @@ def _referral(
         raise CloseConnection(reason)  # a list has no way to say that it is incomplete
     response = _response(services, context, requested, {})
     refer_to_others(response, services.metadata.state, verdict)
-    asyncio.get_running_loop().call_soon(context.session.end, reason)
+    close_after_response(context.session, reason)
     return response
 
 

@@ -6,7 +6,8 @@ other brokers respond, their verdict may leave some of the request unconfirmed:
     a partition            the handler finds NOT_LEADER_OR_FOLLOWER in its place
     a coordinator          the request fails with NOT_COORDINATOR
     the topics of Metadata the handler sends the client to other brokers (discovery/referral.py)
-    anything else          the connection is closed, after which every client asks another broker
+    anything else          the connection is closed, after which every client asks another broker.
+                           The first requests of a client get a retriable error before that
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ import copy
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, Final, assert_never, cast
 
+from broker.api.discovery.referral import close_after_response
 from broker.api.handlers.spec import CloseConnection, RequestContext
 from broker.api.network.needs import SERVED_IN_DOUBT, WRITES, Need, need_of
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -30,6 +32,12 @@ if TYPE_CHECKING:
     from ottla.core.identifiers import Uuid
 
 UNCONFIRMED: Final = "this broker may have been replaced, and no other node confirms its role"
+_ERRORS_BEFORE_CLOSING: Final = {
+    ApiKey.FIND_COORDINATOR: ErrorCode.COORDINATOR_NOT_AVAILABLE,
+    ApiKey.INIT_PRODUCER_ID: ErrorCode.COORDINATOR_LOAD_IN_PROGRESS,
+}
+"""Clients send these to any broker, often on a new connection. If that closes without a response,
+franz-go assumes a missing login, and reports an error to the application instead of retrying."""
 
 
 def must_wait(services: BrokerServices, context: RequestContext, request: Any) -> bool:
@@ -43,7 +51,7 @@ def must_wait(services: BrokerServices, context: RequestContext, request: Any) -
 def admit(services: BrokerServices, context: RequestContext, request: Any) -> BrokerServices:
     """Wait for a confirmation inside a `Work`. Return the services for the request's handler.
 
-    Raises NOT_COORDINATOR or CloseConnection.
+    Raises ProtocolError with a retriable code, or CloseConnection.
     """
     if services.confirmation is None or not must_wait(services, context, request):
         return services
@@ -78,9 +86,12 @@ def admit(services: BrokerServices, context: RequestContext, request: Any) -> Br
             context.verdict, is_confirmed = verdict, True
         case _:
             assert_never(need)
-    if not is_confirmed:
+    if is_confirmed:
+        return services
+    if (code := _ERRORS_BEFORE_CLOSING.get(context.api_key)) is None:
         raise CloseConnection(UNCONFIRMED)
-    return services
+    close_after_response(context.session, UNCONFIRMED)
+    raise ProtocolError(code, UNCONFIRMED)
 
 
 def _need(services: BrokerServices, context: RequestContext, request: Any) -> Need:
