@@ -40,6 +40,7 @@ func main() {
 		"schema-json":                  jsonFormat.scenario,
 		"shares":                       shares,
 		"print-committed":              printCommitted,
+		"traffic":                      traffic,
 		"sasl-scram":                   access.Scram,
 		"sasl-oauthbearer":             access.Oauthbearer,
 		"refused-topic":                access.RefusedTopic,
