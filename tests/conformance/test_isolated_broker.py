@@ -197,7 +197,6 @@ def test_clients_leave_a_leader_that_is_cut_off(cluster: Cluster, is_coordinator
         assert not faults_after(cut_off(cluster, brokers[0]), cluster, traffic)
 
 
-@pytest.mark.xfail(strict=False, reason="franz-go fails a first request that the isolation aborts")
 def test_clients_start_while_their_first_address_is_in_doubt(cluster: Cluster) -> None:
     brokers = coordinator_first(cluster)
     create_topics(cluster, brokers)
@@ -216,24 +215,9 @@ def test_clients_start_while_their_first_address_is_isolated(cluster: Cluster, c
         assert not faults_after(cut, cluster, traffic)
 
 
-@pytest.mark.parametrize(
-    "clients",
-    [
-        ("java", "librdkafka"),
-        pytest.param(
-            ("franz-go",),
-            marks=pytest.mark.xfail(
-                reason="franz-go leaves a follower only for a preferred read replica or a new epoch"
-            ),
-        ),
-    ],
-    ids=" and ".join,
-)
-def test_consumers_leave_the_follower_in_their_rack_if_it_is_cut_off(
-    cluster: Cluster, clients: Sequence[str]
-) -> None:
+def test_consumers_leave_the_follower_in_their_rack_if_it_is_cut_off(cluster: Cluster) -> None:
     brokers = coordinator_first(cluster)
     create_topics(cluster, brokers)
-    with running(cluster, brokers, clients, rack=f"rack-{brokers[-1]}") as traffic:
+    with running(cluster, brokers, CLIENTS[:3], rack=f"rack-{brokers[-1]}") as traffic:
         wait_committed(cluster, traffic)
         assert not faults_after(cut_off(cluster, brokers[-1]), cluster, traffic)

@@ -467,6 +467,9 @@ class Fetch:
         if hint is None or (is_refusal and hint.leader_id == self._services.node_id):
             return  # the client would ask this broker again, instead of asking for metadata
         data.current_leader = LeaderIdAndEpoch(hint.leader_id, hint.leader_epoch)
+        if is_refusal and hint.leader_epoch == requested.current_leader_epoch:
+            # The client reads from this follower. franz-go ignores a leader that it already knows.
+            data.preferred_read_replica = hint.leader_id
         if hint.endpoint is not None:
             endpoints[hint.leader_id] = NodeEndpoint(
                 hint.leader_id, hint.endpoint.host, hint.endpoint.port, hint.rack

@@ -398,6 +398,11 @@ class Connection(asyncio.BufferedProtocol):
             self._set_reading(False)
         self._maybe_close()
 
+    def end_waits(self) -> None:
+        for exchange in tuple(self._slots):
+            if not exchange.is_done:
+                exchange.end_wait()
+
     def _end_guest(self) -> None:
         if self._session.mechanism is None:
             self.end("the client did not authenticate in time")

@@ -158,6 +158,11 @@ class Server:
         """The principal of each connection."""
         return [connection.session.principal for connection in self._connections]
 
+    def end_waits(self) -> None:
+        """Let each Fetch that waits for records respond at once."""
+        for connection in tuple(self._connections):
+            connection.end_waits()
+
     def disconnect(self, reason_of: Callable[[Session], str | None]) -> None:
         """Close at once each connection with a reason. Its waiting requests get no response."""
         for connection in tuple(self._connections):

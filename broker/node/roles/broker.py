@@ -9,6 +9,7 @@ from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
 from dataclasses import replace
 
+from broker.api.discovery.referral import CLOSE_DELAY_MS
 from broker.api.handlers import handlers, load_later
 from broker.api.handlers.services import BrokerServices
 from broker.api.network.client_times import client_times
@@ -312,8 +313,12 @@ class BrokerRole:
 def _on_isolation(server: Server, broker: Broker) -> None:
     """The isolation begins or ends. The requests that wait at its beginning would wait in vain."""
     resolved.invalidate()
-    if broker.confirmation.is_isolated:
-        server.disconnect(lambda session: UNCONFIRMED)
+    if not broker.confirmation.is_isolated:
+        return
+    # The delay lets the requests in the gate, and each consumer's next fetch, get their referral.
+    reasons = dict.fromkeys(server.sessions(), UNCONFIRMED)
+    server.end_waits()
+    asyncio.get_running_loop().call_later(CLOSE_DELAY_MS / 1000, server.disconnect, reasons.get)
 
 
 async def _until(event: asyncio.Event, stop: asyncio.Event) -> bool:

@@ -129,10 +129,20 @@ async def test_only_a_confirmed_coordinator_serves(key, field, others):
         assert refusal.value.code is ErrorCode.NOT_COORDINATOR
 
 
-@pytest.mark.parametrize(
-    "key",
-    [ApiKey.FIND_COORDINATOR, ApiKey.DESCRIBE_ACLS, ApiKey.CREATE_TOPICS, ApiKey.LIST_GROUPS],
-)
+@on_virtual_time
+async def test_an_isolated_broker_responds_to_a_first_request_before_it_closes_the_connection():
+    async with doubting_broker() as broker:
+        await silence(broker, 2, 3)
+        request, reasons = Request(broker, ApiKey.FIND_COORDINATOR), []
+        request.context.session.end = reasons.append
+        with pytest.raises(ProtocolError) as refusal:
+            await request.admit()
+        assert (refusal.value.code, reasons) == (ErrorCode.COORDINATOR_NOT_AVAILABLE, [])
+        await asyncio.sleep(1)
+        assert reasons == [gate.UNCONFIRMED]
+
+
+@pytest.mark.parametrize("key", [ApiKey.DESCRIBE_ACLS, ApiKey.CREATE_TOPICS, ApiKey.LIST_GROUPS])
 @on_virtual_time
 async def test_an_isolated_broker_closes_the_connection_of_any_other_request(key):
     async with doubting_broker() as broker:
