@@ -7,8 +7,8 @@ from confluent_kafka import OFFSET_BEGINNING, Consumer, TopicPartition
 
 from ottla.testing import Cluster
 from ottla.tools.local.probes import brokers_seen
-from ottla.tools.local.readiness import problems_at
-from tests.support.cluster.operating import documented, ottla, reported, write
+from tests.support.cluster.operating import documented, is_isolated, ottla, reported, write
+from tests.support.http.web import client
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.default_leases
@@ -27,19 +27,15 @@ def cluster(tmp_path):
         yield cluster
 
 
-def is_isolated(cluster, node_id):
-    problems = problems_at(cluster.http_address(node_id), "")
-    return any(one.kind == "broker_isolated" for one in problems)
-
-
 def isolation_findings(cluster, node_id):
     """What the doctor reports if it is given only the address of this node."""
     done = ottla(cluster, f"ottla doctor --json --bootstrap {cluster.address(node_id)}", code=1)
     return [one for one in done.json["findings"] if one["procedure"].endswith("is-isolated")]
 
 
-def read_with_librdkafka(cluster, topic, count):
-    with Consumer({"bootstrap.servers": cluster.bootstrap, "group.id": "unused"}) as consumer:
+def read_with_librdkafka(address, topic, count):
+    settings = {"bootstrap.servers": address, "group.id": "unused", "enable.auto.commit": False}
+    with Consumer(settings) as consumer:
         consumer.assign([TopicPartition(topic, 0, OFFSET_BEGINNING)])
         return [int(one.value()) for one in consumer.consume(count, 60)]
 
@@ -55,9 +51,9 @@ def test_a_survivor_of_silent_nodes_serves_reads_after_the_doctors_command(clust
         cluster.pause(node_id)
 
     (finding,) = isolation_findings(cluster, survivor)
-    assert f"'{command}'" in finding["remedy"]
     only = ("--bootstrap", cluster.address(survivor))
-    assert f"'{command}'" in ottla(cluster, "ottla status", *only, code=1).error
+    assert f"'{command} {' '.join(only)}'" in finding["remedy"]
+    assert command in ottla(cluster, "ottla status", *only, code=1).error
     wrong = ottla(cluster, f"ottla broker serve-reads {silent[0]}", *only, code=1)
     assert f"{cluster.address(survivor)} is broker {survivor}" in wrong.error
     assert "would serve" in ottla(cluster, command, "--dry-run", *only, code=0).output
@@ -65,16 +61,15 @@ def test_a_survivor_of_silent_nodes_serves_reads_after_the_doctors_command(clust
 
     assert "may lack their newer records" in documented(cluster, SERVE_READS, ID=survivor)
     assert documented(cluster, CONSUME, TOPIC=topic, N=0).split() == ["0", "1", "2"]
-    assert read_with_librdkafka(cluster, topic, 3) == [0, 1, 2]
+    assert read_with_librdkafka(cluster.address(survivor), topic, 3) == [0, 1, 2]
     entries = map(json.loads, (tmp_path / f"audit-{survivor}.log").read_text().splitlines())
     results = [one["result"] for one in entries if one.get("resource_type") == "CONFIRMATION"]
     assert results == ["allowed"]
 
     for node_id in silent:
         cluster.resume(node_id)
-    write(cluster, topic, [3])
-    cluster.wait_in_sync(topic)
-    cluster.wait_serving(survivor)
+    with client(cluster, survivor) as http:
+        wait_until(lambda: 'confirmation{state="confirmed"} 1' in http.get("/metrics").text)
     cluster.partition(survivor)
     wait_until(lambda: is_isolated(cluster, survivor), "the end of the command's effect")
 

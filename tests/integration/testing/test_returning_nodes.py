@@ -7,6 +7,7 @@ from ottla.client.model import OffsetSpec
 from ottla.core.errors import OttlaError
 from ottla.testing import Cluster
 from ottla.tools.local.probes import brokers_seen
+from tests.support.cluster.operating import is_isolated
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.default_leases
@@ -88,7 +89,7 @@ def test_a_replaced_leader_does_not_report_its_old_end_offset(cluster, topic):
 
 def test_the_helpers_and_waits_work_while_the_first_node_is_isolated(cluster, topic):
     cluster.partition(FIRST)
-    wait_until(lambda: not brokers_seen(cluster.address(FIRST)))
+    wait_until(lambda: is_isolated(cluster, FIRST))
     write_to_all_partitions(cluster, topic)
     assert len(cluster.records(topic)) == 6
     assert FIRST not in {cluster.controller(), *(cluster.leader(topic, one) for one in range(3))}
@@ -96,6 +97,6 @@ def test_the_helpers_and_waits_work_while_the_first_node_is_isolated(cluster, to
     cluster.heal()
     cluster.wait_in_sync(topic)
     cluster.partition(FIRST)
-    wait_until(lambda: not brokers_seen(cluster.address(FIRST)))
+    wait_until(lambda: is_isolated(cluster, FIRST))
     cluster.reset()
     assert brokers_seen(cluster.address(FIRST)) == {1, 2, 3}

@@ -54,6 +54,11 @@ def reported(cluster, node_id, kind, *options):
     return "\n".join(f"{one['problem']}; {remedy}" for one in found)
 
 
+def is_isolated(cluster, node_id):
+    problems = problems_at(cluster.http_address(node_id), "") or ()
+    return any(one.kind == "broker_isolated" for one in problems)
+
+
 def write(cluster, topic, values):
     with Producer(cluster.bootstrap) as producer:
         for value in values:
