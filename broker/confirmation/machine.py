@@ -50,8 +50,8 @@ class ConfirmationMachine:
         self._handover = (0, 0)
         """The controller epoch and the offset of the latest announced handover."""
         self._peers: dict[int, _Peer] = {}
-        self._has_consent = False
-        """Whether an operator has declared the silent brokers dead."""
+        self._declared_dead: set[int] = set()
+        """The silent brokers that an operator has declared dead."""
 
     # ---- the controller
 
@@ -72,7 +72,7 @@ class ConfirmationMachine:
         self.confirmed_number = number
         self.unconfirmed_ms = 0
         self._peers.clear()
-        self._has_consent = False
+        self._declared_dead.clear()
 
     def on_handover(self, position: tuple[int, int]) -> None:
         self._handover = max(self._handover, position)
@@ -90,6 +90,8 @@ class ConfirmationMachine:
         """The broker has responded. None: it is dead."""
         if number > self.confirmed_number:
             self._peers[peer_id] = _Peer(number, report)
+        if report is not None and peer_id in self._declared_dead:
+            self._declared_dead.clear()
 
     def has_outcome(self, peer_id: int, ticket: int) -> bool:
         return peer_id in self._peers and self._peers[peer_id].number > ticket
@@ -98,8 +100,10 @@ class ConfirmationMachine:
         return self._peers[peer_id].report if peer_id in self._peers else None
 
     def on_consent(self) -> None:
-        """Silent brokers count as dead until a controller confirms this one."""
-        self._has_consent = True
+        """Silent brokers count as dead, until a controller or one of them responds."""
+        self._declared_dead = {
+            one for one, peer in self._peers.items() if peer.silent_ms >= FENCED_SILENCE_MS
+        }
 
     def on_tick(self) -> None:
         self.unconfirmed_ms += TICK_MS
@@ -123,7 +127,7 @@ class ConfirmationMachine:
             return True
         # Fenced brokers may be gone for good. If nobody responds, they may also have returned.
         counted = silent & self._unfenced(brokers) if reports else silent
-        return not self._has_consent and len(counted) > len(reports)
+        return not self._declared_dead and len(counted) > len(reports)
 
     def verdict(
         self,
@@ -144,7 +148,7 @@ class ConfirmationMachine:
         if others - silent - heard.keys():
             return None
         reports = {one: report for one, report in heard.items() if report is not None}
-        dead = (others if self._has_consent else heard.keys()) - reports.keys()
+        dead = (others if self._declared_dead else heard.keys()) - reports.keys()
         unfenced = self._unfenced(brokers)
         verdict = Verdict(
             self._node_id,

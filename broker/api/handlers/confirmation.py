@@ -43,8 +43,8 @@ async def serve_reads(
         if refusal:
             raise ProtocolError(ErrorCode.INVALID_REQUEST, refusal)
         logger.warning(
-            "%s declares the silent brokers dead, so this broker serves reads until a controller "
-            "confirms it",
+            "%s declares the silent brokers dead, so this broker serves reads until a silent "
+            "node responds",
             session.principal,
         )
         confirmation.assume_survivor()

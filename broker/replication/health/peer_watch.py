@@ -106,7 +106,7 @@ class PeerWatch:
             yield Problem(
                 ProblemKind.BROKER_UNREACHABLE,
                 f"broker {self._node_id} cannot replicate from broker {peer} at {address}, "
-                "although the controller reports that broker as alive",
+                "although its metadata lists that broker as alive",
                 "check the network, the firewalls and the certificates between the two brokers, "
                 f"beginning with 'nc -vz {address.host} {address.port}' on broker {self._node_id}; "
                 "replication then resumes without a restart",

@@ -27,7 +27,7 @@ def serve_reads(
     """Let clients read from an isolated broker while all other nodes are down.
 
     If the others are only cut off, the broker may lack their newer records, and its clients get no
-    error. The effect ends when a controller confirms the broker. The command needs no controller,
+    error. The effect ends when one of those nodes responds again. The command needs no controller,
     but the broker's address must be among the bootstrap addresses.
 
     Example:
@@ -53,6 +53,6 @@ def serve_reads(
         return
     say(
         f"Broker {broker_id} at {address} {'serves' if executed else 'would serve'} reads of the "
-        "partitions that it leads. This ends when a controller confirms the broker."
+        "partitions that it leads. This ends when a silent node responds again."
     )
     say(risk)

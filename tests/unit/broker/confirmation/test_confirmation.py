@@ -182,6 +182,19 @@ async def test_an_operator_lets_a_survivor_with_silent_peers_serve_reads_until_i
         assert broker.confirmation.is_isolated
 
 
+@on_virtual_time
+async def test_the_consent_of_an_operator_ends_when_a_silent_broker_responds():
+    async with doubting_broker() as broker:
+        broker.peers = {2: "silent", 3: "silent"}
+        await lose_patience()
+        broker.confirmation.assume_survivor()
+        broker.peers[2] = "responds"
+        await lose_patience()
+        broker.peers[2] = "silent"
+        await lose_patience()
+        assert broker.confirmation.is_isolated
+
+
 @pytest.mark.parametrize(("is_unclean", "is_served"), [("false", True), ("true", False)])
 @on_virtual_time
 async def test_a_silent_replica_outside_the_isr_counts_only_if_it_could_be_elected(
