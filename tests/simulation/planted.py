@@ -147,7 +147,7 @@ PLANTED = (
         "8: a waiter fails with its leader epoch, also when leadership comes back",
         patches.waiter_survives_its_epoch,
         seeds=70,
-        known_seed=61,
+        known_seed=23,
         settings=lean(others=0, pause_s=0.8, patient=True, controllers=1, cut_off=1),
     ),
     Planted(
@@ -160,9 +160,9 @@ PLANTED = (
         "sequences outlive a truncation",
         "17: producers are what the log says",
         patches.sequences_outlive_a_truncation,
-        seeds=20,
+        seeds=40,
         settings=lean(cut_between_two=3, cut_off=3, pause_of_a_broker=2, slow_link=2),
-        known_seed=4,
+        known_seed=27,
     ),
     Planted(
         "reads to the log end",
@@ -189,7 +189,7 @@ PLANTED = (
             slow_link=1,
             crash=1,
         ),
-        known_seed=4,
+        known_seed=2,
     ),
     Planted(
         "high watermark below min ISR",
@@ -250,7 +250,7 @@ PLANTED = (
             slow_link=1,
             disk_full=1,
         ),
-        known_seed=8,
+        known_seed=6,
     ),
     Planted(
         "joins below the epoch start",
@@ -267,7 +267,7 @@ PLANTED = (
             crash=1,
             power_cut=1,
         ),
-        known_seed=12,
+        known_seed=2,
     ),
     Planted(
         "joins below the high watermark",
@@ -296,7 +296,7 @@ PLANTED = (
         "13: metadata never goes backwards",
         patches.older_metadata_accepted,
         seeds=30,
-        known_seed=26,
+        known_seed=9,
         settings=_while_joining("crash"),
     ),
     Planted(

@@ -207,5 +207,5 @@ ARCHIVE_PLANTED = (
     _planted("leader not refilled", _REPLICA, _leader_not_refilled, short_run(loses_disks=True)),
     _planted("commits not held", _WHOLE, _commits_not_held, _TRANSACTIONS, 20),
     _planted("later commits not held", _WHOLE, _later_commits_not_held, _TRANSACTIONS, 20, 2),
-    _planted("failed cut accepted", _WHOLE, _failed_cut_accepted, _TRANSACTIONS, 20, 3),
+    _planted("failed cut accepted", _WHOLE, _failed_cut_accepted, _TRANSACTIONS, 40, 33),
 )
