@@ -24,6 +24,7 @@ def services_of(cluster: GroupCluster, *refused: str) -> BrokerServices:
         groups=cluster.groups,
         share_groups=cluster.share_groups,
         metadata=cluster.metadata,
+        confirmation=None,
         authorizer=Refusing(*refused) if refused else AllowAll(),
     )
     return cast(BrokerServices, services)
