@@ -161,6 +161,14 @@ def _check_first(partition: AdmittingPartition, origin: BatchOrigin, sequence: i
         )
 
 
+def _is_stored(partition: AdmittingPartition, origin: BatchOrigin, refused: _Refused) -> bool:
+    """Whether the log has a refused batch, which another leader may have accepted meanwhile."""
+    producer = partition.usable_log.producers.get(origin.producer_id)
+    if producer is None or producer.producer_epoch != refused.producer_epoch:
+        return False
+    return producer.last_sequence >= refused.sequence
+
+
 class Admissions:
     """The batches that wait for their admission at this broker's partitions."""
 
@@ -186,7 +194,7 @@ class Admissions:
         those of `Partition.append` and `client_code`. They are raised, or set in the future.
         """
         key = (partition.topic_id, partition.index, origin.producer_id)
-        self._check_turn(key, origin, sequence)
+        self._check_turn(key, partition, origin, sequence)
         queue = self._waiting.get(key)
         if queue is None:
             admission = self._begin(partition, origin)
@@ -328,7 +336,9 @@ class Admissions:
 
     # ---- order after a refusal
 
-    def _check_turn(self, key: _Key, origin: BatchOrigin, sequence: int) -> None:
+    def _check_turn(
+        self, key: _Key, partition: AdmittingPartition, origin: BatchOrigin, sequence: int
+    ) -> None:
         """Raises NOT_ENOUGH_REPLICAS while the producer must send an earlier batch again.
 
         Before transaction.version 2, a partition accepts any first sequence of a producer that it
@@ -343,7 +353,9 @@ class Admissions:
             or asyncio.get_running_loop().time() >= refused.until_s
         ):
             del self._refused[key]
-        elif sequence > refused.sequence and not self._has_come_again(key, refused):
+        elif sequence > refused.sequence and not (
+            self._has_come_again(key, refused) or _is_stored(partition, origin, refused)
+        ):
             raise ProtocolError(
                 ErrorCode.NOT_ENOUGH_REPLICAS,
                 f"the batch with sequence {refused.sequence} was refused and must be sent first",

@@ -1,8 +1,10 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Sequence
 from dataclasses import replace
+from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
@@ -50,7 +52,7 @@ class FakePartition:
         if error is not None:
             raise error
         self.batches.append(bytes(batch))
-        self.producers[ORIGIN.producer_id] = "known"
+        self.producers[ORIGIN.producer_id] = SimpleNamespace(producer_epoch=-1)
         return Appended(len(self.batches), len(self.batches), -1, 0, self.leader_epoch, False)
 
     def begin_admission(self, producer_id: int, producer_epoch: int) -> Admission | None:
@@ -251,6 +253,22 @@ async def test_after_a_refusal_the_refused_batch_comes_before_later_ones() -> No
     await leader.gate.response(ErrorCode.NONE)
     assert leader.partition.batches == [b"0", b"1"]
     leader.append(b"2", sequence=20)
+
+
+@pytest.mark.parametrize(("last_sequence", "is_stored"), [(39, False), (40, True)])
+@in_loop
+async def test_a_refusal_ends_if_another_leader_has_stored_the_batch(last_sequence, is_stored):
+    leader = AdmittingLeader()
+    first = leader.append(b"0", sequence=40)
+    await leader.gate.response(ErrorCode.NOT_COORDINATOR)
+    assert first.exception().code is ErrorCode.NOT_ENOUGH_REPLICAS
+    leader.partition.producers[ORIGIN.producer_id] = SimpleNamespace(
+        producer_epoch=ORIGIN.producer_epoch, last_sequence=last_sequence
+    )
+    leader.partition.is_open = True
+    with contextlib.suppress(ProtocolError):
+        leader.append(b"1", sequence=41)
+    assert leader.partition.batches == [b"1"] * is_stored
 
 
 @in_loop
