@@ -158,10 +158,10 @@ async def for_client(has_left: Callable[[], bool], request: Awaitable[Result]) -
     """Serve a request, and send none of its commands once its client has left (SAFETY.md, rule 57).
 
     The client has probably repeated the request elsewhere, and may have undone it since. Tasks that
-    outlive the request are not affected.
+    outlive the request are not affected. If calls are nested, each of their clients counts.
     """
-    is_waiting = True
-    token = _has_client_left.set(lambda: is_waiting and has_left())
+    is_waiting, has_outer_left = True, _has_client_left.get()
+    token = _has_client_left.set(lambda: is_waiting and (has_left() or has_outer_left()))
     try:
         return await request
     finally:

@@ -15,6 +15,7 @@ from broker.api.network.listener import Server
 from broker.api.network.pending import Failed
 from broker.api.network.transfer import Part
 from broker.api.security.session import Session
+from broker.control.commands import for_client
 from broker.control.metadata_cache import MetadataCache
 from broker.generated.gateway_pb2 import Forward
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
@@ -71,11 +72,17 @@ class Forwarding:
     async def _complete(self, exchange: Exchange) -> None:
         pending: Any = exchange.reply
         if isinstance(pending, Coroutine):
-            # As for a connection that is lost, a task runs to its end.
+            # As for a connection that is lost, a task runs to its end, but sends no more commands.
+            abandoned = asyncio.Event()
+            if exchange.route.row.is_command:
+                pending = for_client(abandoned.is_set, pending)
             task = self._server.start_task(pending)
             if task is None:
                 raise not_serving()
-            await asyncio.wait([task])
+            try:
+                await asyncio.wait([task])
+            finally:
+                abandoned.set()
             if task.cancelled():
                 raise not_serving()
             answer = task.result()

@@ -17,11 +17,12 @@ from starlette.types import Receive, Scope, Send
 from broker.api.network.listener import Listener
 from broker.api.security.sasl.exchange import CannotCheck
 from broker.common.fair_share import Budget, owner_of
+from broker.control.commands import for_client
 from broker.http.connection import CONNECTION
 from broker.http.gateway.gateway import Gateway, QuotaExceeded
 from broker.http.needs import needs_confirmation
 from broker.http.routes import API, CONSOLE, OPENAPI, REGISTRY_JSON, is_registry, registry_error
-from broker.http.site import messages
+from broker.http.site import messages, read_only
 from broker.http.site.base_path import without_base
 from broker.http.site.guards import check_host, check_origin
 from broker.http.site.history import History
@@ -36,6 +37,7 @@ from broker.http.site.views import UserView
 from broker.server.settings import NodeSettings
 from broker.server.settings.exposure import Exposure
 from ottla.core.clock import client_timestamp_ms
+from ottla.protocol.api import ApiKey
 from storage.runtime.memory import Use, budget
 
 if TYPE_CHECKING:
@@ -240,6 +242,16 @@ class WebSite:
             self._bodies.add(owner, -size_bytes)
 
 
+def _may_be_late(call: object) -> bool:
+    """Whether the call could undo what a client did after it had left (SAFETY.md, rule 57).
+
+    The web process retries a change at other brokers. Records undo nothing, so they are kept.
+    """
+    if not isinstance(call, messages.Forward) or read_only.only_reads(call.frame):
+        return False
+    return int.from_bytes(call.frame[:2]) not in (ApiKey.PRODUCE, ApiKey.INIT_PRODUCER_ID)
+
+
 class _Exchange:
     """One request: its user, the calls of the web process for it, and its response."""
 
@@ -315,7 +327,10 @@ class _Exchange:
     async def serve(self, call: Any) -> Reply:
         result = failure = None
         try:
-            result = await self._result(call)
+            closed = self._request.scope["state"][CONNECTION].closed
+            if closed.is_set() and _may_be_late(call):
+                raise Problem(400, "the client has closed its connection")
+            result = await for_client(closed.is_set, self._result(call))
         except QuotaExceeded as error:
             detail = f"you have exceeded your quota; try again in {error.seconds} s"
             failure = Failure(429, detail, code=None, headers={"retry-after": str(error.seconds)})

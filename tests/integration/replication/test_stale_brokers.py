@@ -133,7 +133,7 @@ def test_a_resumed_leader_serves_none_of_the_requests_that_have_waited_in_its_so
     cluster.wait_in_sync("orders")
     with Admin(cluster.address(1)) as admin:
         admin.create_topic("later")
-        assert "late" not in admin.list_topics()
+        assert "late" not in {topic.name for topic in admin.list_topics()}
 
 
 def test_a_broker_that_is_cut_off_contradicts_nothing_and_sends_its_clients_away(cluster):
@@ -165,6 +165,25 @@ def test_a_broker_that_is_cut_off_contradicts_nothing_and_sends_its_clients_away
     cluster.wait_in_sync("orders")
     assert serving_status(cluster, cut) == 200
     assert [record.raw_value for record in cluster.records("orders")] == [b"first", b"second"]
+
+
+def test_a_deletion_that_an_http_client_gave_up_spares_the_next_topic_of_that_name(cluster):
+    cut = cluster.controller() % 3 + 1
+    other = cut % 3 + 1
+    create(cluster, orders=(other,))
+    url = f"http://{cluster.http_address(cut)}/v1/topics/orders"
+    urllib.request.urlopen(url, timeout=SECONDS_MAX).close()  # starts the web process
+    cluster.partition(cut)
+    with pytest.raises(TimeoutError):
+        urllib.request.urlopen(urllib.request.Request(url, method="DELETE"), timeout=1)
+    with Admin(cluster.address(other)) as admin:
+        admin.delete_topics(["orders"])
+        admin.create_topics([NewTopic("orders", 1, 2)])
+        wait_until(lambda: serving_status(cluster, cut) == 503)
+        cluster.heal()
+        wait_until(lambda: serving_status(cluster, cut) == 200)
+        time.sleep(3)  # longer than the pause between two attempts of a command
+        assert "orders" in {topic.name for topic in admin.list_topics()}
 
 
 def test_a_consumer_leaves_a_follower_whose_disk_is_full():
