@@ -131,6 +131,14 @@ class Confirmation:
                 "check the network between this broker and the other nodes; if all of them are "
                 f"down, 'ottla broker serve-reads {self._node_id}' lets clients read what it has",
             )
+        elif self._machine.has_consent:
+            yield Problem(
+                ProblemKind.BROKER_ISOLATED,
+                f"an operator has declared the silent brokers dead, so broker {self._node_id} "
+                "serves reads, although its data may be old",
+                "start the other nodes; if they already run, restart this broker or repair its "
+                "network",
+            )
 
     # ---- for the session with the controller
 

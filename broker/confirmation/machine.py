@@ -105,6 +105,10 @@ class ConfirmationMachine:
             one for one, peer in self._peers.items() if peer.silent_ms >= FENCED_SILENCE_MS
         }
 
+    @property
+    def has_consent(self) -> bool:
+        return bool(self._declared_dead)
+
     def on_tick(self) -> None:
         self.unconfirmed_ms += TICK_MS
         for peer in self._peers.values():

@@ -208,7 +208,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} is cut off from its cluster, and sends its clients away"
+          summary: "{{ $labels.instance }} is cut off from its cluster"
           remedy: "Repair the network to the other nodes, or start them. If they stay down, 'ottla broker serve-reads ID' lets clients read."
           procedure: "docs/operate/recovery.md#a-broker-is-isolated"
 

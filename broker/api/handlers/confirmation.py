@@ -49,7 +49,7 @@ async def serve_reads(
         )
         confirmation.assume_survivor()
     if problem is None:
-        return Standing(services.node_id, refusal)
+        return Standing(services.node_id, refusal, is_confirmed=verdict is None)
     return Standing(services.node_id, refusal, problem.cause, problem.remedy)
 
 

@@ -47,7 +47,7 @@ from broker.api.network.direct_fetch import DirectFetch, DirectRequests
 from broker.api.network.direct_produce import DirectProduce
 from broker.api.network.exchange import Exchange, Route, Row
 from broker.api.network.framing import SIZE_BYTES
-from broker.api.network.needs import NEEDS, Need
+from broker.api.network.needs import NEEDS, Need, is_confirmation_call
 from broker.api.network.refusals import with_refusals
 from broker.api.network.transfer import Part, read_cached
 from broker.api.quotas.client_quotas import ClientQuotas
@@ -350,7 +350,7 @@ class Dispatcher:
         left, _ = permitted(
             authorizer, context.session, access, exchange.request, version, self._topic_name
         )
-        if left is None:
+        if left is None or is_confirmation_call(context.api_key, exchange.request):
             return self._handle_permitted(self._services, exchange, context)
 
         async def when_current() -> Response:

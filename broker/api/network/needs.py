@@ -86,7 +86,7 @@ def need_of(api_key: ApiKey, version: int, request: Any, state: ClusterState) ->
             return Need.ABSENCE
         case ApiKey.DESCRIBE_CONFIGS if _concerns_only_brokers(request):
             return Need.NOTHING  # the doctor asks an isolated broker for its problems
-        case ApiKey.INCREMENTAL_ALTER_CONFIGS if _is_confirmation_call(request):
+        case ApiKey.INCREMENTAL_ALTER_CONFIGS if is_confirmation_call(api_key, request):
             return Need.NOTHING
     return NEEDS[api_key]
 
@@ -106,9 +106,11 @@ def _concerns_only_brokers(request: Any) -> bool:
     return all(resource.resource_type in kinds for resource in paced(request.resources))
 
 
-def _is_confirmation_call(request: Any) -> bool:
+def is_confirmation_call(api_key: ApiKey, request: Any) -> bool:
+    """Whether this is the call of `ottla broker serve-reads`, which must need no controller."""
     return (
-        len(request.resources) == 1
+        api_key is ApiKey.INCREMENTAL_ALTER_CONFIGS
+        and len(request.resources) == 1
         and request.resources[0].resource_type == BROKER_TYPE
         and request.resources[0].resource_name.startswith(CONFIRMATION)
     )

@@ -5,11 +5,14 @@ import json
 import pytest
 from confluent_kafka import OFFSET_BEGINNING, Consumer, TopicPartition
 
+from ottla.client.administration.isolation import serve_reads
+from ottla.client.options import ClientOptions
 from ottla.testing import Cluster
+from ottla.tools.local.isolation import isolation_at
 from ottla.tools.local.probes import brokers_seen
 from tests.support.cluster.operating import documented, is_isolated, ottla, reported, write
 from tests.support.http.web import client
-from tests.support.waiting import wait_until
+from tests.support.waiting import SECONDS_MAX, wait_until
 
 pytestmark = pytest.mark.default_leases
 
@@ -80,6 +83,10 @@ def test_the_doctor_names_one_isolated_broker_of_three_through_any_address(clust
     for node_id in (1, 2):
         (finding,) = isolation_findings(cluster, node_id)
         assert finding["problem"].startswith("node 1: ")
+    assert "serve-reads" not in finding["remedy"]
+    only = ("--bootstrap", cluster.address(1))
+    refused = ottla(cluster, "ottla broker serve-reads 1", *only, code=1)
+    assert "broker 2 and a controller still run" in refused.error
     cluster.heal()
     wait_until(lambda: ottla(cluster, "ottla doctor").code == 0)
 
@@ -92,3 +99,13 @@ def test_a_broker_that_another_reports_as_fenced_refuses_to_serve_reads():
         refused = ottla(cluster, "ottla broker serve-reads 1", code=1)
         assert "broker 4 reports broker 1 as fenced" in refused.error
         assert is_isolated(cluster, 1)
+
+
+def test_a_secure_survivor_checks_the_rights_to_serve_reads_without_a_controller():
+    with Cluster(secure=True) as cluster:
+        cluster.pause(2)
+        cluster.pause(3)
+        options = ClientOptions.make(SECONDS_MAX, security=cluster.security)
+        wait_until(lambda: isolation_at(cluster.address(1), options.security))
+        serve_reads(cluster.address(1), options, 1, validate_only=False)
+        wait_until(lambda: "declares the silent brokers dead" in cluster.log(1))

@@ -35,6 +35,7 @@ def serve_reads(
       ottla broker serve-reads 1 --bootstrap kafka-1:9092
     """
     from ottla.client.administration import isolation
+    from ottla.tools.local.isolation import check_others_are_down
 
     executed = is_executed(dry_run, execute, by_default=True)
     target = find_target(bootstrap)
@@ -44,6 +45,7 @@ def serve_reads(
         "rights, and its clients get no error."
     )
     address = isolation.serve_reads(target.bootstrap, options, broker_id, validate_only=True)
+    check_others_are_down(address, target.bootstrap, target.security)
     if executed:
         if must_ask(yes):
             safeguards.confirm([risk], "Declare the silent brokers dead")

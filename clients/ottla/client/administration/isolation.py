@@ -70,8 +70,8 @@ def serve_reads(
         except ConnectionLostError as error:
             misses.append(f"{address}: {error}")
     raise OttlaError(
-        f"broker {broker_id} responds at no bootstrap address ({'; '.join(misses)}); name its "
-        "address with --bootstrap"
+        f"broker {broker_id} responds at no bootstrap address ({'; '.join(misses)}); check "
+        "that it runs, and that --bootstrap names its address"
     )
 
 

@@ -13,3 +13,5 @@ class Standing:
     cause: str = ""
     """Of the problem BROKER_ISOLATED. Empty: the broker is not isolated."""
     remedy: str = ""
+    is_confirmed: bool = False
+    """Whether a controller confirms the broker, which proves that the cluster runs."""

@@ -1,4 +1,4 @@
-"""Finds isolated brokers, for `ottla doctor` and `ottla status`.
+"""Finds isolated brokers, for `ottla doctor`, `ottla status` and `ottla broker serve-reads`.
 
 To an ordinary client, such a broker only closes connections, and the other brokers do not list it.
 """
@@ -8,7 +8,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final
 
@@ -22,6 +22,7 @@ from ottla.client.options import ClientOptions
 from ottla.client.security import Security
 from ottla.core.errors import OttlaError
 from ottla.core.health.problems import ProblemKind
+from ottla.core.health.standing import Standing
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.metadata_request import MetadataRequest
 from ottla.protocol.messages.metadata_response import MetadataResponse
@@ -73,7 +74,36 @@ def isolated_among_fenced(
     except OttlaError:
         return []
     fenced = (str(Address(one.host, one.port)) for one in brokers if one.fenced)
-    return _isolated_among((one for one in fenced if one not in asked), security)
+    found = _isolated_among((one for one in fenced if one not in asked), security)
+    remedy = "repair the network between this broker and the other nodes; it needs no restart"
+    return [replace(one, problem=replace(one.problem, remedy=remedy)) for one in found]
+
+
+def check_others_are_down(address: str, bootstrap: str, security: Security | None) -> None:
+    """OttlaError: a controller confirms a broker other than the isolated one at `address`.
+
+    The isolated broker cannot know that, but this client may reach both sides of the cut.
+    """
+    isolation = isolation_at(address, security)
+    others = {*map(str, parse_bootstrap(bootstrap))} - {address}
+    others |= {str(Address(one.host, one.port)) for one in isolation.others} if isolation else set()
+    with ThreadPoolExecutor() as pool:
+        standings = pool.map(partial(_standing_at, security=security), sorted(others))
+        confirmed = [one.broker_id for one in standings if one is not None and one.is_confirmed]
+    if confirmed:
+        raise OttlaError(
+            f"broker {confirmed[0]} and a controller still run, so the broker at {address} is only "
+            f"cut off and its data may be old; read from broker {confirmed[0]}, and repair the "
+            "network"
+        )
+
+
+def _standing_at(address: str, security: Security | None) -> Standing | None:
+    (parsed,) = parse_bootstrap(address)
+    options = ClientOptions.make(SECONDS_MAX, security=security)
+    with contextlib.suppress(OttlaError), connected(parsed, options) as (_, standing):
+        return standing
+    return None
 
 
 @contextlib.contextmanager

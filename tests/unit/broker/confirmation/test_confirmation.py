@@ -175,6 +175,7 @@ async def test_an_operator_lets_a_survivor_with_silent_peers_serve_reads_until_i
         await lose_patience()
         broker.confirmation.assume_survivor()
         assert not broker.confirmation.is_isolated
+        assert "its data may be old" in next(broker.confirmation.problems()).cause
         assert (await broker.served())[0] == ALL
         assert (await broker.served(is_read=False))[0] == {"single"}
         broker.confirm(broker.confirmation.on_heartbeat())
