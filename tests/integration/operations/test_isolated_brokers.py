@@ -87,6 +87,7 @@ def test_the_doctor_names_one_isolated_broker_of_three_through_any_address(clust
     only = ("--bootstrap", cluster.address(1))
     refused = ottla(cluster, "ottla broker serve-reads 1", *only, code=1)
     assert "broker 2 and a controller still run" in refused.error
+    ottla(cluster, "ottla topic list", *only, code=0)
     cluster.heal()
     wait_until(lambda: ottla(cluster, "ottla doctor").code == 0)
 

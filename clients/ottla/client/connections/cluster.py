@@ -327,6 +327,10 @@ class Cluster(ClientContext):
         return self._adopt(view)
 
     def _ask_metadata(self, request: MetadataRequest) -> MetadataResponse:
+        is_first_list = request.topics is None and not self.brokers
+        if is_first_list and self._witnesses.has_failed(self.control().address):
+            # An isolated broker refuses a list of all topics, but names the other brokers.
+            self._adopt(self.ask(ApiKey.METADATA, _metadata_request([]), MetadataResponse))
         view = self.ask(ApiKey.METADATA, request, MetadataResponse)
         version = self.control().version_of(ApiKey.METADATA)
         self._has_current_epochs = version >= _METADATA_WITH_CURRENT_EPOCHS

@@ -77,6 +77,9 @@ class Witnesses:
         self._failed_ms.pop(address, None)
         self._failed_ms[address] = self._options.clock.now_ms()
 
+    def has_failed(self, address: Address) -> bool:
+        return address in self._failed_ms
+
     def by_promise(self, addresses: Iterable[Address]) -> list[Address]:
         """Each address once. Those that have failed come last, and the latest failure very last."""
         unique, failed = dict.fromkeys(addresses), [*self._failed_ms]
