@@ -8,6 +8,7 @@ from contextlib import closing
 import confluent_kafka
 import pytest
 
+from broker.confirmation.confirmation import PATIENCE_MS_MIN
 from ottla.client import Admin, Producer
 from ottla.client.connections.connection import Connection
 from ottla.client.model import NewTopic
@@ -165,6 +166,20 @@ def test_a_broker_that_is_cut_off_contradicts_nothing_and_sends_its_clients_away
     cluster.wait_in_sync("orders")
     assert serving_status(cluster, cut) == 200
     assert [record.raw_value for record in cluster.records("orders")] == [b"first", b"second"]
+
+
+def test_a_pause_of_all_nodes_costs_no_connection_and_no_write(cluster):
+    create(cluster, orders=(1, 2, 3))
+    with connect(cluster, 1) as leader:
+        for node_id in cluster.node_ids:
+            cluster.pause(node_id)
+        time.sleep(PATIENCE_MS_MIN / 1000 + 2)  # as on a laptop that sleeps
+        for node_id in cluster.node_ids:
+            cluster.resume(node_id)
+        response_type = api_spec(ApiKey.PRODUCE).response_type
+        request = produce_request("orders", acks=1)
+        response = leader.request(ApiKey.PRODUCE, request, response_type, version_max=12)
+    assert response.responses[0].partition_responses[0].error_code == ErrorCode.NONE
 
 
 def test_a_deletion_that_an_http_client_gave_up_spares_the_next_topic_of_that_name(cluster):

@@ -125,7 +125,7 @@ def test_a_node_cannot_act_as_another(cluster: Cluster, certificates: Path) -> N
     assert found[LINKS + "ShareStates"] == found[LINKS + "DeadLetters"] == {"PERMISSION_DENIED"}
     assert found[LINKS + "Gateway"] == found[LINKS + "Archiving"] == {"PERMISSION_DENIED"}
     assert found[LINKS + "Repair"] == {"PERMISSION_DENIED"}
-    assert found[LINKS + "Mirror"] == {"PERMISSION_DENIED"}
+    assert found[LINKS + "Mirror"] == found[LINKS + "Roles"] == {"PERMISSION_DENIED"}
     assert codes(found["register_broker"]) == {ErrorCode.INVALID_REGISTRATION}
     assert codes(found[CONTROL + "Session"]) == {ErrorCode.CLUSTER_AUTHORIZATION_FAILED}
     assert topics_and_brokers(cluster)[1] == before[1]

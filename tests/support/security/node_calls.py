@@ -108,6 +108,7 @@ def calls_as(
         Call(internal, "/ottla.links.v1.Links/Gateway", link, {}),
         Call(internal, "/ottla.links.v1.Links/Repair", link, {}),
         Call(internal, "/ottla.links.v1.Links/Mirror", link, {}),
+        Call(internal, "/ottla.links.v1.Links/Roles", link, {}),
     ]
     if raft is None:
         return calls
