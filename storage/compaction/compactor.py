@@ -54,6 +54,7 @@ from storage.runtime.lookups import when_cached
 from storage.runtime.memory import budget
 from storage.runtime.work_counts import WorkCounts
 from storage.segments import swap
+from storage.segments.locating import load_first_timestamp
 from storage.segments.segment import Segment
 from storage.segments.transaction_index import AbortedTransaction
 from storage.vfs import Vfs
@@ -477,7 +478,7 @@ def _without_age(log: Log) -> list[Segment]:
 
 def _load_age(log: Log, segment: Segment) -> None:
     if not segment.removed:
-        segment.load_first_timestamp()
+        load_first_timestamp(segment)
         if not log.writes.has_slow_steps:
             segment.drop_files()
 

@@ -23,6 +23,8 @@ from storage.producers.replayer import marker_at
 from storage.segments.checked_batches import CHUNK_BYTES, Batches, Damage, NoFile
 from storage.segments.entries import Content
 from storage.segments.indexes import OffsetIndex, TimeIndex
+from storage.segments.indexing import check_index_files, index_anew, install_indexes
+from storage.segments.locating import start_for
 from storage.segments.saved_offsets import SavedOffsets
 from storage.segments.segment import Scrubbed, Segment
 from storage.vfs import VfsFile
@@ -80,10 +82,10 @@ async def rebuild_indexes(log: DamagedLog, segment: Segment) -> None:
     while not segment.removed:
         log.seal(segment)
         changes, interval = segment.changes, log.config.index_interval_bytes
-        build = partial(segment.index_anew, segment.batches(CHUNK_BYTES), interval)
+        build = partial(index_anew, segment, segment.batches(CHUNK_BYTES), interval)
         built = await log.damage.in_thread(build)
         if segment.is_unchanged(changes):
-            segment.take_indexes(built)
+            install_indexes(segment, built)
             log.on_change(log)
             log.damage.refresh()
             return
@@ -167,7 +169,7 @@ async def learn_contents(log: DamagedLog) -> None:
         if segment.content is None and not segment.damage:
             changes, interval = segment.changes, log.config.index_interval_bytes
             built = await log.damage.in_thread(
-                partial(segment.index_anew, segment.batches(), interval)
+                partial(index_anew, segment, segment.batches(), interval)
             )
             if built.content is not None and segment.is_unchanged(changes):
                 _note_content(log, segment, built.content)
@@ -235,7 +237,7 @@ def _read(
     visit: Callable[[int, BatchHeader | Damage], None] | None = None,
 ) -> _Piece:
     piece = _Piece(end_offset)
-    for position, item in batches.walk(*segment.start_for(batches, offset), resolves=True):
+    for position, item in batches.walk(*start_for(segment, batches, offset), resolves=True):
         if isinstance(item, Damage):
             piece.damage.append(item)
         elif position == 0:
@@ -261,7 +263,7 @@ def _check(
     piece.aborted, piece.moved, piece.scrubbed = entries.aborted, entries.moved, entries.scrubbed
     try:
         if offset == segment.base_offset:
-            segment.check_index_files(reopen)
+            check_index_files(segment, reopen)
         piece.has_wrong_index = not entries.agree(piece.damage, offset, piece.next_offset)
     except DecodeError:
         piece.has_wrong_index = True
@@ -312,12 +314,12 @@ class _Entries:
         segment = self._segment
         wrong = [
             at
-            for at, position in segment.offset_index.between(offset, end_offset)
+            for at, position in segment.indexes.offsets.between(offset, end_offset)
             if self._offsets.floor(at) != (at, position)
         ]
         wrong += [
             at
-            for timestamp, at in segment.time_index.between(offset, end_offset)
+            for timestamp, at in segment.indexes.times.between(offset, end_offset)
             if self._times.floor_offset(at) != (timestamp, at)
         ]
         last_entry = self._times.last()

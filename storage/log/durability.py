@@ -129,7 +129,7 @@ class Durability:
         self, segments: list[Segment], tail: SegmentEntry, truncations: int
     ) -> None:
         """`tail` is the synced part of the last segment. The others are synced whole."""
-        has_file = segments[-1].is_created  # before the sync, which then covers its name
+        has_file = segments[-1].files.is_created  # before the sync, which then covers its name
         self.names_dirty = True
         self._sync_names()
         if not segments[-1].next_offset and not self._recorder.has_manifest:

@@ -55,8 +55,10 @@ from storage.producers.replayer import Replayer
 from storage.producers.snapshots import ProducerSnapshots
 from storage.recovery.apply import recover_log
 from storage.segments.cut_files import CutFile
+from storage.segments.locating import boundary_at, load_first_timestamp
 from storage.segments.segment import Segment
 from storage.segments.segment_list import Segments
+from storage.segments.truncation import content_below
 from storage.segments.write_queue import WriteQueue
 from storage.vfs import Vfs
 
@@ -124,7 +126,7 @@ class LocalLog(ReadableLog):
         self._segments = Segments(
             vfs, folder, loaded.segments, self.writes, directory.open_segments
         )
-        self._segments.active.load_first_timestamp()  # the event loop must not read the disk for it
+        load_first_timestamp(self._segments.active)  # the event loop must not read the disk for it
         self._durability = Durability(
             vfs, folder, self.key, checkpoints, self.recorder, loaded.index_point
         )
@@ -365,9 +367,9 @@ class LocalLog(ReadableLog):
     def _cut(self, offset: int) -> None:
         try:
             segment = self._segments.at(offset)
-            size, boundary = segment.boundary_at(offset)
+            size, boundary = boundary_at(segment, offset)
             self._lower_recovery_point(boundary)
-            content = segment.content_below(size, boundary)
+            content = content_below(segment, size, boundary)
             self._record_truncation(partial(Manifest.truncated, offset=boundary, content=content))
             self._segments.cut(segment, size, boundary, self._unlink_ms)
             segment.content = content
@@ -599,7 +601,7 @@ class LocalLog(ReadableLog):
         """For work that reads one segment after the other."""
         if self.damage.is_opening:
             for segment in self._segments.rolled():
-                if segment.open_file is not None:
+                if segment.files.log is not None:
                     segment.sync_and_close()
         else:
             self.directory.open_segments.trim()

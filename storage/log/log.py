@@ -63,6 +63,7 @@ from storage.runtime.buffers import lasting
 from storage.segments.checked_batches import Damage
 from storage.segments.entries import SegmentEntry
 from storage.segments.indexes import RELATIVE_OFFSET_MAX
+from storage.segments.indexing import adopt_or_rebuild_indexes
 from storage.segments.placeholders import placeholder
 from storage.segments.rolling import age_ms_max, append_limits, must_roll
 from storage.segments.segment import Segment
@@ -537,7 +538,7 @@ class Log(LocalLog):
         first_offset = self._segments.base_offsets[0]
         if count == len(self._segments):
             self._roll(timestamp_ms)
-        if not self._segments.all()[count].is_created:  # a log must never be without a file
+        if not self._segments.all()[count].files.is_created:  # a log must never be without a file
             self._segments.create_active()
         kept_offset = self._segments.base_offsets[count]
         self._segments.remove_oldest(
@@ -591,7 +592,7 @@ class Log(LocalLog):
         cleaned.sealed, cleaned.content = True, entry.content
         cleaned.transactions.checksum = entry.transactions
         try:
-            cleaned.adopt_or_rebuild_indexes(self.config.index_interval_bytes)
+            adopt_or_rebuild_indexes(cleaned, self.config.index_interval_bytes)
             cleaned.note_renamed()
         except (DecodeError, OSError) as error:
             self._read_failed(error)

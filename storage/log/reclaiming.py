@@ -28,6 +28,8 @@ from storage.log.log import Log
 from storage.log.retention import NO_HOLD, Hold, Retention
 from storage.segments import search, swap
 from storage.segments.entries import SegmentEntry
+from storage.segments.indexing import rebuild_indexes
+from storage.segments.locating import boundary_before, load_first_timestamp, locate
 from storage.segments.segment import Segment
 from storage.segments.transaction_index import AbortedTransaction
 from storage.vfs import OpenMode, Vfs
@@ -70,7 +72,7 @@ def plan_rewrite(
     )
     if not segment.base_offset < start_offset < segment.next_offset:
         return None
-    position, first = segment.locate(start_offset - 1)
+    position, first = locate(segment, start_offset - 1)
     kept_bytes = segment.size - position
     if position < max(FREED_BYTES_MIN, kept_bytes // 4):
         return None
@@ -96,7 +98,7 @@ def _start_by_time(log: Log, segment: Segment, clock: Clock, retention_ms: int |
     if newest_ms is not None and expiry_ms - newest_ms > retention_ms:
         return segment.next_offset
     oldest_kept_ms = min(client_timestamp_ms(clock), expiry_ms) - retention_ms
-    if not 0 <= (segment.load_first_timestamp() or 0) < oldest_kept_ms:
+    if not 0 <= (load_first_timestamp(segment) or 0) < oldest_kept_ms:
         return segment.base_offset
     found = search.find_timestamp(
         [segment], oldest_kept_ms, log.log_start_offset, segment.next_offset, is_exact=False
@@ -108,7 +110,7 @@ def _start_by_size(log: Log, segment: Segment, retention_bytes: int | None) -> i
     """The last offset in `segment` from which on the log still has `retention_bytes`."""
     if retention_bytes is None or log.size_bytes <= retention_bytes:
         return segment.base_offset
-    return segment.boundary_before(log.size_bytes - retention_bytes)[1]
+    return boundary_before(segment, log.size_bytes - retention_bytes)[1]
 
 
 def write_copy(vfs: Vfs, log: Log, rewrite: Rewrite) -> SegmentEntry:
@@ -128,7 +130,7 @@ def write_copy(vfs: Vfs, log: Log, rewrite: Rewrite) -> SegmentEntry:
     if copy.file.size() != copy.size:
         raise DecodeError(f"{source.path}.log is shorter than {size} bytes")
     copy.expected, copy.content = source.expected, None
-    copy.rebuild_indexes(log.config.index_interval_bytes)
+    rebuild_indexes(copy, log.config.index_interval_bytes)
     if copy.damage:
         log.damage.suspect(copy.damage[0].base_offset, copy.damage[-1].end_offset)
         raise DecodeError(copy.damage[0].reason)

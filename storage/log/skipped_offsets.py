@@ -13,6 +13,7 @@ from storage.producers.markers import is_abort
 from storage.producers.replayer import marker_at
 from storage.producers.state import ProducerState
 from storage.segments.checked_batches import MARKER_BYTES, Damage
+from storage.segments.locating import locate
 from storage.segments.scan import NEAR_WINDOW
 from storage.segments.segment import Segment
 
@@ -47,7 +48,7 @@ def _has_transactions(active: Segment, producers: ProducerState) -> bool:
 
 def _note_segment(skipped: SkippedOffsets, segment: Segment, offset: int) -> None:
     batches = segment.batches(NEAR_WINDOW)
-    start, first = segment.locate(offset)
+    start, first = locate(segment, offset)
     for position, header in batches.walk(start, first.base_offset):
         if isinstance(header, Damage):
             continue

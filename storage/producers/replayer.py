@@ -10,6 +10,7 @@ from ottla.record.batch import BatchHeader
 from storage.producers.markers import Marker, note_batch, read_marker
 from storage.producers.state import ProducerState
 from storage.segments.checked_batches import Batches, Damage
+from storage.segments.locating import start_for
 from storage.segments.segment import Segment
 from storage.segments.transaction_index import AbortedTransaction
 
@@ -67,7 +68,7 @@ class Replayer:
         """Apply the batches of `segment` below `end_offset`, and return the damage. Blocks."""
         found, offset = [], self.offset
         aborted = self.aborted.setdefault(segment, [])
-        for position, item in batches.walk(*segment.start_for(batches, offset), resolves=True):
+        for position, item in batches.walk(*start_for(segment, batches, offset), resolves=True):
             if item.base_offset >= end_offset or segment.removed:
                 break
             if isinstance(item, Damage):

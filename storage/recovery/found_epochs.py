@@ -11,6 +11,7 @@ from ottla.core.errors import DecodeError
 from ottla.record.batch import HEADER_SIZE, BatchHeader, read_header
 from storage.segments.checked_batches import CHUNK_BYTES, Batches, Damage
 from storage.segments.epochs import LeaderEpochCache
+from storage.segments.locating import walk_from
 from storage.segments.scan import read_pages
 from storage.segments.segment import Segment
 from storage.vfs import VfsFile
@@ -102,7 +103,7 @@ def _forwards(segments: Sequence[Segment], offset: int) -> Iterator[BatchHeader]
     """The intact batches that end above `offset`."""
     for segment in segments:
         if segment.next_offset > offset:
-            for _, item in segment.walk_from(offset, is_quick=True):
+            for _, item in walk_from(segment, offset, is_quick=True):
                 if item.next_offset > offset and not isinstance(item, Damage):
                     yield item
 
@@ -113,7 +114,7 @@ def _backwards(segments: Sequence[Segment]) -> Iterator[BatchHeader]:
         offset = segment.next_offset
         while offset > segment.base_offset:
             last = None
-            for _, item in segment.walk_from(offset - 1, is_quick=True):
+            for _, item in walk_from(segment, offset - 1, is_quick=True):
                 if item.next_offset > offset:
                     break
                 last = item

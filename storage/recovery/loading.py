@@ -26,6 +26,8 @@ from storage.recovery.verdict import Judgement
 from storage.segments.cut_files import Keeper
 from storage.segments.entries import NO_BATCHES
 from storage.segments.epochs import LeaderEpochCache
+from storage.segments.indexing import adopt_or_rebuild_indexes, open_indexes, rebuild_indexes
+from storage.segments.locating import boundary_at
 from storage.segments.segment import Expected, Segment
 from storage.vfs import OpenMode, Vfs
 
@@ -198,12 +200,12 @@ class SegmentLoader:
         segment.next_offset, segment.sealed = following, True
         interval = self._expected.config.index_interval_bytes
         if circumstances.checkpoint and following <= circumstances.checkpoint.index_point:
-            segment.adopt_or_rebuild_indexes(interval)
+            adopt_or_rebuild_indexes(segment, interval)
         else:
-            segment.rebuild_indexes(interval)
+            rebuild_indexes(segment, interval)
         # A segment that ends at the recovery point may have been truncated without a sync.
         segment.dirty |= following == recovery_point and circumstances.stop is not StopState.CLEAN
-        segment.size, _ = segment.boundary_at(following)
+        segment.size, _ = boundary_at(segment, following)
         cut_off(segment, size, self._keeper, names.TORN_SUFFIX)
         segment.transactions.load(segment.base_offset, recovery_point)
 
@@ -212,7 +214,7 @@ class SegmentLoader:
         if self._survey.circumstances.stop is not StopState.CLEAN:
             return False
         try:
-            segment.open_indexes()
+            open_indexes(segment)
         except DecodeError as error:
             logger.warning("scanning the last segment: %s", error)
             return False

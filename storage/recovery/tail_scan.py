@@ -33,6 +33,7 @@ from storage.recovery.verdict import (
 from storage.segments.checked_batches import CHUNK_BYTES, Batches, Damage
 from storage.segments.cut_files import Keeper
 from storage.segments.entries import NO_BATCHES
+from storage.segments.indexing import resume_indexes
 from storage.segments.scan import read_pages
 from storage.segments.segment import Segment
 from storage.vfs import OpenMode, Vfs, VfsFile
@@ -123,7 +124,7 @@ class TailScan:
         segment.transactions.load(segment.base_offset, recovery_point)
         segment.size, segment.next_offset = 0, segment.base_offset
         if checkpoint and segment.base_offset < checkpoint.index_point <= recovery_point:
-            segment.resume_indexes(size, checkpoint.index_point)
+            resume_indexes(segment, size, checkpoint.index_point)
             self.replayer.replay_segment(segment)
         segment.content = None if segment.size else NO_BATCHES
 

@@ -45,6 +45,8 @@ from storage.segments.checked_batches import (
 from storage.segments.cut_files import Keeper, copy_bytes
 from storage.segments.epochs import LeaderEpochCache
 from storage.segments.indexes import RELATIVE_OFFSET_MAX
+from storage.segments.indexing import index_anew, install_indexes
+from storage.segments.locating import load_first_timestamp
 from storage.segments.placeholders import given_up, is_given_up, placeholder
 from storage.segments.scan import read_pages
 from storage.segments.segment import Segment
@@ -302,7 +304,7 @@ class _Repair:
         target.fsync()
         copy = segment.with_file(target, known)
         batches = copy.batches(CHUNK_BYTES, self._epochs)
-        copy.take_indexes(copy.index_anew(batches, log.config.index_interval_bytes))
+        install_indexes(copy, index_anew(copy, batches, log.config.index_interval_bytes))
         return copy
 
 
@@ -509,7 +511,7 @@ async def _lost_markers(
             begun[producer_id].producer_epoch,
             max(0, begun[producer_id].coordinator_epoch),
             is_commit=commits,
-            timestamp_ms=max(0, segment.load_first_timestamp() or 0),
+            timestamp_ms=max(0, load_first_timestamp(segment) or 0),
         )
         for offset, (producer_id, commits) in outcomes.items()
     }

@@ -24,6 +24,7 @@ from storage.directories import marks
 from storage.log.log import Log
 from storage.repair.ranges import rewrite
 from storage.segments.cut_files import Keeper, copy_bytes
+from storage.segments.indexing import rebuild_indexes
 from storage.segments.segment import Segment
 from storage.vfs import OpenMode, Vfs, VfsFile, replace_file, write_all
 
@@ -38,7 +39,9 @@ def is_removed(vfs: Vfs, log: Log) -> bool:
     try:
         active = log.active_segment
         return (
-            log.usable and active.is_created and not vfs.exists(active.file_path(names.LOG_SUFFIX))
+            log.usable
+            and active.files.is_created
+            and not vfs.exists(active.file_path(names.LOG_SUFFIX))
         )
     except OSError:
         return False
@@ -58,7 +61,7 @@ def find_missing(vfs: Vfs, paths: Mapping[Log, str]) -> list[Log]:
 
 def is_detached(vfs: Vfs, segment: Segment) -> bool:
     """Whether the segment's open file has lost its name. Blocks. Queued renames also cause that."""
-    if (file := segment.open_file) is None or not segment.size or not segment.is_created:
+    if (file := segment.files.log) is None or not segment.size or not segment.files.is_created:
         return False
     if not vfs.exists(path := segment.file_path(names.LOG_SUFFIX)):
         return segment.sealed
@@ -74,13 +77,13 @@ def has_all_files(vfs: Vfs, log: Log) -> bool:
     return all(
         vfs.exists(one.file_path(names.LOG_SUFFIX)) and not is_detached(vfs, one)
         for one in [*log.segments]
-        if one.size and one.is_created and not one.damage
+        if one.size and one.files.is_created and not one.damage
     )
 
 
 async def write_again(log: Log, segment: Segment) -> bool:
     """Copy a detached file to its place, and return whether that was needed. Raises OSError."""
-    if log.is_rewritten or (source := segment.open_file) is None:
+    if log.is_rewritten or (source := segment.files.log) is None:
         return False
     vfs, changes, path = log.vfs, segment.changes, segment.file_path(names.LOG_SUFFIX)
 
@@ -92,7 +95,7 @@ async def write_again(log: Log, segment: Segment) -> bool:
         copy_bytes(source, 0, segment.size, target)
         target.fsync()
         copy = segment.with_file(target, segment.damage)
-        copy.rebuild_indexes(log.config.index_interval_bytes)
+        rebuild_indexes(copy, log.config.index_interval_bytes)
         return copy
 
     log.is_rewritten = True
@@ -111,7 +114,7 @@ class Rescue:
     def __init__(self, vfs: Vfs, log: Log) -> None:
         self._vfs = vfs
         self._log = log
-        self._open = [(one, one.open_file) for one in log.segments if one.open_file is not None]
+        self._open = [(one, one.files.log) for one in log.segments if one.files.log is not None]
         self._copies: dict[Segment, VfsFile] = {}
 
     def copy(self) -> None:

@@ -52,11 +52,6 @@ class Content(NamedTuple):
             header.size,
         )
 
-    def grown(self, size: int, digest: int, last: BatchHeader) -> Content:
-        """The content after more batches, given the sums of their sizes and of their digests."""
-        digest = (self.digest + digest) & _MASK
-        return Content(self.size + size, digest, self.first_crc, last.crc, last.size)
-
     def cut(self, size: int, last: BatchHeader, removed_digest: int) -> Content:
         """The content up to the batch `last`. `removed_digest` is the sum of the later ones."""
         digest = (self.digest - removed_digest) & _MASK
@@ -64,6 +59,31 @@ class Content(NamedTuple):
 
 
 NO_BATCHES: Final = Content()
+
+
+class GrowingContent:
+    """The content of a segment. Appended batches are summed, so that they create no object."""
+
+    __slots__ = ("_added_bytes", "_added_digest", "_base", "_last")
+
+    def __init__(self, content: Content | None) -> None:
+        self._base = content
+        self._added_bytes = self._added_digest = 0
+        self._last: BatchHeader | None = None
+
+    def add(self, batch: BatchHeader) -> None:
+        """Add any batch but a segment's first. The header must not change afterwards."""
+        fields = DIGEST_FIELDS.pack(batch.base_offset, batch.size, batch.leader_epoch, batch.crc)
+        self._added_digest += crc32c(fields)
+        self._added_bytes += batch.size
+        self._last = batch
+
+    def total(self) -> Content | None:
+        base, last = self._base, self._last
+        if base is None or last is None:
+            return base
+        digest = (base.digest + self._added_digest) & _MASK
+        return Content(base.size + self._added_bytes, digest, base.first_crc, last.crc, last.size)
 
 
 class TransactionSum(NamedTuple):

@@ -12,16 +12,17 @@ from ottla.record.batch import BatchHeader
 from storage.checkpoints.cache import LogKey
 from storage.config import LogConfig
 from storage.segments.indexes import RELATIVE_OFFSET_MAX
+from storage.segments.locating import load_first_timestamp
 from storage.segments.segment import AppendLimits, Segment
 from storage.segments.write_queue import QueuedFile
 
 
 def append_limits(active: Segment, config: LogConfig, key: LogKey) -> AppendLimits | None:
     """None if `must_roll` has to decide about the next batch."""
-    file, first = active.open_file, active.first_timestamp
+    file, first = active.files.log, active.first_timestamp
     if not isinstance(file, QueuedFile) or first is None or first < 0:
         return None
-    if active.sealed or active.has_full_indexes(config.segment_index_bytes):
+    if active.sealed or active.indexes.is_full(config.segment_index_bytes):
         return None
     return AppendLimits(
         file,
@@ -72,7 +73,7 @@ def _is_old(
     split into segments as before, and retention by time can delete whole segments of it.
     """
     limit_ms = age_ms_max(active, config, key)
-    first = active.load_first_timestamp()
+    first = load_first_timestamp(active)
     if first is not None and first >= 0 and header.max_timestamp >= 0:
         return header.max_timestamp - first > limit_ms
     created_ms = active.created_ms

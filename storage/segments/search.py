@@ -23,6 +23,13 @@ from ottla.record.spans import iter_spans
 from storage.runtime.lookups import computed
 from storage.runtime.threads import unpacked
 from storage.segments.checked_batches import Batches, Damage, KnownDamage, Walk
+from storage.segments.locating import (
+    boundary_before,
+    load_first_timestamp,
+    locate,
+    start_for,
+    time_floor,
+)
 from storage.segments.scan import NEAR_WINDOW
 from storage.segments.segment import Segment
 from storage.segments.slices import LogSlice
@@ -46,7 +53,7 @@ def find_slice(
     """Implement `Log.read` for one segment, which holds `offset`."""
     base_offset, start, changes = segment.last_slice_end
     if base_offset != offset or changes != segment.changes or segment.damage:
-        start, header = segment.locate(offset)
+        start, header = locate(segment, offset)
         base_offset = header.base_offset
     limit = start + max_bytes
     end, upper = segment.size, segment.next_offset
@@ -54,12 +61,12 @@ def find_slice(
         if damage.base_offset > offset:
             end, upper = damage.position, damage.base_offset
     if end > limit:
-        end, upper = segment.boundary_before(limit)
+        end, upper = boundary_before(segment, limit)
         segment.last_slice_end = upper, end, segment.changes
     if end_offset < upper:
-        end, upper = segment.locate(end_offset)[0], end_offset
+        end, upper = locate(segment, end_offset)[0], end_offset
     if end <= start:
-        start, header = segment.locate(offset)
+        start, header = locate(segment, offset)
         if not at_least_one or header.next_offset > end_offset:
             return None
         end, upper = start + header.size, header.next_offset
@@ -95,7 +102,7 @@ def find_timestamp(
             and _may_follow(segments[number + 1 : number + 2], timestamp)
         ):
             continue
-        first, lowest = (max(log_start_offset, at) for at in segment.time_floor(timestamp, 0))
+        first, lowest = (max(log_start_offset, at) for at in time_floor(segment, timestamp, 0))
         span = _Span.of_segment(segment, first, lowest, end_offset, is_exact)
         found = computed(
             (span.key, timestamp, log_start_offset),
@@ -108,7 +115,7 @@ def find_timestamp(
 
 def _may_follow(following: Sequence[Segment], timestamp: int) -> bool:
     """Whether the next segment, if there is one, may begin at or after `timestamp`."""
-    first = following[0].load_first_timestamp() if following else None
+    first = load_first_timestamp(following[0]) if following else None
     return first is None or not 0 <= first < timestamp
 
 
@@ -130,7 +137,7 @@ def find_max_timestamp(
         if is_exact and segment.has_unindexed_damage and segment.damage:
             raise KnownDamage(segment.damage[-1])
         if found[1] >= end_offset:
-            first, lowest = segment.time_floor(None, end_offset)
+            first, lowest = time_floor(segment, None, end_offset)
             span = _Span.of_segment(segment, first, lowest, end_offset, is_exact)
             found = computed(span.key, span.max_timestamp)
         if found[0] >= 0 and (best is None or found[0] > best[0]):
@@ -138,7 +145,7 @@ def find_max_timestamp(
     if best is None:
         return None
     timestamp, last_offset, segment = best
-    _, header = segment.locate(last_offset)
+    _, header = locate(segment, last_offset)
     found_record = find_timestamp([segment], timestamp, 0, header.next_offset, is_exact=is_exact)
     # Compaction may have removed the record, but the batch header still has its timestamp.
     return found_record or (timestamp, header.last_offset, header.leader_epoch)
@@ -184,7 +191,7 @@ def may_be_transactional(segment: Segment, offset: int, end_offset: int) -> bool
     if not segment.base_offset <= offset < end_offset <= segment.next_offset:
         return True
     batches = segment.batches()
-    first, start_offset = segment.start_for(batches, offset)
+    first, start_offset = start_for(segment, batches, offset)
     for position, item in batches.walk(first, start_offset, is_quick=True):
         if item.next_offset > offset and (isinstance(item, Damage) or item.is_transactional):
             return True
@@ -213,7 +220,7 @@ class _Span:
         cls, segment: Segment, offset: int, lowest: int, end_offset: int, is_exact: bool
     ) -> _Span:
         try:
-            position, header = segment.locate(offset)
+            position, header = locate(segment, offset)
             start = position, header.base_offset
         except KnownDamage as known:
             start = known.damage.position, known.damage.base_offset

@@ -32,6 +32,7 @@ from storage.segments.open_segments import OpenSegments
 from storage.segments.segment import Segment
 from storage.segments.segment_summary import SegmentSummary
 from storage.segments.slices import LogSlice
+from storage.segments.truncation import truncate
 from storage.segments.write_queue import WriteQueue
 from storage.vfs import Vfs
 
@@ -78,7 +79,7 @@ class Segments:
         self._on_open = partial(_note_open, self._open, weakref.ref(self))
         for segment in segments:
             segment.on_open = self._on_open
-            if segment.open_file is not None and segment is not segments[-1]:
+            if segment.files.log is not None and segment is not segments[-1]:
                 self._on_open(segment)
         if len(segments) > 1:
             self._open.note_warm(self)
@@ -148,13 +149,15 @@ class Segments:
         segment = self._segments[number]
         if not self._writes.has_slow_steps:  # see `release_cold`
             segment.drop_files()
-        return segment.open_file is None
+        return segment.files.log is None
 
     def release_cold(self) -> None:
         """Close the files of rolled segments that nobody has read since the last call."""
         rolled = self.rolled()
         must_wait = self._writes.has_slow_steps  # a name may still belong to another file
-        if must_wait or any(one.used or one.dirty or one.open_file is not None for one in rolled):
+        if must_wait or any(
+            one.files.is_used or one.dirty or one.files.log is not None for one in rolled
+        ):
             self._open.note_warm(self)
         if not must_wait:
             for segment in rolled:
@@ -255,7 +258,7 @@ class Segments:
             # After this sync, no removed segment can reappear beside the new records.
             self._sync_folder()
         if segment is self._segments[-1]:
-            segment.cut(size, next_offset, self._writes)
+            truncate(segment, size, next_offset, self._writes)
         self._set_active()
 
     def begin_anew(self, offset: int, timestamp_ms: int, unlink_ms: int, record: Step) -> None:
@@ -376,7 +379,7 @@ class Segments:
         """Rename the files of a segment, so that they no longer belong to the log."""
 
         def rename() -> None:
-            for path in segment.file_paths():
+            for path in segment.files.existing():
                 self._vfs.rename(path, path + names.DELETED_SUFFIX)
                 self._unlinked_later.append((unlink_ms, path + names.DELETED_SUFFIX))
 

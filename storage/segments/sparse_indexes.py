@@ -45,9 +45,11 @@ class SparseIndexes:
         "_stored_times",
         "_times",
         "_vfs",
+        "unindexed_bytes",
     )
 
     def __init__(self, vfs: Vfs, path: str, ending: str, base_offset: int) -> None:
+        self.unindexed_bytes = 0  # of the segment, from the batch of the last entry on
         self._vfs = vfs
         self._path = path
         self._ending = ending
@@ -88,6 +90,7 @@ class SparseIndexes:
         self._offsets = OffsetIndex(self._base_offset)
         self._times = TimeIndex(self._base_offset)
         self._saved_offsets = self._saved_times = 0
+        self.unindexed_bytes = 0
 
     def append(self, last_offset: int, position: int, newest: tuple[int, int]) -> None:
         """Add an entry for the batch at `position`.
@@ -97,6 +100,7 @@ class SparseIndexes:
         if self._offsets is not None and self._times is not None:
             self._offsets.append(last_offset, position)
             self._times.maybe_append(*newest)
+        self.unindexed_bytes = 0
 
     def finish(self, newest: tuple[int, int]) -> None:
         """End the appends. The last time entry then holds the segment's largest timestamp."""

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from ottla.core.errors import DecodeError
 from storage.names import CUT_SUFFIX
 from storage.segments.cut_files import CutFile, Keeper
+from storage.segments.locating import boundary_at
 
 if TYPE_CHECKING:
     from storage.log.log import Log
@@ -80,7 +81,7 @@ def _pieces(log: Log, offset: int) -> Iterator[_Piece]:
     for segment in log.segments:
         if segment.next_offset <= offset or not segment.size:
             continue
-        start, first = segment.boundary_at(max(offset, segment.base_offset))
+        start, first = boundary_at(segment, max(offset, segment.base_offset))
         edges = {start: first, segment.size: segment.next_offset}
         for one in segment.damage:
             if one.position >= start:

@@ -7,6 +7,7 @@ from storage.damage.examining import check_piece
 from storage.damage.log_damage import NotRepaired
 from storage.errors import DamagedBatch
 from storage.repair.ranges import repair
+from storage.segments.locating import locate
 from storage.vfs import OpenMode
 
 
@@ -25,7 +26,7 @@ def flip(disk, path, position, mask=1):
 def place_of(log, offset, byte=0):
     """(path, position) of a byte of the batch that holds `offset`."""
     segment = log.segment_at(offset)
-    position, header = segment.locate(offset)
+    position, header = locate(segment, offset)
     return segment.file_path(".log"), position + byte % header.size
 
 

@@ -119,9 +119,9 @@ def test_a_first_batch_that_alone_contradicts_the_epochs_is_damage(field: int, m
 def test_a_start_resumes_no_index_whose_last_offset_is_too_high() -> None:
     disk = Disk()
     fill(disk.open(), 5)
-    last = disk.restart().active_segment.offset_index.last()
+    last = disk.restart().active_segment.indexes.offsets.last()
     flip(disk, disk.path(0, ".index"), -6)
-    assert disk.process_crash().active_segment.offset_index.last() == last
+    assert disk.process_crash().active_segment.indexes.offsets.last() == last
 
 
 NEIGHBOURS = set(product([4, 8], [OFFSET, 11, EPOCH, 16, 99], [OFFSET, 11, EPOCH - 1, 16, 99]))

@@ -176,8 +176,8 @@ def test_rolling_by_a_full_index() -> None:
     assert len(log.segments) > 2
     log.flush_sealed()
     for segment in log.segments[:-1]:
-        assert segment.offset_index.count * 8 <= 60
-        assert segment.time_index.count * 12 <= 60
+        assert segment.indexes.offsets.count * 8 <= 60
+        assert segment.indexes.times.count * 12 <= 60
 
 
 # The follower

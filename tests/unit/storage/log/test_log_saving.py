@@ -123,7 +123,7 @@ def test_cold_files_are_closed_and_opened_again() -> None:
     for _ in range(2):
         for segments in log.directory.open_segments.take_warm():
             segments.release_cold()
-    assert log.segments[0]._file is None
+    assert log.segments[0].files.log is None
     assert offsets(log) == list(range(12))
 
 

@@ -129,7 +129,7 @@ def test_a_deleted_log_leaves_a_full_disk_at_once_and_keeps_no_file_open() -> No
     disk.manager.delete_log(TOPIC_ID, 0)
     disk.keep_house()
     assert disk.vfs.used_bytes() < RECORD_BYTES
-    assert log.segments[0]._file is None
+    assert log.segments[0].files.log is None
 
 
 def test_the_high_watermark_of_a_full_disk_outlasts_a_crash() -> None:

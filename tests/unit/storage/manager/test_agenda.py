@@ -197,9 +197,9 @@ def test_an_append_to_a_removed_file_is_noticed_in_the_next_round() -> None:
 def test_a_cold_file_is_closed_again_after_a_read() -> None:
     disk, log = idle_log()
     log.read(0, 100, end_offset=12)
-    assert log.segments[0].open_file is not None
+    assert log.segments[0].files.log is not None
     settle(disk)
-    assert log.segments[0].open_file is None
+    assert log.segments[0].files.log is None
 
 
 @pytest.mark.parametrize(

@@ -48,10 +48,10 @@ def test_files_that_nobody_reads_are_closed() -> None:
     fill(log, 12)
     log.flush_sealed()
     disk.keep_house(COLD_INTERVAL_MS - 1)
-    assert log.segments[0]._file is not None
+    assert log.segments[0].files.log is not None
     disk.keep_house(1)
     disk.keep_house(COLD_INTERVAL_MS)
-    assert log.segments[0]._file is None
+    assert log.segments[0].files.log is None
 
 
 def test_retention_and_producers_are_looked_after() -> None:

@@ -10,6 +10,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from storage.checkpoints.cache import LogCheckpoint, MemoryStore
 from storage.directories import marks
 from storage.log.log import Log
+from storage.segments.locating import locate
 from storage.segments.scan import walk_headers
 from storage.vfs import OpenMode
 from tests.support.storage.damage import ranges
@@ -88,8 +89,8 @@ def test_opening_leaves_no_file_of_a_sealed_segment_open() -> None:
         log = start()
         settled = [segment for segment in log.segments[:-1] if not segment.dirty]
         assert len(settled) > 2
-        assert all(segment._file is None for segment in settled)
-        assert all(segment._indexes._stored_offsets is None for segment in settled)
+        assert all(segment.files.log is None for segment in settled)
+        assert all(segment.indexes._stored_offsets is None for segment in settled)
 
 
 def test_a_clean_stop_without_its_checkpoint_is_scanned() -> None:
@@ -173,7 +174,7 @@ def test_after_a_power_cut_the_log_ends_at_a_damaged_batch_and_later_segments_go
     log = disk.open()
     fill(log, 25)
     second = log.segments[1]
-    position, _ = second.locate(second.base_offset + 2)
+    position, _ = locate(second, second.base_offset + 2)
     second.file.pwrite(b"?", position + 80)
     end = second.base_offset + 2
     log = power_cut_as_it_is(disk)
@@ -326,7 +327,7 @@ def test_damage_below_the_recovery_point_is_a_range_and_nothing_is_cut() -> None
     fill(log, 3)
     log.flush()
     disk.commit(log)
-    position, _ = log.segments[0].locate(1)
+    position, _ = locate(log.segments[0], 1)
     log.segments[0].file.pwrite(b"\xff", position + 16)
     before = disk.files()
     assert ranges(disk.process_crash()) == [(1, 2)]
@@ -353,7 +354,7 @@ def test_a_file_that_ends_below_the_recovery_point_costs_no_later_segment() -> N
     fill(log, 10)
     assert len(log.segments) > 1
     before = disk.files()
-    position, _ = log.segments[0].locate(1)
+    position, _ = locate(log.segments[0], 1)
     log.segments[0].file.truncate(position)
     assert ranges(disk.process_crash()) == [(1, 5)]
     assert disk.files().items() >= {**before, "0.log": position}.items()

@@ -11,6 +11,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from storage.checkpoints.cache import Checkpoints, MemoryStore
 from storage.manager.manager import LogManager
 from storage.runtime.lookups import when_cached
+from storage.segments.indexing import rebuild_indexes
 from storage.vfs import NotCached, OsVfs, from_cache, is_cached, real
 from tests.support.storage.disk import SMALL, TOPIC_ID, fill
 from tests.support.storage.page_cache import FakePageCache
@@ -74,7 +75,7 @@ def test_the_rebuilding_of_an_index_does_not_end_halfway(log, monkeypatch):
     segment = log.segments[0]
     expected = segment.max_timestamp
     FakePageCache(monkeypatch)
-    from_cache(partial(segment.rebuild_indexes, 1))
+    from_cache(partial(rebuild_indexes, segment, 1))
     assert segment.max_timestamp == expected
 
 

@@ -7,7 +7,10 @@ import pytest
 from ottla.core.errors import DecodeError
 from ottla.record.batch import read_header
 from storage.segments.checked_batches import Suspicion
+from storage.segments.indexing import adopt_indexes, open_indexes, rebuild_indexes
+from storage.segments.locating import boundary_at, boundary_before, load_first_timestamp, locate
 from storage.segments.segment import Segment
+from storage.segments.truncation import max_timestamp_below, truncate
 from storage.vfs import OpenMode
 from tests.support.storage.disk import batch, replicated
 from tests.support.storage.memory_vfs import MemoryVfs
@@ -45,10 +48,10 @@ def stored(vfs: MemoryVfs, count: int = 20) -> Segment:
 @pytest.mark.parametrize("on_disk", [False, True])
 def test_locating_every_offset(on_disk: bool) -> None:
     segment = stored(disk()) if on_disk else made(disk())
-    assert segment.offset_index.count > 5
+    assert segment.indexes.offsets.count > 5
     size = segment.size // 20
     for offset in range(100, 140):
-        position, header = segment.locate(offset)
+        position, header = locate(segment, offset)
         assert position == (offset - 100) // 2 * size
         assert header.base_offset <= offset <= header.last_offset
 
@@ -59,13 +62,13 @@ def test_boundaries_before_any_byte(on_disk: bool) -> None:
     size = segment.size // 20
     for limit in range(0, segment.size + 50, 37):
         number = min(limit // size, 20)
-        assert segment.boundary_before(limit) == (number * size, 100 + 2 * number)
-    assert segment.boundary_before(size * 8 + 1) == (size * 8, 116)
+        assert boundary_before(segment, limit) == (number * size, 100 + 2 * number)
+    assert boundary_before(segment, size * 8 + 1) == (size * 8, 116)
 
 
 def test_index_entries_are_kafkas() -> None:
     segment = made(disk())
-    index = segment.offset_index
+    index = segment.indexes.offsets
     entry = index.floor(139)
     while entry is not None:
         header = read_header(segment.file.pread(61, entry[1]))
@@ -77,19 +80,19 @@ def test_timestamps() -> None:
     segment = made(disk())
     put(segment, timestamp_ms=500)
     assert (segment.max_timestamp, segment.max_timestamp_offset) == (1_191, 139)
-    assert segment.load_first_timestamp() == 1_001
-    assert segment.max_timestamp_below(140) == (1_191, 139)
-    assert segment.max_timestamp_below(138) == (1_181, 137)
-    assert segment.max_timestamp_below(100) == (-1, 100)
+    assert load_first_timestamp(segment) == 1_001
+    assert max_timestamp_below(segment, 140) == (1_191, 139)
+    assert max_timestamp_below(segment, 138) == (1_181, 137)
+    assert max_timestamp_below(segment, 100) == (-1, 100)
 
 
 def test_sealing_adds_the_last_time_entry_once() -> None:
     segment = made(disk(), 2)
-    assert segment.time_index.last() is None
+    assert segment.indexes.times.last() is None
     segment.seal()
     segment.seal()
-    assert segment.time_index.last() == (1_011, 103)
-    assert segment.time_index.count == 1
+    assert segment.indexes.times.last() == (1_011, 103)
+    assert segment.indexes.times.count == 1
 
 
 def test_a_growing_segment_saves_its_indexes_only_when_closing() -> None:
@@ -100,7 +103,7 @@ def test_a_growing_segment_saves_its_indexes_only_when_closing() -> None:
     assert not vfs.exists(segment.path + ".index")
     assert segment.flush(closing=True)
     again = Segment(vfs, "/s", 100, size=segment.size, next_offset=100)
-    again.open_indexes()
+    open_indexes(again)
     assert again.next_offset == 140
     assert (again.max_timestamp, again.max_timestamp_offset) == (1_191, 139)
     put(again)
@@ -109,14 +112,14 @@ def test_a_growing_segment_saves_its_indexes_only_when_closing() -> None:
     segment.seal()
     assert again.flush()
     assert segment.flush()
-    assert again.locate(141)[0] == segment.locate(141)[0]
+    assert locate(again, 141)[0] == locate(segment, 141)[0]
 
 
 def test_adopting_saved_indexes() -> None:
     vfs = disk()
     old = stored(vfs)
     again = Segment(vfs, "/s", 100, size=old.size, next_offset=140)
-    again.adopt_indexes(INTERVAL)
+    adopt_indexes(again, INTERVAL)
     assert (again.max_timestamp, again.max_timestamp_offset) == (1_191, 139)
 
 
@@ -139,10 +142,10 @@ def test_damaged_indexes_are_not_adopted(suffix: str, damage: str) -> None:
     again = Segment(vfs, "/s", 100, size=old.size, next_offset=140)
     again.sealed = True
     with pytest.raises(DecodeError):
-        again.adopt_indexes(INTERVAL)
-    again.rebuild_indexes(INTERVAL)
-    assert again.locate(137)[1].base_offset == 136
-    assert again.time_index.last() == (1_191, 139)
+        adopt_indexes(again, INTERVAL)
+    rebuild_indexes(again, INTERVAL)
+    assert locate(again, 137)[1].base_offset == 136
+    assert again.indexes.times.last() == (1_191, 139)
 
 
 def test_an_empty_index_beside_many_batches_is_damage_beside_one_it_is_not() -> None:
@@ -150,12 +153,12 @@ def test_an_empty_index_beside_many_batches_is_damage_beside_one_it_is_not() -> 
     many = stored(vfs)
     vfs.open(many.path + ".index", OpenMode.WRITE).truncate(0)
     with pytest.raises(DecodeError, match="empty"):
-        Segment(vfs, "/s", 100, size=many.size, next_offset=140).adopt_indexes(INTERVAL)
+        adopt_indexes(Segment(vfs, "/s", 100, size=many.size, next_offset=140), INTERVAL)
     one = Segment.create(vfs, "/s", 200, created_ms=5)
     put(one, 5_000)
     one.seal()
     one.flush()
-    Segment(vfs, "/s", 200, size=one.size, next_offset=202).adopt_indexes(INTERVAL)
+    adopt_indexes(Segment(vfs, "/s", 200, size=one.size, next_offset=202), INTERVAL)
 
 
 def test_an_index_that_points_elsewhere_is_noticed_while_reading() -> None:
@@ -166,30 +169,30 @@ def test_an_index_that_points_elsewhere_is_noticed_while_reading() -> None:
         position = int.from_bytes(file.pread(4, 8 * number + 4), "big")
         file.pwrite((position + 7).to_bytes(4, "big"), 8 * number + 4)
     with pytest.raises(Suspicion):
-        segment.locate(137)
-    assert segment.boundary_at(137)[1] == 136
+        locate(segment, 137)
+    assert boundary_at(segment, 137)[1] == 136
 
 
 def test_an_offset_that_is_not_there_is_damage() -> None:
     with pytest.raises(DecodeError, match="not in /s/00000000000000000100.log"):
-        made(disk()).locate(140)
+        locate(made(disk()), 140)
 
 
 @pytest.mark.parametrize("on_disk", [False, True])
 def test_cutting_seals_and_cuts_the_indexes(on_disk: bool) -> None:
     vfs = disk()
     segment = stored(vfs) if on_disk else made(vfs)
-    position, _ = segment.locate(120)
-    segment.cut(position, 120)
+    position, _ = locate(segment, 120)
+    truncate(segment, position, 120)
     assert (segment.size, segment.next_offset, segment.sealed) == (position, 120, True)
     assert segment.file.size() == position
     assert (segment.max_timestamp, segment.max_timestamp_offset) == (1_091, 119)
-    assert segment.locate(119)[1].base_offset == 118
+    assert locate(segment, 119)[1].base_offset == 118
     assert segment.flush()
     again = Segment(vfs, "/s", 100, size=position, next_offset=120)
-    again.adopt_indexes(INTERVAL)
+    adopt_indexes(again, INTERVAL)
     assert again.max_timestamp == 1_091
-    assert again.boundary_before(10**9) == (position, 120)
+    assert boundary_before(again, 10**9) == (position, 120)
 
 
 def test_cutting_without_saved_indexes_makes_them() -> None:
@@ -198,14 +201,14 @@ def test_cutting_without_saved_indexes_makes_them() -> None:
     vfs.unlink(segment.path + ".index")
     segment.release()
     segment.release()
-    segment.cut(segment.size // 2, 120)
-    assert segment.locate(119)[1].base_offset == 118
+    truncate(segment, segment.size // 2, 120)
+    assert locate(segment, 119)[1].base_offset == 118
 
 
 def test_full_by_indexes_or_by_offsets() -> None:
     segment = made(disk())
     header = read_header(replicated(batch(), base_offset=140))
-    room = segment.offset_index.count * 8 + 8
+    room = segment.indexes.offsets.count * 8 + 8
     assert not segment.is_full(header, 10 * room)
     assert segment.is_full(header, room - 1)
     header.base_offset = 100 + 2**31
@@ -228,7 +231,7 @@ def test_a_flush_of_a_removed_segment_makes_no_files() -> None:
     vfs = disk()
     segment = made(vfs)
     segment.seal()
-    for path in segment.file_paths():
+    for path in segment.files.existing():
         vfs.rename(path, path + ".deleted")
     segment.removed = True
     assert not segment.flush()
@@ -242,12 +245,12 @@ def test_a_flush_of_a_removed_segment_makes_no_files() -> None:
 
 def test_releasing_closes_what_was_not_read_meanwhile() -> None:
     segment = stored(disk())
-    segment.locate(100)
+    locate(segment, 100)
     segment.release()
-    assert segment._file is not None
+    assert segment.files.log is not None
     segment.release()
-    assert segment._file is None
-    assert segment.locate(139)[1].base_offset == 138
+    assert segment.files.log is None
+    assert locate(segment, 139)[1].base_offset == 138
 
 
 def test_what_could_not_be_opened_is_not_synced() -> None:
@@ -265,7 +268,7 @@ def test_files_stay_open_until_all_is_synced() -> None:
     segment = stored(disk())
     segment.dirty = True
     segment.drop_files()
-    assert segment._file is not None
+    assert segment.files.log is not None
     segment.flush()
     segment.drop_files()
-    assert segment._file is None
+    assert segment.files.log is None

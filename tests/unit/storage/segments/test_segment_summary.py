@@ -11,6 +11,7 @@ from ottla.core.errors import ProtocolError
 from storage.log.log import Log
 from storage.manager.housekeeping import CHECKPOINT_INTERVAL_MS
 from storage.segments import search
+from storage.segments.indexing import rebuild_indexes
 from storage.segments.transaction_index import AbortedTransaction
 from tests.support.steps import Steps
 from tests.support.storage.disk import Disk, append, batch, fill, marker
@@ -84,7 +85,7 @@ def test_a_skipped_segment_is_searched_again_after_its_repair() -> None:
     segment.replace_aborted(2, 3, [aborted])
     segment.max_timestamp = 0
     assert log.aborted_transactions(0, 1) == [aborted]
-    segment.rebuild_indexes(200)
+    rebuild_indexes(segment, 200)
     assert log.offset_for_timestamp(1_002, 5) == (1_002, 2, 0)
 
 

@@ -1,0 +1,189 @@
+"""Gives a segment its sparse indexes: from their files after a check, or anew from the batches.
+
+| segment | function |
+|---|---|
+| sealed, with saved indexes | `adopt_or_rebuild_indexes` |
+| active, after a clean stop | `open_indexes` |
+| active, after a crash | `resume_indexes`, and then a scan of the rest |
+| with damaged or outdated indexes | `rebuild_indexes` |
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+
+from ottla.core.errors import DecodeError
+from ottla.record.batch import HEADER_SIZE
+from storage import names
+from storage.segments.checked_batches import CHUNK_BYTES, Batches, Damage, Walk
+from storage.segments.entries import NO_BATCHES
+from storage.segments.locating import start_at, walk_from, wrong_index
+from storage.segments.scan import NEAR_WINDOW
+from storage.segments.segment import Segment
+from storage.vfs import VfsFile, waiting_for_disk
+
+logger = logging.getLogger(__name__)
+
+
+@waiting_for_disk()
+def rebuild_indexes(segment: Segment, index_interval_bytes: int) -> None:
+    """Rebuild both indexes from the batches, and add the damage among them. Blocks."""
+    install_indexes(
+        segment, index_anew(segment, segment.batches(CHUNK_BYTES), index_interval_bytes)
+    )
+
+
+def index_anew(segment: Segment, batches: Batches, index_interval_bytes: int) -> Segment:
+    """Return a twin of `segment` with new indexes. This changes nothing, and runs in any thread."""
+    built = segment.empty_twin()
+    built.content = NO_BATCHES
+    for _, item in batches.walk(resolves=True):
+        if segment.removed:
+            break
+        if isinstance(item, Damage):
+            built.note_damage(item)
+        else:
+            built.note(item, index_interval_bytes)
+    return built
+
+
+def install_indexes(segment: Segment, built: Segment) -> None:
+    """Replace the indexes and the damage of `segment` with the result of `index_anew`."""
+    if segment.sealed:
+        built.seal()
+    segment.indexes = built.indexes
+    segment.max_timestamp, segment.max_timestamp_offset = built.newest
+    segment.limits = None
+    segment.has_unchecked_entries = False
+    segment.content = segment.content or built.content
+    segment.damage, segment.has_unindexed_damage = built.damage, built.has_unindexed_damage
+    segment.report_repair()
+    segment.changes += 1
+    segment.dirty = True
+
+
+def check_index_files(segment: Segment, reopen: Callable[[VfsFile], VfsFile]) -> None:
+    """Raise DecodeError unless both indexes ascend, within the segment. Any thread."""
+    is_final = segment.sealed and not segment.dirty
+    segment.indexes.check_saved(reopen)
+    if is_final:
+        last_time = segment.indexes.times.last()
+        _check_last_entries(segment, segment.indexes.offsets.last(), last_time)
+        if (last_time or (-1,))[0] != segment.max_timestamp:
+            raise wrong_index(segment, segment.next_offset)
+
+
+def open_indexes(segment: Segment) -> None:
+    """Load the saved indexes into memory for further appends, and find `next_offset`.
+
+    Raises DecodeError if they are damaged, or do not match the file of `size` bytes.
+    """
+    offset_index, time_index = segment.indexes.load()
+    last = offset_index.last()
+    next_offset = segment.base_offset
+    unindexed_bytes = 0
+    for _, header in _walk_unnoted(segment, last, segment.size):
+        next_offset = header.next_offset
+        unindexed_bytes += header.size
+    segment.next_offset = next_offset
+    _check_last_entries(segment, last, time_index.last())
+    segment.indexes.resume_appends(offset_index, time_index)
+    segment.indexes.unindexed_bytes = unindexed_bytes
+    _adopt_max_timestamp(segment, time_index.last())
+
+
+def resume_indexes(segment: Segment, size: int, index_point: int) -> None:
+    """Note the batches below `index_point` from the saved indexes, without reading them all.
+
+    `size` is that of the file. If the indexes do not fit it, no batch is noted.
+    """
+    try:
+        offset_index, time_index = segment.indexes.load()
+        last = offset_index.floor(index_point - 1)
+        start = 0 if last is None else last[1]
+        for position, header in _walk_unnoted(segment, last, size):
+            segment.size, segment.next_offset = position + header.size, header.next_offset
+            if segment.next_offset >= index_point:
+                break
+        if segment.next_offset != index_point:
+            raise DecodeError(f"the offset index of {segment.path}.log points elsewhere")
+        segment.indexes.resume_appends(offset_index, time_index)
+        segment.indexes.cut(segment.size, index_point)
+        _check_last_entries(segment, offset_index.last(), time_index.last())
+        segment.indexes.unindexed_bytes = segment.size - start
+        _adopt_max_timestamp(segment, time_index.last())
+    except DecodeError as error:
+        logger.warning("rebuilding indexes: %s", error)
+        segment.begin_indexes()
+        segment.size, segment.next_offset = 0, segment.base_offset
+
+
+def adopt_or_rebuild_indexes(segment: Segment, index_interval_bytes: int) -> None:
+    """Use the saved indexes of a sealed segment, or rebuild them if they are damaged."""
+    try:
+        adopt_indexes(segment, index_interval_bytes)
+    except DecodeError as error:
+        logger.warning("rebuilding indexes: %s", error)
+        rebuild_indexes(segment, index_interval_bytes)
+
+
+def adopt_indexes(segment: Segment, index_interval_bytes: int) -> None:
+    """Use the saved indexes of a sealed segment. Raises DecodeError if they are damaged."""
+    segment.indexes.check_files()
+    last = segment.indexes.offsets.last()
+    if start_at(segment, segment.batches(HEADER_SIZE), last) is None:
+        raise DecodeError(f"the offset index of {segment.path}.log points elsewhere")
+    if last is None:
+        for position, item in walk_from(segment, segment.base_offset, is_quick=True):
+            if position > index_interval_bytes and not isinstance(item, Damage):
+                raise DecodeError(f"{segment.path}{names.INDEX_SUFFIX} is empty")
+    _check_last_entries(segment, last, segment.indexes.times.last())
+    _adopt_max_timestamp(segment, segment.indexes.times.last())
+
+
+def _walk_unnoted(segment: Segment, entry: tuple[int, int] | None, size: int) -> Walk:
+    batches = Batches(segment.file, size, segment.base_offset, None, window_bytes=NEAR_WINDOW)
+    start = start_at(segment, batches, entry)
+    if start is None:
+        raise DecodeError(f"the offset index of {segment.path}.log points elsewhere")
+    return batches.walk(*start, is_quick=True)
+
+
+def _adopt_max_timestamp(segment: Segment, last_entry: tuple[int, int] | None) -> None:
+    # If the index was saved on sealing or closing, its last entry has the largest timestamp.
+    segment.max_timestamp, segment.max_timestamp_offset = last_entry or (-1, segment.base_offset)
+    # The index has no checksum. With a timestamp that is too low, retention would delete the
+    # segment early, and the followers would adopt the new log start.
+    if not (_is_newest_right(segment, is_quick=True) or _is_newest_right(segment, is_quick=False)):
+        raise DecodeError(f"the time index of {segment.path}.log lacks its newest timestamp")
+
+
+def _is_newest_right(segment: Segment, *, is_quick: bool) -> bool:
+    timestamp, at = segment.newest
+    for offset in {at, segment.next_offset - 1}:
+        for _, item in walk_from(segment, offset, is_quick=is_quick):
+            if not isinstance(item, Damage):
+                is_named = timestamp >= 0 and offset == at < item.next_offset
+                if item.max_timestamp > timestamp or (
+                    is_named and (item.max_timestamp, item.last_offset) != (timestamp, at)
+                ):
+                    return False
+            if item.next_offset > offset:
+                break
+    return True
+
+
+def _check_last_entries(
+    segment: Segment, last: tuple[int, int] | None, last_time: tuple[int, int] | None
+) -> None:
+    if last is not None:
+        offset, position = last
+        if not (
+            0 <= position < segment.size and segment.base_offset <= offset < segment.next_offset
+        ):
+            raise DecodeError(f"the offset index of {segment.path}.log points beyond it")
+    if last_time is not None:
+        _, offset = last_time
+        if not segment.base_offset <= offset < segment.next_offset:
+            raise DecodeError(f"the time index of {segment.path}.log points beyond it")

@@ -1,0 +1,149 @@
+"""Finds the batch of an offset, a byte or a time in one segment, through its sparse indexes.
+
+An index has no checksum, so each entry is compared with the batch to which it points. `locate`,
+`boundary_before` and `time_floor` are brief, and raise Suspicion at a contradiction. `walk_from`
+and `start_for` step back to an entry that is right, however long the walk then is.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable
+from itertools import islice
+
+from ottla.core.errors import DecodeError
+from ottla.record.batch import HEADER_SIZE, MAGIC, BatchHeader
+from storage.segments.checked_batches import Batches, Damage, KnownDamage, Suspicion, Walk
+from storage.segments.scan import FAR_WINDOW, NEAR_WINDOW
+from storage.segments.segment import Segment
+
+_STEPS_BACK_MAX = 256
+_LOOK_UP_BATCHES_MAX = 2_000
+
+
+def locate(segment: Segment, offset: int) -> tuple[int, BatchHeader]:
+    """Return (position, header) of the first batch that ends above `offset`.
+
+    The batch contains `offset`, unless compaction removed that record. Its offsets, size and
+    leader epoch are checked. Raises Suspicion or KnownDamage.
+    """
+    for position, header in _look_up(segment, segment.indexes.offsets.floor, offset):
+        if header.next_offset > offset:
+            if isinstance(header, Damage):
+                raise KnownDamage(header)
+            return position, header
+    raise DecodeError(f"offset {offset} is not in {segment.path}.log")
+
+
+def boundary_before(segment: Segment, limit: int) -> tuple[int, int]:
+    """Return (position, base offset) of the batch with the byte `limit`, or of the end.
+
+    Raises Suspicion.
+    """
+    for position, header in _look_up(segment, segment.indexes.offsets.floor_position, limit):
+        if position + header.size > limit:
+            return position, header.base_offset
+    return segment.size, segment.next_offset
+
+
+def boundary_at(segment: Segment, offset: int) -> tuple[int, int]:
+    """Return (position, end offset) after the batches and ranges wholly below `offset`."""
+    end, end_offset = 0, segment.base_offset
+    for position, item in walk_from(segment, offset - 1, is_quick=True):
+        if item.next_offset > offset:
+            return position, item.base_offset if isinstance(item, Damage) else end_offset
+        end, end_offset = position + item.size, item.next_offset
+        if end_offset == offset:  # the batches after this point may be damaged
+            break
+    return end, end_offset
+
+
+def time_floor(segment: Segment, timestamp: int | None, end_offset: int) -> tuple[int, int]:
+    """Return two offsets for a search of `timestamp`, or of the largest below `end_offset`.
+
+    No result lies before the batch of the second, if its index entry is right. The search
+    begins at the first, one entry earlier, since a batch cannot prove that. Raises Suspicion.
+    """
+    index = segment.indexes.times
+    try:
+        entry = index.floor_offset(end_offset - 1) if timestamp is None else index.floor(timestamp)
+        before = index.floor(entry[0] - 1) if entry else None
+    except DecodeError:
+        raise wrong_index(segment, 0) from None
+    if entry is None:
+        return segment.base_offset, segment.base_offset
+    entry_timestamp, entry_offset = entry
+    with contextlib.suppress(KnownDamage):
+        if not segment.base_offset <= entry_offset < segment.next_offset:
+            raise wrong_index(segment, entry_offset)
+        _, header = locate(segment, entry_offset)
+        if header.max_timestamp != entry_timestamp:
+            raise wrong_index(segment, entry_offset)
+    previous_offset = before[1] if before else 0
+    return max(segment.base_offset, min(previous_offset, entry_offset)), entry_offset
+
+
+def walk_from(segment: Segment, offset: int, *, is_quick: bool = False) -> Walk:
+    """Walk from a boundary at or below `offset`, and add the damage on the way. Blocks."""
+    batches = segment.batches(NEAR_WINDOW if is_quick else FAR_WINDOW)
+    start = start_for(segment, batches, offset)
+    for position, item in batches.walk(*start, resolves=True, is_quick=is_quick):
+        if isinstance(item, Damage):
+            segment.add_damage([item])
+        yield position, item
+
+
+def load_first_timestamp(segment: Segment) -> int | None:
+    """Return the max timestamp of the first batch, -1 if it is damaged, None without one."""
+    if segment.first_timestamp is None and segment.size:
+        first = None
+        with contextlib.suppress(Suspicion):
+            _, first = next(segment.batches(NEAR_WINDOW).walk())
+        segment.first_timestamp = first.max_timestamp if isinstance(first, BatchHeader) else -1
+    return segment.first_timestamp
+
+
+def start_for(segment: Segment, batches: Batches, offset: int) -> tuple[int, int]:
+    """Return (position, offset) of a boundary at or below `offset`, whatever is damaged."""
+    with contextlib.suppress(DecodeError):
+        for _ in range(_STEPS_BACK_MAX if offset > segment.base_offset else 0):
+            entry = segment.indexes.offsets.floor(offset)
+            if (start := start_at(segment, batches, entry)) is not None:
+                return start
+            offset = entry[0] - 1 if entry else -1
+    return 0, segment.base_offset
+
+
+def start_at(
+    segment: Segment, batches: Batches, entry: tuple[int, int] | None
+) -> tuple[int, int] | None:
+    """Return (position, offset) for an offset index entry. None if its batch contradicts it."""
+    if entry is None:
+        return 0, segment.base_offset
+    for damage in batches.known:
+        if damage.position <= entry[1] and damage.base_offset <= entry[0] < damage.end_offset:
+            return damage.position, damage.base_offset
+    header = batches.fields_at(entry[1])
+    if header is None or header.magic != MAGIC or header.last_offset != entry[0]:
+        return None
+    return entry[1], header.base_offset
+
+
+def _look_up(segment: Segment, floor: Callable[[int], tuple[int, int] | None], key: int) -> Walk:
+    """Walk briefly from the index entry `floor(key)` on. Raises Suspicion."""
+    batches, entry, start = segment.batches(NEAR_WINDOW), None, None
+    with contextlib.suppress(DecodeError):
+        entry = floor(key)
+        start = start_at(segment, batches, entry)
+    if start is not None:
+        walk = batches.walk(*start, is_quick=True)
+        interval = segment.expected.config.index_interval_bytes
+        yield from islice(walk, _LOOK_UP_BATCHES_MAX + interval // HEADER_SIZE)
+        if next(walk, None) is None:
+            return
+    raise wrong_index(segment, entry[0] if entry else 0)
+
+
+def wrong_index(segment: Segment, offset: int) -> Suspicion:
+    offset = max(segment.base_offset, min(offset, segment.next_offset - 1))
+    return Suspicion(f"an index of {segment.path}.log contradicts it at offset {offset}", offset)

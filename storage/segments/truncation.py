@@ -1,0 +1,87 @@
+"""Shortens one segment, and derives what its indexes and its manifest entry are afterwards."""
+
+from __future__ import annotations
+
+from ottla.core.errors import DecodeError
+from ottla.record.batch import BatchHeader
+from storage.segments.checked_batches import Damage
+from storage.segments.entries import NO_BATCHES, Content, digest_of
+from storage.segments.indexing import rebuild_indexes
+from storage.segments.locating import time_floor, walk_from
+from storage.segments.segment import Segment
+from storage.segments.write_queue import WriteQueue
+
+_SUBTRACTED_BYTES_MAX = 16 << 20
+"""After a longer truncation the content is unknown, since the event loop would have to read it."""
+
+
+def truncate(
+    segment: Segment, size: int, next_offset: int, writes: WriteQueue | None = None
+) -> None:
+    """Truncate the file to the boundary `size`, shorten the indexes to match, and seal it.
+
+    With `writes`, the file changes when that queue runs. The content becomes unknown.
+    """
+    try:
+        segment.indexes.cut(size, next_offset)
+    except DecodeError:
+        rebuild_indexes(segment, segment.expected.config.index_interval_bytes)
+        segment.indexes.cut(size, next_offset)
+    segment.transactions.cut(next_offset)
+    if writes is None:
+        segment.file.truncate(size)
+    else:
+        segment.queued(writes).truncate_later(size)
+    segment.size, segment.next_offset, segment.content = size, next_offset, None
+    segment.damage = tuple(one for one in segment.damage if one.base_offset < next_offset)
+    segment.changes += 1
+    if segment.max_timestamp_offset >= next_offset:
+        try:
+            segment.max_timestamp, segment.max_timestamp_offset = max_timestamp_below(
+                segment, next_offset
+            )
+        except DecodeError:
+            rebuild_indexes(segment, segment.expected.config.index_interval_bytes)
+        segment.has_unindexed_damage = bool(segment.damage)
+    segment.seal()
+
+
+def content_below(segment: Segment, size: int, next_offset: int) -> Content | None:
+    """What remains of the content after a truncation to this boundary."""
+    content = segment.content
+    if not size:
+        return NO_BATCHES
+    if (
+        content is None
+        or content.size != segment.size
+        or segment.size - size > _SUBTRACTED_BYTES_MAX
+    ):
+        return None
+    last: BatchHeader | None = None
+    removed_digest = 0
+    for position, item in walk_from(segment, next_offset - 1, is_quick=True):
+        if position + item.size < size:
+            continue
+        if isinstance(item, Damage):
+            return None
+        if position < size:
+            last = item
+        else:
+            removed_digest += digest_of(item)
+    return None if last is None else content.cut(size, last, removed_digest)
+
+
+def max_timestamp_below(segment: Segment, end_offset: int) -> tuple[int, int]:
+    """Return (largest timestamp, last offset of its batch) of the batches below `end_offset`.
+
+    The timestamp is -1 if no batch has one.
+    """
+    timestamp, offset = -1, segment.base_offset
+    for _, header in walk_from(segment, time_floor(segment, None, end_offset)[0]):
+        if header.base_offset >= end_offset:
+            break
+        if not isinstance(header, Damage) and header.max_timestamp > timestamp:
+            timestamp, offset = header.max_timestamp, header.last_offset
+    # The batch of an entry may be damaged by now.
+    entry = segment.indexes.times.floor_offset(end_offset - 1)
+    return entry if entry and entry[0] > timestamp else (timestamp, offset)
