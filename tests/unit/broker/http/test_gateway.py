@@ -45,7 +45,8 @@ def test_a_user_who_is_cut_off_gets_no_response_and_starts_no_request():
 
     def dispatch(*_):
         dispatched.append(True)
-        return SimpleNamespace(has_response=False, reply=wait_for_records(), throttle_ms=0)
+        route, reply = SimpleNamespace(row=SimpleNamespace(is_command=False)), wait_for_records()
+        return SimpleNamespace(route=route, has_response=False, reply=reply, throttle_ms=0)
 
     dispatcher = SimpleNamespace(dispatch=dispatch, encode=lambda *_: None)
     server = SimpleNamespace(is_serving=True, dispatcher=dispatcher, start_task=asyncio.create_task)
