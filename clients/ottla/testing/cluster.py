@@ -518,9 +518,9 @@ class Cluster(Faults, Helpers):
                 self.start_all()
                 self._first_users = self._control.call(1, "read_users") if self._secure else []
                 return
-            except (ConfigError, OttlaError) as error:
+            except (ConfigError, OttlaError):
                 # Another program may take a free port before the node binds it.
-                if "taken" not in str(error) or attempt == _START_TRIES_MAX:
+                if attempt == _START_TRIES_MAX or not self._local.has_taken_port():
                     raise
                 self._local.kill_all()
                 self._local.delete()

@@ -328,3 +328,19 @@ def test_a_port_that_cannot_be_served_is_refused_with_advice():
     settings = {"listeners": f"PLAINTEXT://127.0.0.1:{port}"}
     with pytest.raises(ConfigError, match="ottla_port"), Cluster(1, settings=settings):
         pass
+
+
+def test_a_cluster_chooses_other_ports_if_a_program_takes_one_first(monkeypatch):
+    with contextlib.ExitStack() as stack:
+        taken = []
+
+        def take_the_first(count):
+            ports = free_ports(count)
+            if not taken:
+                taken.append(ports[0])
+                stack.enter_context(socket.create_server(("127.0.0.1", ports[0])))
+            return ports
+
+        monkeypatch.setattr("ottla.testing.cluster.free_ports", take_the_first)
+        with Cluster(1) as cluster:
+            assert cluster.bootstrap != f"127.0.0.1:{taken[0]}"

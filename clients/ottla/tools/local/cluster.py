@@ -246,6 +246,11 @@ class LocalCluster:
             if self.process(node.node_id) is None:
                 self._check_node_ports(node)
 
+    def has_taken_port(self) -> bool:
+        """Whether another program uses a port of a node that is stopped."""
+        stopped = [node for node in self.plan.nodes if self.process(node.node_id) is None]
+        return not all(port_is_free(port) for node in stopped for port in node.ports)
+
     def start(
         self,
         node_id: int,
