@@ -52,9 +52,11 @@ class Elections:
         if self._seconds_min / MARGIN < seconds < self._seconds_max * self.slowness(now):
             self._delay.note(1000 * seconds, 1000 * now)
 
-    def note_distance(self, silence_ms_min: int) -> None:
-        """The network alone can cause a silence of this length (controller/distance.py)."""
-        self._silence_ms_min = silence_ms_min
+    def note_distance(self, silence_ms_min: int) -> bool:
+        """The network alone can cause a silence of this length (controller/distance.py). Returns
+        whether the length has grown."""
+        before, self._silence_ms_min = self._silence_ms_min, silence_ms_min
+        return silence_ms_min > before
 
     def slowness(self, now: float) -> float:
         """The factor by which waits grow, from 1 to SLOWER_MAX. It does not delay the replacement

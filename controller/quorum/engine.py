@@ -441,13 +441,18 @@ class GuardedSyncObj(SyncObj):  # type: ignore[misc]
     def _note_gap(self, seconds: float, now: float, *, heartbeats: int) -> None:
         """Learn from the time between two heartbeats of the leader, or two responses of a voter.
         It should last so many `heartbeats`."""
-        timings = self._timings
-        self._elections.note_delay(seconds - heartbeats * timings.heartbeat_ms / 1000, now)
-        self._elections.note_distance(distance.silence_ms_min())
+        self._elections.note_delay(seconds - heartbeats * self._timings.heartbeat_ms / 1000, now)
+        self._set_fallback(now)
+
+    def _set_fallback(self, now: float) -> None:
+        """Set how long a leader keeps leading without responses of a majority."""
         slowness = self._elections.slowness(now)
-        self.conf.leaderFallbackTimeout = slowness * timings.leader_fallback_ms / 1000
+        self.conf.leaderFallbackTimeout = slowness * self._timings.leader_fallback_ms / 1000
 
     def _onTick(self, timeToWait: float = 0.0) -> None:
+        # In every tick: the burst that fills a line also drops the next messages.
+        if self._elections.note_distance(distance.silence_ms_min()):
+            self._set_fallback(library.now())
         self._maybe_ask_promises()
         super()._onTick(timeToWait)
 

@@ -248,6 +248,20 @@ def test_fault_10_a_leader_that_is_cut_off_gives_up(clock: Clock) -> None:
     assert deposed.outcomes["late"] == Refused(None)
 
 
+def test_a_line_that_fills_during_a_silence_extends_that_silence(clock: Clock, monkeypatch) -> None:
+    """The burst that fills a line also drops the heartbeats, so no message follows it."""
+    simulation = Simulation(clock)
+    leader = simulation.leader()
+    simulation.isolate(leader.voter_id)
+    simulation.run(0.25)
+    monkeypatch.setattr("controller.distance.silence_ms_min", lambda: 1_500)
+    simulation.run(1.0)
+    assert leader.running.is_leading()
+    assert simulation.leader() is leader
+    simulation.run(2.0)
+    assert not leader.running.is_leading()
+
+
 def test_fault_10_whoever_waits_over_a_snapshot_is_told(clock: Clock) -> None:
     simulation = Simulation(clock, timings=SMALL_LOG)
     deposed = simulation.leader()
