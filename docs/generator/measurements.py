@@ -22,17 +22,12 @@ HEADLINES = (
     "memory of an idle node",
     "writes resume after `kill -9` of a leader",
     "produce, librdkafka",
-    "consume, librdkafka",
-    "p99 latency at 20,000 records/s",
     "requests on 1,000 connections",
-    "median delay beside a bulk producer",
     "median delay beside a compacted topic",
-    "a backlog is read again",
-    "a backlog is copied to a new replica",
     "a backlog is moved to another broker",
-    "a backlog is compacted",
 )
 """The rows of the comparison that the README and the first plot show."""
+SERVICES_HEADLINE = "500 records/s, 240 partitions"
 Results = Mapping[str, Result]
 
 
@@ -75,9 +70,9 @@ def _headlines(results: Results) -> list[Figure]:
 def _readme(results: Results, readme: str) -> str:
     """Replace the text between `<!-- comparison -->` and `<!-- /comparison -->`."""
     headlines = _headlines(results)
-    services = [one for one in _figures(results, "services", "median") if one.kafka]
+    services = [one for one in _figures(results, "services", "median") if one.row == SERVICES_HEADLINE]
     sources = {
-        f"Ottla {result.release} on {result.hardware}"
+        f"Ottla {result.release} on {result.hardware}, interpreted by {result.software[0]}"
         for result in results.values()
         if any(one in result.figures for one in headlines + services)
     }

@@ -15,7 +15,8 @@ ROUNDS_MIN = 3
 _TRIAL_OPTIONS = ("SHORT=", "SECONDS=", "PARTITIONS=")
 """With one of these, a run differs from the method that the manual describes."""
 _MARKS = {
-    "†": "† Kafka's JIT compilers were still busy. Its figure is shown only if it beats Ottla's.",
+    "†": "† Kafka's JIT compilers were still busy in at least one round, so a warm Kafka may do "
+    "better.",
     "‡": "‡ The producers could not keep this rate in every round.",
 }
 
@@ -59,7 +60,7 @@ class Figure:
         ottla = self._cell(self.ottla, "‡" * ("ottla" in self.lagging), ranges)
         if not self.shows_kafka:
             return ottla, "†" if self.is_cold else "–"
-        marks = "†" * self.is_cold + "‡" * ("kafka" in self.lagging)
+        marks = "†" * bool(self.cold_rounds) + "‡" * ("kafka" in self.lagging)
         return ottla, self._cell(self.kafka, marks, ranges and not self.cold_rounds)
 
     def _cell(self, values: Sequence[float], marks: str, has_range: bool) -> str:

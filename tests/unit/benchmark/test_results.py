@@ -54,7 +54,7 @@ def test_absent_results_are_left_out(record, tmp_path):
     ("unit", "kafka", "cold_rounds", "cell"),
     [
         ("ms", [7, 8, 90], 0, "8 ms (7–90)"),
-        ("ms", [7, 8, 90], 1, "8 ms"),
+        ("ms", [7, 8, 90], 1, "8 ms†"),
         ("ms", [7, 8, 90], 2, "†"),
         ("ms", [1, 2, 3], 3, "2 ms†"),
         ("MB/s", [1, 2, 3], 3, "†"),
