@@ -1,6 +1,6 @@
 """A broker's check of the decompressed records of a batch, without an object per record.
 
-`batch` documents the layout. The check follows every length. It does not copy keys and values.
+`batch` documents the layout. The check follows every length.
 """
 
 from __future__ import annotations
@@ -14,8 +14,14 @@ from ottla.record.compression import Buffer
 
 NO_TIMESTAMP = -1
 _STEP = 128
+_COPIED_BYTES_MAX = 1 << 20
+"""Indexing `bytes` is faster than indexing a view. A larger copy would delay the event loop."""
 _INT64_MIN = -(2**63)
 _INT64_MAX = 2**63 - 1
+# A zig-zag varint of up to two bytes is _LOW[first] + second * _UNIT[first]. These look-ups are
+# faster than shifts.
+_LOW = tuple(((byte & 0x7F) >> 1) ^ -(byte & 1) for byte in range(256))
+_UNIT = tuple(-64 if byte & 1 else 64 for byte in range(256))
 
 
 @dataclass(slots=True)
@@ -38,10 +44,14 @@ def walk_records(
     DecodeError: the header has another number of records, the offset deltas are not 0, 1, 2 …, a
     length does not fit, a number or a time has too many bits, or bytes follow the last record.
     """
+    if len(data) <= _COPIED_BYTES_MAX:
+        data = bytes(data)
+    low, unit = _LOW, _UNIT
     cursor = 0
     step_end = _STEP
     without_key = 0
     without_timestamp = NO_TIMESTAMP - header.base_timestamp
+    previous = without_timestamp
     lowest: int | None = None
     highest = 0
     number = 0
@@ -52,50 +62,47 @@ def walk_records(
                 on_step(_STEP)
             # Almost all of these varints have one or two bytes. Those cases are written out for
             # speed.
-            byte = data[cursor]
-            if byte < 0x80:
-                length = (byte >> 1) ^ -(byte & 1)
+            if (byte := data[cursor]) < 0x80:
+                length = low[byte]
                 cursor += 1
             elif (second := data[cursor + 1]) < 0x80:
-                length = (second << 6 | (byte & 0x7F) >> 1) ^ -(byte & 1)
+                length = low[byte] + second * unit[byte]
                 cursor += 2
             else:
                 length, cursor = read_varint(data, cursor)
             record_end = cursor + length
             cursor += 1  # attributes, unused
-            byte = data[cursor]
-            if byte < 0x80:
-                delta = (byte >> 1) ^ -(byte & 1)
+            if (byte := data[cursor]) < 0x80:
+                delta = low[byte]
                 cursor += 1
             elif (second := data[cursor + 1]) < 0x80:
-                delta = (second << 6 | (byte & 0x7F) >> 1) ^ -(byte & 1)
+                delta = low[byte] + second * unit[byte]
                 cursor += 2
             else:
                 delta, cursor = read_varint(data, cursor)
-            if delta != without_timestamp:
+            if delta != previous and delta != without_timestamp:
+                previous = delta
                 if lowest is None:
                     lowest = highest = delta
                 elif delta > highest:
                     highest = delta
                 elif delta < lowest:
                     lowest = delta
-            byte = data[cursor]
-            if byte < 0x80:
-                offset_delta = (byte >> 1) ^ -(byte & 1)
+            if (byte := data[cursor]) < 0x80:
+                offset_delta = low[byte]
                 cursor += 1
             elif (second := data[cursor + 1]) < 0x80:
-                offset_delta = (second << 6 | (byte & 0x7F) >> 1) ^ -(byte & 1)
+                offset_delta = low[byte] + second * unit[byte]
                 cursor += 2
             else:
                 offset_delta, cursor = read_varint(data, cursor)
             if offset_delta != number:
                 raise DecodeError(f"record {number} has offset delta {offset_delta}")
-            byte = data[cursor]
-            if byte < 0x80:
-                length = (byte >> 1) ^ -(byte & 1)
+            if (byte := data[cursor]) < 0x80:
+                length = low[byte]
                 cursor += 1
             elif (second := data[cursor + 1]) < 0x80:
-                length = (second << 6 | (byte & 0x7F) >> 1) ^ -(byte & 1)
+                length = low[byte] + second * unit[byte]
                 cursor += 2
             else:
                 length, cursor = read_varint(data, cursor)
@@ -103,12 +110,11 @@ def walk_records(
                 cursor += length
             else:
                 without_key += 1
-            byte = data[cursor]
-            if byte < 0x80:
-                length = (byte >> 1) ^ -(byte & 1)
+            if (byte := data[cursor]) < 0x80:
+                length = low[byte]
                 cursor += 1
             elif (second := data[cursor + 1]) < 0x80:
-                length = (second << 6 | (byte & 0x7F) >> 1) ^ -(byte & 1)
+                length = low[byte] + second * unit[byte]
                 cursor += 2
             else:
                 length, cursor = read_varint(data, cursor)
