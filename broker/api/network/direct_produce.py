@@ -102,7 +102,8 @@ class DirectProduce(Exchange):
         if produce.has_errors:
             self.complete(produce.response())
             return
-        version, parts = self.route.version, list[bytes]()
+        version = self.route.version
+        parts: list[bytes] = []
         for gap, batch in zip(self._gaps, produce.batches, strict=True):
             found = batch.appended
             result = _RESULT.pack(
