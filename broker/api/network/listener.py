@@ -377,6 +377,8 @@ class Server:
         task = start_in(self._tasks, contained(reply))
         if task is None:
             reply.close()
+        else:  # a task that is cancelled before its first step never awaits `reply`
+            task.add_done_callback(lambda _: reply.close())
         return task
 
     # --- inside ---

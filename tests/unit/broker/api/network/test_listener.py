@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import errno
+import inspect
 from types import SimpleNamespace
 from typing import Any, cast
 
@@ -225,6 +226,17 @@ def test_a_coroutine_is_refused_when_the_server_does_not_run() -> None:
 
     node, _ = server()
     assert node.start_task(respond()) is None
+
+
+def test_a_coroutine_is_closed_if_its_task_is_cancelled_before_it_begins() -> None:
+    async def test() -> None:
+        node, _ = server()
+        reply = asyncio.sleep(0)
+        async with asyncio.TaskGroup() as node._tasks:
+            node.start_task(reply).cancel()
+        assert inspect.getcoroutinestate(reply) == inspect.CORO_CLOSED
+
+    asyncio.run(test())
 
 
 @pytest.mark.parametrize(("limit_ms", "drain_ms"), [(60_000, 1), (1, None), (1, 60_000)])
