@@ -17,6 +17,7 @@ from ottla.client.options import ClientOptions
 from ottla.client.security import Security
 from ottla.core.errors import ConfigError, ErrorCode, OttlaError, ProtocolError
 from ottla.core.identifiers import random_uuid, uuid_text
+from ottla.core.system.operating_system import require_posix
 from ottla.testing.access import Access, UnpatchedNetwork
 from ottla.testing.arguments import FixedPorts, check_listeners, parse_topics
 from ottla.testing.faults import Faults
@@ -499,6 +500,7 @@ class Cluster(Faults, Helpers):
         return brokers_seen(address, security=self.security, client_id=EXEMPT_CLIENT_ID)
 
     def _start(self) -> None:
+        require_posix()
         if self._directory is not None and (found := LocalCluster.load(self._directory)):
             if self._archive not in (None, found.plan.settings.get(URL_SETTING)):
                 raise ConfigError(
