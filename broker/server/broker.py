@@ -8,8 +8,6 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
-from broker.api.audit.audit import open_audit
-from broker.api.audit.topic import AuditTopic, refuse_entries
 from broker.api.discovery.departures import Departures
 from broker.api.discovery.peer_check import DIAL_MS_MAX, KnownAddresses, PeerCheck
 from broker.api.fetching.sessions import FetchSessionCache
@@ -20,7 +18,6 @@ from broker.api.quotas.connection_rates import ConnectionRates
 from broker.api.security.authorizer import AclAuthorizer, AllowAll, Authorizer
 from broker.api.security.delegation_tokens import DelegationTokens
 from broker.api.security.settings import AccessSettings
-from broker.api.telemetry.receiver import TelemetryReceiver
 from broker.confirmation import questions
 from broker.confirmation.confirmation import PATIENCE_MS_MIN, Confirmation
 from broker.control.client import ControllerClient
@@ -70,6 +67,8 @@ from storage.manager.manager import LogManager
 from storage.vfs import OsVfs
 
 if TYPE_CHECKING:
+    from broker.api.audit.audit import Audit
+    from broker.api.telemetry.receiver import TelemetryReceiver
     from broker.archive.service import Archive
     from broker.mirror.service import MirrorService
 
@@ -103,11 +102,7 @@ class Broker:
             windows=settings.quotas.windows,
             window_ms=settings.quotas.window_seconds * 1_000,
         )
-        self.telemetry = (
-            None
-            if settings.addresses.http() is None
-            else TelemetryReceiver(cache, clock, bytes_max=settings.telemetry.bytes_max)
-        )
+        self.telemetry = _open_telemetry(settings, cache, clock)
         self.ready = asyncio.Event()
         self._logs = logs
         self._archive_parts: tuple[Links | ColdReads, ...] = ()
@@ -314,6 +309,8 @@ class Broker:
         )
         topic = None
         if settings.audit.topic is not None:
+            from broker.api.audit.topic import AuditTopic
+
             topic = AuditTopic(
                 settings.audit.topic,
                 settings.controller.default_replication_factor,
@@ -324,8 +321,12 @@ class Broker:
                 clock,
                 self._audit_links,
             )
-        self.audit = open_audit(settings.audit, clock, node_id, topic)
-        serve = refuse_entries if topic is None else topic.serve
+        self.audit: Audit | None = None
+        if topic is not None or settings.audit.file is not None:
+            from broker.api.audit.audit import open_audit
+
+            self.audit = open_audit(settings.audit, clock, node_id, topic)
+        serve = _refuse_audit_entries if topic is None else topic.serve
         self.link_services += (LinkService("AuditEntries", node_id, cluster_id, serve),)
 
     def _open_confirmation(
@@ -550,4 +551,22 @@ def _identity(settings: NodeSettings, logs: LogManager) -> BrokerIdentity:
             if not directory.offline
         ),
         topic_ids=logs.found_topic_ids,
+    )
+
+
+def _open_telemetry(
+    settings: NodeSettings, cache: MetadataCache, clock: Clock
+) -> TelemetryReceiver | None:
+    """Only a node with an HTTP listener can show the metrics of clients."""
+    if settings.addresses.http() is None:
+        return None
+    from broker.api.telemetry.receiver import TelemetryReceiver
+
+    return TelemetryReceiver(cache, clock, bytes_max=settings.telemetry.bytes_max)
+
+
+async def _refuse_audit_entries(batch: bytes) -> bytes:
+    """Replaces `AuditTopic.serve` on a broker without an audit topic."""
+    raise ProtocolError(
+        ErrorCode.INVALID_CONFIG, "the leader has no audit.log.topic: set it on all brokers"
     )

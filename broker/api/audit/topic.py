@@ -177,13 +177,6 @@ class AuditTopic:
         return [self._node_id, *(broker_id for *_, broker_id in others[: count - 1])]
 
 
-async def refuse_entries(batch: bytes) -> bytes:
-    """Replaces `AuditTopic.serve` on a broker without an audit topic."""
-    raise ProtocolError(
-        ErrorCode.INVALID_CONFIG, "the leader has no audit.log.topic: set it on all brokers"
-    )
-
-
 async def _append(partition: Partition, batch: bytearray) -> None:
     appended = partition.append(memoryview(batch), acks=_ACKS_ALL)
     await partition.wait_committed(appended.last_offset + 1, appended.leader_epoch)

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Awaitable
 from typing import TYPE_CHECKING
 
-from broker.api.audit.audit import Audit
 from broker.api.handlers.spec import CloseConnection, Reply, RequestContext, Response
 from broker.api.network.exchange import Exchange, Route
 from broker.api.network.needs import is_call_without_controller
@@ -18,6 +17,7 @@ from ottla.protocol.message import Message
 from storage.process.slicing import check_after_pauses
 
 if TYPE_CHECKING:
+    from broker.api.audit.audit import Audit
     from broker.api.handlers.services import BrokerServices
 
 

@@ -22,7 +22,6 @@ from struct import Struct
 from time import perf_counter_ns
 from typing import TYPE_CHECKING, Any, Final, cast
 
-from broker.api.audit.audit import Audit
 from broker.api.handlers.spec import (
     CloseConnection,
     EncodedResponse,
@@ -55,6 +54,7 @@ from ottla.protocol.stepwise import TEXT_BYTES_MAX, Stepwise, decode_if_short, h
 from storage.process.slicing import Work, paced, pause, run_coroutine
 
 if TYPE_CHECKING:
+    from broker.api.audit.audit import Audit
     from broker.api.handlers.services import BrokerServices
 
 logger = logging.getLogger(__name__)

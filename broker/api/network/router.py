@@ -20,7 +20,6 @@ from struct import Struct
 from typing import TYPE_CHECKING, Any, Final
 
 from broker.api import resolved
-from broker.api.audit.audit import Audit
 from broker.api.fetching import wire
 from broker.api.handlers import fetch, produce
 from broker.api.handlers.spec import (
@@ -47,6 +46,7 @@ from ottla.protocol.api import ApiKey, api_spec, request_header_version, respons
 from storage.process.measures import Durations
 
 if TYPE_CHECKING:
+    from broker.api.audit.audit import Audit
     from broker.api.handlers.services import BrokerServices
 
 _HEADER: Final = Struct(">hhih")
