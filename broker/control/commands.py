@@ -13,6 +13,7 @@ from typing import Final, TypeVar
 
 import grpc.aio
 
+from broker.control.errors import ClientLeft
 from broker.control.locator import KnownController
 from broker.control.settings import ControlSettings
 from controller.decisions.commands import check_bounds
@@ -115,7 +116,7 @@ class Commands:
         while True:
             controller = await self.wait_controller(deadline_ms)
             if _has_client_left.get()():
-                raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, "the command's client has left")
+                raise ClientLeft(ErrorCode.REQUEST_TIMED_OUT, "the command's client has left")
             left_ms = max(deadline_ms - self._clock.now_ms(), 1)
             command.controller_epoch = controller.controller_epoch
             request = pb.ExecuteRequest(

@@ -1,9 +1,16 @@
-"""The error with which a broker ends an incarnation, but not its process."""
+"""The errors of a broker's dealings with the controller that callers tell apart."""
 
 from __future__ import annotations
 
-from ottla.core.errors import ConfigError
+from ottla.core.errors import ConfigError, ProtocolError
 
 
 class Superseded(ConfigError):
-    """The controller does not have the registration of this incarnation any more."""
+    """The controller does not have the registration of this incarnation any more.
+
+    The broker ends the incarnation, but not its process.
+    """
+
+
+class ClientLeft(ProtocolError):
+    """A command was not sent, because its client has left. That is no fault of the cluster."""

@@ -8,6 +8,7 @@ import math
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from typing import TYPE_CHECKING, Final
 
+from broker.control.errors import ClientLeft
 from broker.control.requests import NewTopic
 from broker.control.topic_creation import (
     CreationWarning,
@@ -210,7 +211,7 @@ class SchemaStore:
                     try:
                         return await self._attempt(request)
                     except ProtocolError as error:
-                        if not error.retriable:
+                        if not error.retriable or isinstance(error, ClientLeft):
                             raise
                         cause, request.is_retry = str(error), True
                     await asyncio.sleep(RETRY_SECONDS)
@@ -245,7 +246,8 @@ class SchemaStore:
         try:
             [result] = await self._controller.create_topics([new], timeout_ms=_TIMEOUT_MS)
         except ProtocolError as error:
-            self._warning.log(not_created(self.topic, error))
+            if not isinstance(error, ClientLeft):
+                self._warning.log(not_created(self.topic, error))
             raise
         if result.code not in (ErrorCode.NONE, ErrorCode.TOPIC_ALREADY_EXISTS):
             self._warning.log(

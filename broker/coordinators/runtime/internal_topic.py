@@ -10,6 +10,7 @@ import logging
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final, Protocol
 
+from broker.control.errors import ClientLeft
 from broker.control.requests import NewTopic, TopicResult
 from broker.control.topic_creation import CreationWarning, not_created, too_few_brokers
 from broker.coordinators.runtime.topic_settings import MIN_ISR, OFFSETS, MetadataSource, settings_of
@@ -164,6 +165,8 @@ class InternalTopic:
                 results = await self._controller.create_topics(
                     [wanted], validate_only=False, timeout_ms=CREATE_TIMEOUT_MS
                 )
+        except ClientLeft as error:
+            raise ProtocolError(ErrorCode.COORDINATOR_NOT_AVAILABLE, error.message) from None
         except ProtocolError as error:
             return self._failed(error)
         except TimeoutError:

@@ -4,9 +4,11 @@ import asyncio
 from collections.abc import Callable, Sequence
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
+from broker.control.errors import ClientLeft
 from broker.control.requests import NewTopic, TopicResult
 from broker.coordinators.runtime.internal_topic import InternalTopic
 from controller.metadata.state import TopicMetadata
@@ -185,4 +187,15 @@ async def test_a_failure_of_the_controller_expires_if_no_client_retries(monkeypa
     topic = topic_of(cluster)
     with pytest.raises(ProtocolError):
         await topic.ensure()
+    assert not [*topic.problems()]
+
+
+@in_loop
+async def test_a_client_that_has_left_causes_no_warning_and_no_problem(caplog) -> None:
+    cluster = Cluster(brokers=3)
+    cluster.create_topics = AsyncMock(side_effect=ClientLeft(ErrorCode.REQUEST_TIMED_OUT))
+    topic = topic_of(cluster)
+    with pytest.raises(ProtocolError, match="COORDINATOR_NOT_AVAILABLE"):
+        await topic.ensure()
+    assert not caplog.text
     assert not [*topic.problems()]
