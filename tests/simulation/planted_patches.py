@@ -318,13 +318,13 @@ def replaced_incarnation_accepted() -> list[Patch]:
 def partition_epoch_not_compared() -> list[Patch]:
     real = partition_commands._alter
 
-    def alter(state: Any, broker_id: int, wanted: pb.AlterPartition) -> PartitionMetadata:
+    def alter(state: Any, broker_id: int, wanted: pb.AlterPartition, *rest: Any) -> Any:
         partition = state.partition(wanted.topic_id, wanted.index)
         asked = pb.AlterPartition()
         asked.CopyFrom(wanted)
         if partition is not None:
             asked.partition_epoch = partition.partition_epoch
-        return real(state, broker_id, asked)
+        return real(state, broker_id, asked, *rest)
 
     return [(partition_commands, "_alter", alter)]
 

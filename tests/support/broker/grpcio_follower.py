@@ -1,5 +1,6 @@
 """A follower of one partition, made only of grpcio and of what proto/replication.proto says."""
 
+import itertools
 import struct
 
 import grpc
@@ -21,7 +22,6 @@ class GrpcioFollower:
             cluster_id=cluster_id,
             follower_id=node_id,
             follower_broker_epoch=broker_epoch,
-            kind=proto.STREAM_KIND_IN_SYNC,
             credit_bytes=CREDIT_BYTES,
             partition_credit_bytes=CREDIT_BYTES,
         )
@@ -31,13 +31,28 @@ class GrpcioFollower:
         """Continue at the log end, until the task is cancelled."""
         self._hello.leader_id = leader_id
         async with grpc.aio.insecure_channel(address, [("grpc.enable_http_proxy", 0)]) as channel:
-            call = channel.stream_stream("/ottla.replication.v1.Replication/Stream")()
-            await call.write(self._hello.SerializeToString())
-            assert proto.StreamWelcome.FromString(await call.read()).leader_id == leader_id
-            await call.write(self._subscribe())
-            while True:
-                responses = [self._receive(*frame) for frame in _frames(await call.read())]
-                await call.write(b"".join(responses) or _frame(proto.HEARTBEAT, 0, b""))
+            calls = {}
+            for kind in itertools.cycle((proto.STREAM_KIND_IN_SYNC, proto.STREAM_KIND_CATCH_UP)):
+                if kind not in calls:
+                    calls[kind] = await self._open(channel, kind)
+                await self._copy_until_sent_elsewhere(calls[kind])
+
+    async def _open(self, channel, kind):
+        self._hello.kind = kind
+        call = channel.stream_stream("/ottla.replication.v1.Replication/Stream")()
+        await call.write(self._hello.SerializeToString())
+        assert proto.StreamWelcome.FromString(await call.read()).leader_id == self._hello.leader_id
+        return call
+
+    async def _copy_until_sent_elsewhere(self, call):
+        await call.write(self._subscribe())
+        while True:
+            responses = []
+            for kind, number, body in _frames(await call.read()):
+                if kind == proto.OTHER_STREAM:
+                    return
+                responses.append(self._receive(kind, number, body))
+            await call.write(b"".join(responses) or _frame(proto.HEARTBEAT, 0, b""))
 
     def _subscribe(self):
         self._requests += 1
