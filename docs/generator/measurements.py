@@ -70,7 +70,9 @@ def _headlines(results: Results) -> list[Figure]:
 def _readme(results: Results, readme: str) -> str:
     """Replace the text between `<!-- comparison -->` and `<!-- /comparison -->`."""
     headlines = _headlines(results)
-    services = [one for one in _figures(results, "services", "median") if one.row == SERVICES_HEADLINE]
+    services = [
+        one for one in _figures(results, "services", "median") if one.row == SERVICES_HEADLINE
+    ]
     sources = {
         f"Ottla {result.release} on {result.hardware}, interpreted by {result.software[0]}"
         for result in results.values()

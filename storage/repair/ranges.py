@@ -188,9 +188,11 @@ class _Repair:
             else:
                 continue
             self._max_timestamp, offset = max(self._max_timestamp, header.max_timestamp), end
-        # Within a segment, a gap needs no batch. Without one the size may stay the same.
+        # Within a segment, a gap needs no batch. Without one the size may stay the same. In a
+        # compacted log, that batch could also begin inside a batch that other replicas still have.
         is_inner = end_offset == self._damage.end_offset < self._segment.next_offset
-        if offset < end_offset and not (parts and is_inner and not self._is_before_damage):
+        may_have_gap = is_inner and (bool(parts) or self._log.config.compacts)
+        if offset < end_offset and (self._is_before_damage or not may_have_gap):
             last = end_offset - 1
             parts.append(empty_batch(last, last, _epoch_at(self._epochs, last)))
         return b"".join(parts)

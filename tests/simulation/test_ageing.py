@@ -17,7 +17,9 @@ pytestmark = pytest.mark.process
 SYMPTOMS = {
     "fetch unchecked": "a reader receives what nobody wrote",
     "source unchecked": "a repair receives what nobody wrote",
-    "damaged source believed": r"record_count=0|must have the value|a reader at \d+ receives|skips",
+    "damaged source believed": (
+        r"record_count=0|must have the value|a reader at \d+ receives|skips|the search for time"
+    ),
     "tombstone removed": "must have no value",
     "marker removed": "consumers stop at|aborted or undecided",
     "rolls only at an append": "max.compaction.lag.ms has passed",

@@ -29,9 +29,9 @@ from tests.support.storage.memory_vfs import SimulatedCrash
 SIZE = len(batch())
 
 
-def damaged(seed=0):
+def damaged(seed=0, **settings):
     """An active segment without offsets 2 to 5, and 8."""
-    disk = Disk(LogConfig(index_interval_bytes=100), seed)
+    disk = Disk(LogConfig(index_interval_bytes=100, **settings), seed)
     fill(disk.open(), 10)
     log = disk.restart()
     batches = served(log)
@@ -59,6 +59,16 @@ def test_a_copy_may_be_compacted_further(kept):
     scrub(log := disk.power_cut())
     assert not ranges(log)
     assert {at: one for at, one in served(log).items() if read_header(one).record_count} == batches
+
+
+def test_offsets_that_compaction_has_removed_from_the_copy_become_a_gap():
+    """An empty batch at offset 5 would begin inside another replica's batch of offsets 2 to 5."""
+    disk, log, batches = damaged(cleanup_policy=frozenset({"compact"}))
+    batches = {at: one for at, one in batches.items() if at not in range(2, 6)}
+    repair_from(log, batches)
+    scrub(log := disk.power_cut())
+    assert not ranges(log)
+    assert served(log) == batches
 
 
 @pytest.mark.parametrize(
