@@ -15,6 +15,7 @@ from broker.server.settings.kafka.draft import Draft
 from broker.server.settings.kafka.listeners import convert_listeners
 from broker.server.settings.kafka.quorum import convert_quorum
 from broker.server.settings.kafka.security import convert_security
+from broker.server.settings.kafka.variables import WHOLE_FILE
 from broker.settings.declared import declared
 from broker.settings.kafka import OTHER_NAMES, explanation
 from broker.settings.listener_names import spec_of
@@ -182,7 +183,12 @@ def _check_value(draft: Draft, name: str, spec: SettingSpec) -> None:
 def _drop_unknown(draft: Draft, name: str) -> None:
     base, _, ending = name.rpartition(".")
     is_setting = base in (*declared(NodeSettings), *OTHER_NAMES, "client.users", "client.passwords")
-    if re.fullmatch(r"KAFKA_[A-Z0-9_]+", name):  # see variables.py
+    if name == WHOLE_FILE:
+        draft.refuse(
+            f"{name}: Ottla reads one setting from each variable; replace each line with a "
+            "variable, such as KAFKA_LOG_RETENTION_HOURS for log.retention.hours"
+        )
+    elif re.fullmatch(r"KAFKA_[A-Z0-9_]+", name):  # see variables.py
         draft.refuse(
             f"{name}: whether Kafka applies this variable depends on its image; set it once, "
             "with the same prefix as the others (KAFKA_ or KAFKA_CFG_), or remove it"

@@ -24,6 +24,8 @@ ONE_BROKER: Final = {
 """What the example file of Kafka's distribution sets. Images use it as their default."""
 CHECKS_REVOCATION: Final = "com.sun.net.ssl.checkRevocation"
 """An option of the JVM, which is passed on as a property."""
+WHOLE_FILE: Final = "KAFKA_CFG"
+"""Its lines are properties. An image that copies it into its file applies all but the first."""
 
 _NO_PROPERTY: Final = re.compile(
     r"KAFKA_((\w+_)?OPTS|(JMX|LOG4J|TOOLS_LOG4J)_\w+|VERSION|HOME|DEBUG|LOG|LOG_LEVEL|ENABLE_KRAFT"
@@ -94,7 +96,9 @@ def _read(environment: Mapping[str, str], is_bitnami: bool) -> dict[str, str]:
         name = variable.removeprefix("KAFKA_").removeprefix("CFG_").lower()
         name = name.replace("_", ".").replace("...", "-").replace("..", "_")
         is_foreign = is_mixed and variable.startswith("KAFKA_CFG_") != is_bitnami
-        if name in found:
+        if variable == WHOLE_FILE:
+            is_ambiguous = True
+        elif name in found:
             is_ambiguous = found[name] != given[variable]
         else:
             is_alias = is_bitnami and name in _BITNAMI_ALIASES

@@ -251,6 +251,12 @@ def test_a_variable_whose_effect_cannot_be_kept_is_a_problem(variables: dict[str
     assert len(of_variables(**variables).problems) == 1
 
 
+def test_several_settings_in_one_variable_are_refused_without_their_values():
+    (problem,) = of_variables(KAFKA_CFG="ssl.key.password=secret\nlog.retention.ms=-1").problems
+    assert problem.startswith("KAFKA_CFG: Ottla reads one setting from each variable")
+    assert "secret" not in problem
+
+
 def test_an_overridden_setting_names_the_one_that_the_file_has():
     result = converted("log.retention.hours=1\nlog.retention.minutes=10")
     assert "log.retention.minutes takes precedence" in result.unused[0]
