@@ -167,6 +167,15 @@ def test_a_log_opens_without_a_scan_with_its_start_its_gaps_and_all_committed() 
     assert broker.folders() == ["t-0"]
 
 
+def test_restored_segments_have_the_checksums_of_blocks() -> None:
+    broker = Broker()
+    broker.logs.directories[0].has_manifests = broker.logs.directories[0].has_blocks = True
+    broker.archive(*map(batch, range(9)))
+    filled = [segment for segment in broker.restore().segments if segment.size]
+    assert len(filled) > 1
+    assert all(segment.content.has_blocks for segment in filled)
+
+
 def test_a_new_producer_with_the_id_of_a_restored_one_is_not_taken_for_a_retry() -> None:
     """trap 11"""
     broker = Broker()
