@@ -13,4 +13,4 @@ class Superseded(ConfigError):
 
 
 class ClientLeft(ProtocolError):
-    """A command was not sent, because its client has left. That is no fault of the cluster."""
+    """The broker drops a command whose client has left. That is no fault of the cluster."""
