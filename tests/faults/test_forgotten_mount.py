@@ -1,15 +1,21 @@
 """A broker starts while nothing is mounted at the mount point of its disk."""
 
 import contextlib
+from collections.abc import Iterator
 from pathlib import Path
 
+import pytest
+
+from ottla.core.errors import OttlaError
 from ottla.testing import Cluster
 from ottla.tools.local.readiness import problems_at
 from tests.support.cluster.operating import ottla, read, reported, write
 from tests.support.machine.mounts import Tmpfs
 
 
-def test_a_forgotten_mount_is_reported_until_a_disk_is_mounted(tmp_path: Path) -> None:
+@contextlib.contextmanager
+def stopped_without_its_disk(tmp_path: Path) -> Iterator[tuple[Cluster, str, Tmpfs]]:
+    """Yield a cluster, a topic with ten records, and the unmounted disk of stopped broker 2."""
     disk = Tmpfs(tmp_path / "disk-2", 64)
     settings: dict[str, str | int | bool] = {
         "log.dirs": str(tmp_path / "disk-{node.id}" / "log"),
@@ -22,17 +28,32 @@ def test_a_forgotten_mount_is_reported_until_a_disk_is_mounted(tmp_path: Path) -
             write(cluster, topic, range(10))
             cluster.stop(2)
             mounts.close()
-            for _ in range(2):  # a restart does not end the problem
-                cluster.start(2)
-                finding = reported(cluster, 2, "directory_missing")
-                assert f"no disk is mounted at {disk.path}" in finding
-                cluster.wait_in_sync(topic)
-                cluster.stop(2)
+            yield cluster, topic, disk
 
-            (disk.path / "log").rename(tmp_path / "elsewhere")
-            mounts.enter_context(disk.mounted())  # an empty one, as after a replacement
+
+def test_a_forgotten_mount_is_reported_until_a_disk_is_mounted(tmp_path: Path) -> None:
+    with stopped_without_its_disk(tmp_path) as (cluster, topic, disk):
+        for _ in range(2):  # a restart does not end the problem
+            cluster.start(2)
+            finding = reported(cluster, 2, "directory_missing")
+            assert f"no disk is mounted at {disk.path}" in finding
+            cluster.wait_in_sync(topic)
+            cluster.stop(2)
+
+        (disk.path / "log").rename(tmp_path / "elsewhere")
+        with disk.mounted():  # an empty one, as after a replacement
             cluster.start(2)
             cluster.wait_in_sync(topic)
             assert problems_at(cluster.http_address(2), "") == []
             ottla(cluster, "ottla doctor", code=0)
             assert read(cluster, topic) == list(enumerate(range(10)))
+            cluster.stop(2)
+
+
+@pytest.mark.xfail(strict=True, raises=AssertionError, reason="it is used like a new disk")
+def test_a_broker_copies_no_records_to_the_file_system_below_its_mount(tmp_path: Path) -> None:
+    with stopped_without_its_disk(tmp_path) as (cluster, topic, disk):
+        cluster.start(2)
+        with contextlib.suppress(OttlaError):
+            cluster.wait_in_sync(topic, seconds_max=20)
+        assert not list(disk.path.glob(f"log/{topic}-0/*.log"))

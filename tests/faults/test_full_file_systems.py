@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import subprocess
 from pathlib import Path
@@ -9,9 +10,10 @@ from pathlib import Path
 import pytest
 
 from ottla.client import Admin, Producer
+from ottla.core.errors import OttlaError
 from ottla.testing import Cluster
 from tests.support.cluster.operating import ottla
-from tests.support.machine.mounts import file_system, fill_up
+from tests.support.machine.mounts import Tmpfs, file_system, fill_up
 from tests.support.waiting import wait_until
 
 REMEDIES = {
@@ -66,6 +68,26 @@ def test_the_remedy_frees_space(tmp_path: Path, kind: str, remedy: str, stop: st
         wait_until(lambda: _free_bytes(disk) > 8 << 20, "free space")
         cluster.send("other", "after")
         assert "is offline" not in cluster.log(1)
+
+
+@pytest.mark.xfail(strict=True, raises=AssertionError, reason="a failed journal stops its node")
+def test_a_node_keeps_running_when_its_ballast_is_used_up(tmp_path: Path) -> None:
+    disk = Tmpfs(tmp_path / "disk", 12)  # too small for a ballast
+    settings: dict[str, str | int | bool] = {"metadata.log.dir": str(disk.path / "metadata")}
+    with (
+        disk.mounted(),
+        Cluster(brokers=1, settings=settings, directory=tmp_path / "cluster") as cluster,
+    ):
+        cluster.pause(1)
+        for journal in disk.path.rglob("journal"):  # as where blocks are copied on write
+            subprocess.run(["fallocate", "--dig-holes", journal], check=True)
+        disk.fill()
+        cluster.resume(1)
+        with contextlib.suppress(OttlaError), Admin(cluster.bootstrap, timeout_seconds=10) as admin:
+            for _ in range(100):
+                admin.create_topic(os.urandom(100).hex(), 1, 1)
+        assert "CRITICAL" not in cluster.log(1)
+        assert cluster.ended == []
 
 
 def _snapshot_without_ballast(disk: Path) -> None:

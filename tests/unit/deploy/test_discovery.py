@@ -87,6 +87,14 @@ def test_later_starts_use_the_saved_cluster_and_the_voters_seen_since(zookeeper)
         started({"broker.id": "2"})
 
 
+@pytest.mark.xfail(strict=True, raises=AssertionError, reason="only running brokers are listed")
+def test_an_emptied_broker_keeps_its_cluster_while_all_others_are_stopped(zookeeper):
+    assert started()["cluster.id"] == CLUSTER
+    Path(discovery.FILE_NAME).unlink()
+    zookeeper.members = []
+    assert started()["cluster.id"] == CLUSTER
+
+
 @pytest.mark.parametrize("folder", ["log", "metadata"])
 def test_data_of_an_earlier_release_stays_a_cluster_of_its_own(zookeeper, folder):
     Path(folder).mkdir()
