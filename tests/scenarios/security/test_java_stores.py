@@ -66,7 +66,8 @@ def kind(request):
 def node(folder, kind, tmp_path, monkeypatch):
     for module in (start, variables):
         monkeypatch.setattr(module, "SECRETS", str(folder))
-    monkeypatch.setattr(start, "folder_settings", lambda _: {"log.dirs": str(tmp_path / "log")})
+    folders = {"log.dirs": str(tmp_path / "log"), "metadata.log.dir": str(tmp_path / "metadata")}
+    monkeypatch.setattr(start, "folder_settings", lambda _: folders)
 
     def settings(**changes):
         given = {
