@@ -15,7 +15,7 @@ from broker.server.settings.kafka.draft import Draft
 from broker.server.settings.kafka.listeners import convert_listeners
 from broker.server.settings.kafka.quorum import convert_quorum
 from broker.server.settings.kafka.security import convert_security
-from broker.server.settings.kafka.variables import WHOLE_FILE
+from broker.server.settings.kafka.variables import AFFECTS_SAFETY, WHOLE_FILE
 from broker.settings.declared import declared
 from broker.settings.kafka import OTHER_NAMES, explanation
 from broker.settings.listener_names import spec_of
@@ -184,7 +184,8 @@ def _drop_unknown(draft: Draft, name: str) -> None:
     base, _, ending = name.rpartition(".")
     is_setting = base in (*declared(NodeSettings), *OTHER_NAMES, "client.users", "client.passwords")
     if name == WHOLE_FILE:
-        draft.refuse(
+        report = draft.refuse if AFFECTS_SAFETY.search(draft.values[name]) else draft.notes.append
+        report(
             f"{name}: Ottla reads one setting from each variable; replace each line with a "
             "variable, such as KAFKA_LOG_RETENTION_HOURS for log.retention.hours"
         )

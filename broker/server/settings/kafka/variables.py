@@ -36,14 +36,14 @@ _SIGNS_OF_BITNAMI: Final = re.compile(
     r"KAFKA_(CFG_(PROCESS_ROLES|ZOOKEEPER_CONNECT|NODE_ID|(ADVERTISED_)?LISTENERS)"
     r"|TLS_TYPE|TLS_CLIENT_AUTH|CERTIFICATE_PASSWORD|CLIENT_USERS)"
 )
-_AFFECTS_SAFETY: Final = re.compile(
+AFFECTS_SAFETY: Final = re.compile(
     r"retention\.(ms|minutes|hours|bytes)|cleanup\.policy|unclean|super\.users|allow\.everyone"
     r"|ssl\.client\.auth|replication\.factor|min\.isr"
 )
 _BITNAMI_ALIASES: Final = frozenset(
     {"log.retention.hours", "log.retention.bytes", "default.replication.factor", *ONE_BROKER}
 )
-"""Those of _AFFECTS_SAFETY that Bitnami's image reads with both prefixes."""
+"""Those of AFFECTS_SAFETY that Bitnami's image reads with both prefixes."""
 _BITNAMI_NAMES: Final = {
     "kraft.cluster.id": "cluster.id",
     "certificate.password": "ssl.key.password",
@@ -102,7 +102,7 @@ def _read(environment: Mapping[str, str], is_bitnami: bool) -> dict[str, str]:
             is_ambiguous = found[name] != given[variable]
         else:
             is_alias = is_bitnami and name in _BITNAMI_ALIASES
-            is_ambiguous = is_foreign and not is_alias and bool(_AFFECTS_SAFETY.search(name))
+            is_ambiguous = is_foreign and not is_alias and bool(AFFECTS_SAFETY.search(name))
         found[variable.upper() if is_ambiguous else name] = given[variable]
     return found
 

@@ -257,6 +257,12 @@ def test_several_settings_in_one_variable_are_refused_without_their_values():
     assert "secret" not in problem
 
 
+def test_harmless_settings_in_one_variable_are_only_reported():
+    result = of_variables(KAFKA_CFG="num.io.threads=2\nnum.partitions=3")
+    assert result.problems == ()
+    assert any(note.startswith("KAFKA_CFG: ") for note in result.notes)
+
+
 def test_an_overridden_setting_names_the_one_that_the_file_has():
     result = converted("log.retention.hours=1\nlog.retention.minutes=10")
     assert "log.retention.minutes takes precedence" in result.unused[0]
