@@ -24,13 +24,15 @@ print(*[need for need in needs if not need.startswith('ottla')], sep='\n')" > /l
  && python -m pip --python /opt/ottla/bin/python install -q -c constraints.txt -r /libraries.txt \
  && python /strip_libraries.py /opt/ottla \
  && python -m pip --python /opt/ottla/bin/python uninstall -q -y setuptools \
- && cd /opt/ottla/lib/python*/site-packages && rm -rf */test */tests kazoo/testing pygments/lexers/__pycache__
+ && cd /opt/ottla/lib/python*/site-packages && rm -rf */test */tests kazoo/testing
 COPY . .
 # Type stubs, sources of extensions and the bytecode of unused modules only take space.
+# rich and its libraries are imported only to show a wrong use of a command.
 RUN python -m pip --python /opt/ottla/bin/python install -q --no-deps ./clients . \
  && cd /opt/ottla/lib/python*/site-packages \
  && find . -type f -regex '.*\.\(pyi\|pyx\|pxd\|pxi\|c\|cpp\|hpp\|h\)' -delete \
- && find pydantic/v1 authlib/integrations authlib/jose authlib/oauth1 cffi pycparser -name '*.pyc' -delete
+ && find pydantic/v1 authlib/integrations authlib/jose authlib/oauth1 cffi pycparser \
+      rich pygments markdown_it -name '*.pyc' -delete
 
 FROM ${PYTHON_IMAGE}
 LABEL org.opencontainers.image.title="Ottla" \
