@@ -75,6 +75,10 @@ class Waiter(Protocol):
         """The share partition has records to deliver, or is closed."""
         ...
 
+    def on_confirmed(self, partition: SharePartition) -> None:
+        """The share coordinator has confirmed the state, whether or not there are records."""
+        ...
+
 
 class Host(Protocol):
     """What the share partitions of a broker have in common."""
@@ -321,6 +325,8 @@ class SharePartition:
         if self._archiving is None and machine and (letters := machine.dead_letters()):
             self._archiving = self._start(self._archive(machine, letters[:DEAD_LETTER_WRITES_MAX]))
         self._serve()
+        for waiter in [*self.waiters]:
+            waiter.on_confirmed(self)
 
     def on_discarded(self) -> None:
         if self._archiving is not None:

@@ -23,6 +23,9 @@ SILENCE_MS: Final = 1_000
 """A member that did not fetch for this long may have left and joined its group."""
 CONFIRMED_MS_MAX: Final = 30_000
 """How long the state counts as confirmed for a member that fetches without a pause."""
+GATHERING_MS_MAX: Final = 500
+"""How long a fetch after a silence waits until all its partitions are confirmed, within its
+`max_wait_ms`. Otherwise the response would have only the partition that is confirmed first."""
 OVERTIME_MS_MAX: Final = 4_000
 """How long after `max_wait_ms` a fetch without records waits for partitions that are not ready."""
 OPENED_PER_TURN: Final = 100
@@ -64,9 +67,10 @@ class Poll:
         self._began_ms = loaded.clock.now_ms()
         self.rank = 0
         self._open: dict[SharePartition, SessionPartition] = {}
+        self._awaited: set[SharePartition] = set()  # see GATHERING_MS_MAX
         self._sizes: dict[SharePartition, int] = {}
         self._min_bytes = min(request.min_bytes, budget.size)
-        self._overtime_ms = 0
+        self._gathering_ms_max = self._overtime_ms = 0
         self._timer: asyncio.Handle | None = None
         self._has_news = self._has_records = False
         self._is_done = False
@@ -75,6 +79,8 @@ class Poll:
         session, reader = self._session, (self._loaded.version, self._request.identity)
         was_silent = self._began_ms - session.fetched_ms >= SILENCE_MS
         age_ms_max = SILENCE_MS if was_silent else CONFIRMED_MS_MAX
+        if was_silent:
+            self._gathering_ms_max = min(GATHERING_MS_MAX, self._request.max_wait_ms)
         is_due = session.confirmed_ms <= self._began_ms - age_ms_max
         if is_due:
             # Confirm some early. Otherwise each partition would cause a pass over all of them.
@@ -94,6 +100,28 @@ class Poll:
                 self._open_in_parts, entries, confirmed_ms_min
             )
             return
+        if self._gathering_ms_max > 0 and not self._has_news:
+            unconfirmed = (one for one in self._open if not self._is_confirmed(one))
+            self._awaited = {one for one in unconfirmed if one.error is None}
+        if not self._awaited:
+            self._poll_in_parts([*self._open], self._wait)
+            return
+        for partition in self._awaited:
+            partition.waiters[self] = None
+        self._timer = asyncio.get_running_loop().call_later(
+            self._gathering_ms_max / 1000, self._end_gathering
+        )
+
+    def on_confirmed(self, partition: SharePartition) -> None:
+        if partition in self._awaited and self._is_confirmed(partition):
+            self._awaited.remove(partition)
+            if not self._awaited:
+                self._end_gathering()
+
+    def _end_gathering(self) -> None:
+        self._awaited.clear()
+        if self._timer is not None:
+            self._timer.cancel()
         self._poll_in_parts([*self._open], self._wait)
 
     def _wait(self) -> None:
@@ -109,6 +137,10 @@ class Poll:
             self._on_time_out()
 
     def on_change(self, partition: SharePartition) -> None:
+        if self._awaited:
+            if partition.error is not None:
+                self._end_gathering()
+            return
         self._poll_partition(partition)
         self._acquire_if_enough()
         if self._has_news:
@@ -118,6 +150,7 @@ class Poll:
         if self._is_done:
             return
         self._is_done = True
+        self._awaited.clear()
         if self._timer is not None:
             self._timer.cancel()
         for partition, entry in self._open.items():

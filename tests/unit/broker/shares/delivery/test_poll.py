@@ -46,6 +46,40 @@ async def test_capacity_below_the_limit_goes_to_the_fetch_that_waits():
     assert acquired(waiting) == [(100, 199, 1)]
 
 
+async def fetch_after_a_silence():
+    """Partitions 0 and 1 have records, and the coordinator has confirmed only partition 0."""
+    broker = ShareBroker(partitions=3)
+    worker = Worker(broker)
+    await worker.take()
+    await broker.advance(2 * poll.SILENCE_MS)
+    broker.produce(1)
+    broker.produce(1, index=1)
+    broker.states.holds = True
+    response = await worker.fetch(max_wait_ms=5_000)
+    await broker.states.end_write()
+    assert not response.done()
+    return broker, response
+
+
+def served_partitions(response):
+    return sorted(one.partition_index for one in partitions_of(response) if one.acquired_records)
+
+
+@in_loop
+async def test_a_fetch_after_a_silence_has_the_records_of_all_partitions():
+    broker, response = await fetch_after_a_silence()
+    await broker.states.end_write()
+    await broker.states.end_write()
+    assert served_partitions(response) == [0, 1]
+
+
+@in_loop
+async def test_a_slow_coordinator_delays_the_other_partitions_only_briefly():
+    broker, response = await fetch_after_a_silence()
+    await broker.advance(poll.GATHERING_MS_MAX)
+    assert served_partitions(response) == [0]
+
+
 @pytest.mark.parametrize("pause_ms", [0, 2 * poll.SILENCE_MS])
 @in_loop
 async def test_a_busy_partition_does_not_starve_another(pause_ms: int):
