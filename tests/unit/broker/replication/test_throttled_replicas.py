@@ -122,6 +122,19 @@ def test_the_leaders_list_names_who_sends(listed: str) -> None:
     assert pair.partition.log_end_offset == 40
 
 
+@pytest.mark.xfail(strict=True, raises=AssertionError, reason="a subscription has new credit")
+def test_a_new_subscription_waits_for_the_followers_rate() -> None:
+    """Each step of a move raises the leader epoch, so the follower subscribes again."""
+    pair = Pair(records=400, rate_in=1, credit_bytes=3_000)
+    throttle(pair, "", "*")
+    pair.follow()
+    pair.talk()
+    begun = size_of(pair.partition)
+    pair.links[True].follow(pair.partition)
+    pair.talk()
+    assert size_of(pair.partition) == begun
+
+
 def test_a_member_of_the_isr_is_never_held_back_nor_counted() -> None:
     pair = Pair(isr=(1, 2, 3), records=400, rate_out=1, rate_in=1)
     throttle(pair, "*", "*")
