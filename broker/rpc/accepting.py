@@ -11,8 +11,9 @@ import ssl
 from collections import Counter
 from collections.abc import Callable
 from functools import partial
-from typing import Final, cast
+from typing import Final
 
+from broker.ports.connecting import PendingConnection
 from broker.ports.listening import Backlog, hosts_to_bind
 from controller.callers import RefusalLog
 from controller.channels import HANDSHAKE_MS_MAX
@@ -38,8 +39,6 @@ _FAULTS: Final = {
     "TLSV1_ALERT_UNKNOWN_CA": "it does not trust the certificate of this node",
     "WRONG_VERSION_NUMBER": "it does not use TLS",
 }
-
-MakeProtocol = Callable[[], asyncio.BufferedProtocol]
 
 
 class Acceptor:
@@ -128,15 +127,13 @@ class Acceptor:
         try:
             if self.accepts_plaintext and not await _begins_with_tls(caller):
                 tls = None
-            if tls is None:
-                await loop.connect_accepted_socket(make_protocol, caller)
-                return
-            await loop.connect_accepted_socket(
-                lambda: _Newcomer(make_protocol),
-                caller,
-                ssl=tls,
-                ssl_handshake_timeout=HANDSHAKE_SECONDS_MAX,
-            )
+            with PendingConnection(make_protocol) as pending:
+                await loop.connect_accepted_socket(
+                    lambda: pending,
+                    caller,
+                    ssl=tls,
+                    ssl_handshake_timeout=HANDSHAKE_SECONDS_MAX if tls else None,
+                )
         except ssl.SSLError as error:
             fault = _FAULTS.get(error.reason or "", f"the TLS handshake failed: {error}")
             self._refusals.warn(str(where), fault)
@@ -164,15 +161,3 @@ async def _begins_with_tls(caller: socket.socket) -> bool:
         raise
     finally:
         loop.remove_reader(caller)
-
-
-class _Newcomer(asyncio.Protocol):
-    """Has no state until the handshake has ended, and then hands over to the real protocol."""
-
-    def __init__(self, make_protocol: MakeProtocol) -> None:
-        self._make_protocol = make_protocol
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        protocol = self._make_protocol()
-        cast(asyncio.Transport, transport).set_protocol(protocol)
-        protocol.connection_made(transport)

@@ -181,11 +181,8 @@ class Http2Connection(asyncio.BufferedProtocol):
         if transport is not None and not transport.is_closing():
             with contextlib.suppress(h2.exceptions.H2Error):
                 self._h2.close_connection()
-            # If a connection is accepted while the server stops, uvloop has closed its transport,
-            # which then raises RuntimeError although `is_closing` is False.
-            with contextlib.suppress(RuntimeError):
-                self._flush()
-                transport.close()
+            self._flush()
+            transport.close()
 
     def detach(self) -> asyncio.Transport | None:
         """Give up the transport, and discard all later output. None if it was given up before.

@@ -12,6 +12,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 
 from broker.ports.addresses import Address
+from broker.ports.connecting import PendingConnection
 from broker.rpc.connection import Http2Connection
 from broker.rpc.status import request_headers
 from broker.rpc.stream import Http2Stream, StreamClosed
@@ -70,14 +71,16 @@ async def _connect(
     loop = asyncio.get_running_loop()
     found = await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM)
     addresses = list(dict.fromkeys(str(where[0]) for *_, where in found))
+    tls_name = host if tls else None
     error: OSError = OSError(f"{host} has no address")
     for address in addresses:
         try:
             async with asyncio.timeout(seconds_max / len(addresses)):
-                _, connection = await loop.create_connection(
-                    make, address, port, ssl=tls, server_hostname=host if tls else None
-                )
-            return connection
+                with PendingConnection(make) as pending:
+                    await loop.create_connection(
+                        lambda: pending, address, port, ssl=tls, server_hostname=tls_name
+                    )
+            return pending.protocol
         except OSError as failed:  # TimeoutError is one too
             error = failed
     raise error

@@ -19,6 +19,8 @@ import threading
 from collections.abc import Callable
 from typing import Any, Final, cast
 
+from broker.ports.connecting import PendingConnection
+
 RECORD_BYTES: Final = 16 * 1024
 """The most plaintext in one record (RFC 8446, section 5.1)."""
 _ENCRYPTED_BYTES: Final = RECORD_BYTES + 128
@@ -50,13 +52,11 @@ async def accept(
 
     Raises ssl.SSLError if the handshake fails, and OSError if the peer leaves or is too slow.
     """
-    loop = asyncio.get_running_loop()
     if context is None:
-        return (await loop.connect_accepted_socket(make_protocol, client))[0]
-    handshake: asyncio.Future[Exception | None] = loop.create_future()
-    _, tls = await loop.connect_accepted_socket(
-        lambda: TlsTransport(make_protocol(), context, handshake), client
-    )
+        return await _connect(make_protocol(), client)
+    handshake: asyncio.Future[Exception | None] = asyncio.get_running_loop().create_future()
+    tls = TlsTransport(make_protocol(), context, handshake)
+    await _connect(tls, client)
     try:
         async with asyncio.timeout(seconds_max):
             if (error := await handshake) is not None:
@@ -65,6 +65,12 @@ async def accept(
         tls.abort()
         raise
     return tls
+
+
+async def _connect(protocol: asyncio.BaseProtocol, client: socket.socket) -> asyncio.Transport:
+    with PendingConnection(lambda: protocol) as pending:
+        await asyncio.get_running_loop().connect_accepted_socket(lambda: pending, client)
+    return pending.transport
 
 
 class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):

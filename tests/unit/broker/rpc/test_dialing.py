@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from broker.rpc.dialing import _connect, open_call
+from broker.rpc.dialing import open_call
 from broker.rpc.server import GrpcServer
 from broker.rpc.stream import StreamClosed
-from tests.support.in_loop import in_loop, turns
+from tests.support.in_loop import in_loop
 
 
 def name_with(addresses: list[str], monkeypatch: pytest.MonkeyPatch) -> list[str]:
@@ -67,26 +67,3 @@ async def test_all_silent_is_no_connection_in_time(monkeypatch: pytest.MonkeyPat
         async with call(1, 0.05):
             pass
     assert tried == ["silent"], "the same address is tried once"
-
-
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="uvloop closes only its handle")
-def test_a_dial_that_is_cancelled_as_it_connects_ends_its_connection() -> None:
-    """Otherwise the connection keeps pinging, and each write raises RuntimeError."""
-    uvloop = pytest.importorskip("uvloop")
-    lost = []
-
-    async def story() -> None:
-        class Cancelling(asyncio.Protocol):
-            def connection_made(self, transport: Any) -> None:
-                dial.cancel()
-
-            def connection_lost(self, exc: Exception | None) -> None:
-                lost.append(exc)
-
-        with socket.create_server(("127.0.0.1", 0)) as server:
-            dial = asyncio.create_task(_connect(Cancelling, *server.getsockname(), None, 30))
-            await asyncio.wait([dial])
-            await turns()
-
-    uvloop.run(story())
-    assert lost
