@@ -28,6 +28,7 @@ from ottla.testing.waiting import CLOCK
 from ottla.tools.local.archive import URL_SETTING, archive_url, create_archive
 from ottla.tools.local.cluster import LocalCluster
 from ottla.tools.local.control import EXEMPT_CLIENT_ID, Control
+from ottla.tools.local.leaders import settle_leaders
 from ottla.tools.local.plan import PORTS_PER_NODE, ClusterPlan, SettingValue, plan_on_ports
 from ottla.tools.local.ports import free_ports
 from ottla.tools.local.probes import brokers_seen
@@ -469,6 +470,7 @@ class Cluster(Faults, Helpers):
         self.stop_all()
         self._cluster.plan = replace(self._cluster.plan, settings=settings)
         self.start_all()
+        settle_leaders(self._cluster, EXEMPT_CLIENT_ID)
 
     def _partitions(self, topic: str) -> tuple[PartitionDescription, ...]:
         """Wait for a new topic: the broker that responds may not be the one that created it."""
@@ -510,6 +512,7 @@ class Cluster(Faults, Helpers):
             self._fixed_ports.check_same(found)
             self._local = found
             self.start_all()
+            settle_leaders(found, EXEMPT_CLIENT_ID)
             return
         create_archive(self._archive or "")
         for attempt in range(1, _START_TRIES_MAX + 1):

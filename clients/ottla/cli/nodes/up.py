@@ -316,11 +316,13 @@ def _undo_start(cluster: LocalCluster, before: set[int]) -> None:
 def _start(cluster: LocalCluster, *, tied: bool, quiet: bool) -> None:
     """Start all nodes and wait until every node is a member of the cluster."""
     from ottla.tools.local.health import brokers_seen
+    from ottla.tools.local.leaders import settle_leaders
     from ottla.tools.local.lost_voters import add_lost_voters, start_lost_voters
 
     everyone = {node.node_id for node in cluster.plan.nodes}
     waiting = set(everyone)
     security: Security | None = None
+    is_full_restart = not cluster.running() and cluster.holds_partitions()
 
     def is_ready() -> bool:
         for node in cluster.plan.nodes:
@@ -336,6 +338,8 @@ def _start(cluster: LocalCluster, *, tied: bool, quiet: bool) -> None:
         security = cluster.security
         cluster.wait_ready(is_ready, READY_SECONDS_MAX)
         replaced = add_lost_voters(cluster)
+        if is_full_restart:
+            settle_leaders(cluster)
     for node_id in [] if quiet else replaced:
         console().print(f"Node {node_id} had lost its metadata, and has copied it from the others.")
 
