@@ -322,7 +322,7 @@ def _start(cluster: LocalCluster, *, tied: bool, quiet: bool) -> None:
     everyone = {node.node_id for node in cluster.plan.nodes}
     waiting = set(everyone)
     security: Security | None = None
-    is_full_restart = not cluster.running() and cluster.holds_partitions()
+    is_full_restart = not cluster.running() and any(map(cluster.is_initialised, everyone))
 
     def is_ready() -> bool:
         for node in cluster.plan.nodes:
@@ -338,10 +338,12 @@ def _start(cluster: LocalCluster, *, tied: bool, quiet: bool) -> None:
         security = cluster.security
         cluster.wait_ready(is_ready, READY_SECONDS_MAX)
         replaced = add_lost_voters(cluster)
-        if is_full_restart:
-            settle_leaders(cluster)
+        leaderless = settle_leaders(cluster) if is_full_restart else []
     for node_id in [] if quiet else replaced:
         console().print(f"Node {node_id} had lost its metadata, and has copied it from the others.")
+    if leaderless:
+        more = f" and {len(leaderless) - 1:,} more" if len(leaderless) > 1 else ""
+        note(f"warning: no broker leads partition {leaderless[0]}{more}; run 'ottla doctor'")
 
 
 def _warn_of_archive(cluster: LocalCluster) -> None:

@@ -11,11 +11,13 @@ import time
 from collections.abc import Callable
 from contextlib import closing, suppress
 from dataclasses import replace
+from functools import partial
 
 from ottla.client.admin import Admin
 from ottla.client.configs import ConfigResource, ResourceKind
 from ottla.client.connections.cluster import describe_topic, parse_bootstrap
 from ottla.client.connections.connection import Connection
+from ottla.client.inspection.survey import with_known_moves
 from ottla.client.model import PartitionDescription
 from ottla.client.options import ClientOptions
 from ottla.core.errors import OttlaError
@@ -31,26 +33,33 @@ _POLL_SECONDS = 0.05
 Partitions = dict[tuple[str, int], PartitionDescription]
 
 
-def settle_leaders(cluster: LocalCluster, client_id: str = "ottla") -> None:
-    """Wait until the replicas are in sync, and return the partitions to their preferred leaders.
+def settle_leaders(cluster: LocalCluster, client_id: str = "ottla") -> list[str]:
+    """Wait until the replicas are in sync, and move the partitions to their preferred leaders.
 
-    All brokers must be running. This never fails a start: the controller does the same work later.
+    Returns the names of the partitions without a leader. Raises OttlaError if a node has ended.
+    A failed request does not fail the start, because the controller does the same work later.
     """
     options = ClientOptions.make(WAIT_SECONDS_MAX, security=cluster.security)
     options = replace(options, client_id=client_id)
+    before: Partitions = {}
     with suppress(OttlaError), Admin(cluster.plan.bootstrap, options=options) as admin:
-        before = _wait_for_brokers(cluster, options, _are_in_sync)
-        if all(partition.leader_id == partition.replicas[0] for partition in before.values()):
-            return
-        if not _rebalances_leaders(admin, cluster.plan.nodes[0].node_id):
-            return
-        moved = {name for name, error in admin.elect_leaders().items() if error is None}
+        before = _wait_for_brokers(cluster, admin, options, _are_in_sync)
+        is_balanced = all(one.leader_id in (None, one.replicas[0]) for one in before.values())
+        if not is_balanced and _rebalances_leaders(admin, cluster.plan.nodes[0].node_id):
+            elected = {name for name, error in admin.elect_leaders().items() if error is None}
+            moved = {name: partition for name, partition in before.items() if name in elected}
+            _wait_for_brokers(cluster, admin, options, partial(_have_new_leaders, moved))
+    for node_id in cluster.ended():
+        raise OttlaError(cluster.why_ended(node_id))
+    return [f"{topic}-{index}" for (topic, index), one in before.items() if one.leader_id is None]
 
-        def have_new_leaders(partitions: Partitions) -> bool:
-            known = partitions.keys() & before.keys() & moved
-            return all(partitions[name].leader_epoch > before[name].leader_epoch for name in known)
 
-        _wait_for_brokers(cluster, options, have_new_leaders)
+def _have_new_leaders(moved: Partitions, partitions: Partitions) -> bool:
+    return all(
+        partition.leader_epoch > moved[name].leader_epoch
+        for name, partition in partitions.items()
+        if name in moved
+    )
 
 
 def _are_in_sync(partitions: Partitions) -> bool:
@@ -67,7 +76,10 @@ def _rebalances_leaders(admin: Admin, node_id: int) -> bool:
 
 
 def _wait_for_brokers(
-    cluster: LocalCluster, options: ClientOptions, is_done: Callable[[Partitions], bool]
+    cluster: LocalCluster,
+    admin: Admin,
+    options: ClientOptions,
+    is_done: Callable[[Partitions], bool],
 ) -> Partitions:
     """Wait until each broker's own view `is_done`, or the time is up. Return the last view."""
     deadline = time.monotonic() + WAIT_SECONDS_MAX
@@ -75,17 +87,17 @@ def _wait_for_brokers(
     for address in parse_bootstrap(cluster.plan.bootstrap):
         with closing(Connection.open(address, options)) as connection:
             while True:
-                partitions = _partitions(connection)
+                partitions = _partitions(connection, admin)
                 if is_done(partitions) or time.monotonic() > deadline:
                     break
                 time.sleep(_POLL_SECONDS)
     return partitions
 
 
-def _partitions(connection: Connection) -> Partitions:
+def _partitions(connection: Connection, admin: Admin) -> Partitions:
     response = connection.request(ApiKey.METADATA, MetadataRequest(topics=None), MetadataResponse)
     return {
         (topic.name, partition.index): partition
-        for topic in map(describe_topic, response.topics)
+        for topic in with_known_moves(admin, [*map(describe_topic, response.topics)])
         for partition in topic.partitions
     }
