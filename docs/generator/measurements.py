@@ -46,7 +46,10 @@ def measured_files(results: Results, readme: str) -> dict[str, str]:
         ),
     }
     files = {"README.md": _readme(results, readme)}
-    blocks = {name: figure_table(result.figures) for name, result in results.items()}
+    blocks = {
+        name: f"{figure_table(result.figures)}\n*{_measured_with(result)}.*\n"
+        for name, result in results.items()
+    }
     blocks |= {"campaigns": _campaigns(results), "runs": _runs(results)}
     for name, (title, figures) in plots.items():
         if figures:
@@ -55,6 +58,10 @@ def measured_files(results: Results, readme: str) -> dict[str, str]:
     template = TEMPLATE.read_text("utf-8")
     page = re.sub(r"\{\{ (.+?) \}\}\n", lambda found: blocks.get(found[1], ""), template)
     return files | {PAGE: re.sub(r"\n{3,}", "\n\n", page).rstrip() + "\n"}
+
+
+def _measured_with(result: Result) -> str:
+    return f"Ottla {result.release} on {result.hardware}"
 
 
 def _figures(results: Results, name: str, *columns: str) -> list[Figure]:
@@ -74,7 +81,7 @@ def _readme(results: Results, readme: str) -> str:
         one for one in _figures(results, "services", "median") if one.row == SERVICES_HEADLINE
     ]
     sources = {
-        f"Ottla {result.release} on {result.hardware}, interpreted by {result.software[0]}"
+        f"{_measured_with(result)}, interpreted by {result.software[0]}"
         for result in results.values()
         if any(one in result.figures for one in headlines + services)
     }
@@ -99,6 +106,6 @@ def _runs(results: Results) -> str:
     machines: dict[str, set[tuple[str, ...]]] = {}
     for one in results.values():
         row = f"`{one.command}`", str(one.rounds), one.date, ", ".join(one.software)
-        machines.setdefault(f"Ottla {one.release} on {one.hardware}", set()).add(row)
+        machines.setdefault(_measured_with(one), set()).add(row)
     head = ["command", "rounds", "date", "software"]
     return "\n".join(f"{name}:\n\n{table(head, sorted(rows))}" for name, rows in machines.items())

@@ -90,6 +90,7 @@ def test_a_figure_keeps_its_release_after_a_new_version_number(record, monkeypat
     monkeypatch.setattr(ottla, "__version__", "99.0.0")
     assert not [*objections(results)]
     assert f"Ottla {measured} on" in measured_files(results, README)["README.md"]
+    assert f"|\n\n*Ottla {measured} on" in measured_files(results, README)[PAGE]
 
 
 def test_figures_have_three_significant_digits():
