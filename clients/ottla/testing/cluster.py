@@ -28,7 +28,6 @@ from ottla.testing.waiting import CLOCK
 from ottla.tools.local.archive import URL_SETTING, archive_url, create_archive
 from ottla.tools.local.cluster import LocalCluster
 from ottla.tools.local.control import EXEMPT_CLIENT_ID, Control
-from ottla.tools.local.leaders import settle_leaders
 from ottla.tools.local.plan import PORTS_PER_NODE, ClusterPlan, SettingValue, plan_on_ports
 from ottla.tools.local.ports import free_ports
 from ottla.tools.local.probes import brokers_seen
@@ -469,6 +468,11 @@ class Cluster(Faults, Helpers):
     def _restart_with(self, settings: Mapping[str, SettingValue]) -> None:
         self.stop_all()
         self._cluster.plan = replace(self._cluster.plan, settings=settings)
+        self._start_again()
+
+    def _start_again(self) -> None:
+        from ottla.tools.local.leaders import settle_leaders  # a new cluster does not need it
+
         self.start_all()
         settle_leaders(self._cluster, EXEMPT_CLIENT_ID)
 
@@ -511,8 +515,7 @@ class Cluster(Faults, Helpers):
                 )
             self._fixed_ports.check_same(found)
             self._local = found
-            self.start_all()
-            settle_leaders(found, EXEMPT_CLIENT_ID)
+            self._start_again()
             return
         create_archive(self._archive or "")
         for attempt in range(1, _START_TRIES_MAX + 1):
