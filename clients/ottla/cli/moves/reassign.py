@@ -369,7 +369,8 @@ def cancel(
             suggest(f"It receives no new replicas until 'ottla broker fill {goal.broker_id}'.")
     if ongoing:
         count = f"{len(cancelled)} of {len(ongoing)}" if refused else len(ongoing)
-        say(f"{'Cancelled' if execute else 'Would cancel'} the moves of {count} partitions.")
+        what = "the move of 1 partition" if count == 1 else f"the moves of {count} partitions"
+        say(f"{'Cancelled' if execute else 'Would cancel'} {what}.")
         _fail_if_refused(refused)
     elif topics:
         say(f"No partition of {visible(', '.join(topics))} is being reassigned.")

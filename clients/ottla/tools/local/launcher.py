@@ -155,8 +155,8 @@ class Launcher:
                 raise OttlaError(f"cannot start node {node_id}: {error}") from None
             if not pid:
                 raise OttlaError(
-                    f"cannot start node {node_id}: no process was created; check the free memory "
-                    "and the limit on processes"
+                    f"cannot start node {node_id}: its process was killed or not created; check "
+                    "the free memory and the limit on processes"
                 )
             undo.pop_all()
         return ForkedNode(node_id, int(pid), reports, tie)

@@ -168,7 +168,7 @@ def test_cancel_calls_off_and_takes_the_throttle_away(
     cluster.alter_reassignments({("t", 0): (1, 2, 4), ("u", 0): (1, 2, 4)})
     MoveThrottle(cast(Any, cluster), [("t", 0)]).begin([Copying("t", 0, (4,), (1, 2, 3))], 50)
     done = ottla("reassign", "cancel", "--topic", "t")
-    assert done.lines == ["Cancelled the moves of 1 partitions."]
+    assert done.lines == ["Cancelled the move of 1 partition."]
     assert cluster.replicas["t", 0] == (1, 2, 3)
     assert [*cluster.ongoing] == [("u", 0)]
     assert all(not own for own in cluster.configs.values())
