@@ -59,6 +59,16 @@ def test_up_warns_of_a_partition_that_has_lost_its_only_replica(user):
     assert "no broker leads partition orders-0; run 'ottla doctor'" in started.error
 
 
+@pytest.mark.xfail(strict=True, raises=AssertionError, reason="only synced records are missed")
+def test_the_doctor_reports_an_only_replica_that_was_removed_after_a_kill(user):
+    with Cluster(brokers=1, directory=user.folder / ".ottla") as cluster:
+        cluster.send("orders", "first")
+        cluster.kill(1)
+    shutil.rmtree(user.folder / ".ottla/node-1/log/orders-0")
+    user.well("up", "--detach")
+    assert "orders-0" in user.ottla("doctor").output
+
+
 def test_a_node_that_dies_during_the_wait_fails_the_start(tmp_path):
     with Cluster(brokers=1, directory=tmp_path) as cluster:
         local = LocalCluster.load(tmp_path)
