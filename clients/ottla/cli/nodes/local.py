@@ -11,6 +11,7 @@ from typing import Annotated
 import typer
 
 from ottla.cli.nodes.console import console as open_console
+from ottla.cli.nodes.kill import kill
 from ottla.cli.nodes.testing import run_test_cluster
 from ottla.cli.nodes.up import up
 from ottla.cli.options.common import BootstrapOption, JsonOption
@@ -47,6 +48,7 @@ def register(app: typer.Typer) -> None:
     """Add the commands to the command line."""
     app.command(rich_help_panel=_PANEL)(up)
     app.command(rich_help_panel=_PANEL)(down)
+    app.command(rich_help_panel=_PANEL)(kill)
     app.command(rich_help_panel=_PANEL)(restart)
     app.command(rich_help_panel=_PANEL)(status)
     app.command(rich_help_panel=_PANEL)(logs)

@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from ottla.client.settings import target
 
-_OF_FOLDER: Final = frozenset({"up", "down", "logs", "restart"})
+_OF_FOLDER: Final = frozenset({"up", "down", "logs", "kill", "restart"})
 _OF_BOTH: Final = frozenset({"status", "doctor", "console", "restore"})
 _OF_CONNECTION: Final = frozenset(
     {"topic", "group", "txn", "produce", "consume", "dlt", "backup", "config", "quota", "user"}

@@ -66,6 +66,7 @@ STOP_SECONDS_MAX = 30.0
 _KILL_SECONDS_MAX = 10.0
 _POLL_SECONDS = 0.015
 _OUTPUT_LINES_SHOWN = 20
+_KILLED_LINE = "Killed by the command 'ottla kill'."
 # Name each file, since the folder of --data may also contain the user's own files.
 _IGNORED = "/.gitignore\n/cluster.*\n/node-*/\n/certs/\n/clients/\n/client.toml\n"
 _IGNORED_BEFORE = "/.gitignore\n/cluster.*\n/node-*/\n"  # of the first release
@@ -199,6 +200,11 @@ class LocalCluster:
 
     def running(self) -> list[int]:
         return [node.node_id for node in self.plan.nodes if self.process(node.node_id)]
+
+    def has_majority(self) -> bool:
+        """Whether enough controllers run to elect an active one."""
+        running = [voter for voter in self.plan.voters if self.process(voter.node_id)]
+        return 2 * len(running) > len(self.plan.voters)
 
     def ended(self) -> list[int]:
         """Nodes that were started here and ended although nobody stopped or killed them."""
@@ -372,6 +378,8 @@ class LocalCluster:
             for line in output.splitlines()
             if line.strip() and not line.startswith("ottla-server node ")
         ]
+        if lines[-1:] == [_KILLED_LINE]:
+            return f"node {node_id} was killed with the kill command"
         errors = [line for line in lines if line.startswith("error: ")]
         if errors:
             return f"node {node_id} stopped: {errors[-1].removeprefix('error: ')}"
@@ -390,6 +398,15 @@ class LocalCluster:
         """SIGKILL a node and wait until it is gone."""
         self.signal(node_id, signal.SIGKILL)
         self._gone(node_id)
+
+    def mark_killed(self, node_id: int) -> None:
+        """Note in a node's output that the user killed it. The next start replaces the output."""
+        path = self.folder(node_id) / "output.log"
+        with (
+            contextlib.suppress(OSError),
+            open(path, "a", encoding="utf-8", opener=private) as file,
+        ):
+            file.write(f"\n{_KILLED_LINE}\n")
 
     def stop(self, node_id: int, timeout_seconds: float = STOP_SECONDS_MAX) -> bool:
         """Stop a node with SIGTERM, or with SIGKILL after the time-out. Return True if it stopped

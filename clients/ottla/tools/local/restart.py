@@ -62,7 +62,7 @@ def restart(
         on_step(f"Starting node {one}")
         _start(cluster, one)
         done.started.append(one)
-    if stopped and not _has_majority(cluster):
+    if stopped and not cluster.has_majority():
         done.waiting = True
         return done
     for one in stopped:
@@ -88,11 +88,6 @@ def _start(cluster: LocalCluster, node_id: int) -> None:
         if tied_to is not None:
             stack.callback(os.close, tied_to)
         cluster.start(node_id, tied_to=tied_to)
-
-
-def _has_majority(cluster: LocalCluster) -> bool:
-    voters = [node.node_id for node in cluster.plan.voters]
-    return 2 * sum(cluster.process(voter) is not None for voter in voters) > len(voters)
 
 
 def _next(cluster: LocalCluster, remaining: Sequence[int], *, force: bool) -> int:

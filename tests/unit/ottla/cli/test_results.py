@@ -22,6 +22,7 @@ GOAL = "it waits until the metadata has the goal as reached"
 
 CHANGING = {
     "up": "it waits until the nodes are ready",
+    "kill": "it waits until the process has ended, and fails for a node that runs elsewhere",
     "restart": "it waits until the nodes are ready",
     "test-cluster": "it waits until the nodes are ready",
     "down": "it waits until the processes have ended, and fails for a node that runs elsewhere",
