@@ -101,7 +101,7 @@ def test_the_life_of_a_cluster(user: User) -> None:
     ill = user.ottla("doctor")
     assert ill.code == 1
     assert "node 2 stopped unexpectedly" in ill.output
-    assert "start it again with 'ottla up --detach'" in ill.output
+    assert "start it again with 'ottla restart 2'" in ill.output
     assert not user.ottla("doctor", "--json").json["healthy"]
     user.well("up", "--detach")
     assert user.pids() | {2: 0} == pids | {2: 0}

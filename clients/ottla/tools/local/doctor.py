@@ -178,7 +178,7 @@ def _nodes(facts: ClusterFacts) -> Iterator[Finding]:
         if not node.process_alive:
             yield Finding(
                 node.why_ended or f"node {node.node_id} does not run",
-                "start it again with 'ottla up --detach'; its data is kept",
+                f"start it again with 'ottla restart {node.node_id}'; its data is kept",
                 procedure=procedures.NODE_DOWN,
             )
 

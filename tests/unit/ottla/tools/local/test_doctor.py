@@ -59,7 +59,7 @@ def test_a_dead_node_is_named_once_in_its_own_words() -> None:
         [address(1, brokers_seen={1}), address(2, error="connection refused")],
     )
     assert problems(facts) == [
-        "node 2 stopped: disk full; start it again with 'ottla up --detach'; its data is kept"
+        "node 2 stopped: disk full; start it again with 'ottla restart 2'; its data is kept"
     ]
 
 
