@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import contextlib
 import json
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from ottla.cli.terminal.next_steps import with_cluster
 from ottla.cli.terminal.output import say, visible
+from ottla.core.health.definitions import lagging_replicas
 from ottla.core.health.problems import named
 
 if TYPE_CHECKING:
@@ -20,6 +21,7 @@ if TYPE_CHECKING:
 
 _TOPICS_SHOWN = 20
 _LEADERS_SHOWN = 12
+_PARTITIONS_SHOWN = 20
 _WIDTH_MAX = 10_000
 
 
@@ -28,6 +30,8 @@ def status_view(
     rates: Mapping[str, float],
     problem: str | None = None,
     hint: str | None = None,
+    *,
+    with_partitions: bool = False,
 ) -> RenderableType:
     from rich.console import Group
     from rich.text import Text
@@ -43,6 +47,8 @@ def status_view(
         lines.append(Text(f"Node {seen.controller_id} is the active controller."))
     if seen.topics:
         lines.append(_topics_table(seen, rates))
+    if with_partitions:
+        lines += _partitions_view(seen)
     if problem:
         lines.append(Text(visible(with_cluster(problem)), style="red"))
     if hint:
@@ -168,6 +174,52 @@ def _topics_table(seen: ClusterStatus, rates: Mapping[str, float]) -> _Fitting:
     if len(seen.topics) > _TOPICS_SHOWN:
         rows.append((f"… and {len(seen.topics) - _TOPICS_SHOWN} more ('ottla topic list')",))
     return _Fitting(columns, rows)
+
+
+def _partitions_view(seen: ClusterStatus) -> list[RenderableType]:
+    """Return the table of all partitions, or of the unhealthy ones if there are too many."""
+    from rich.text import Text
+
+    listed = [(topic.name, partition) for topic in seen.topics for partition in topic.partitions]
+    is_large = len(listed) > _PARTITIONS_SHOWN
+    if is_large:
+        offline = [entry for entry in listed if entry[1].leader_id is None]
+        listed = offline + [
+            (name, partition)
+            for name, partition in listed
+            if partition.leader_id is not None and partition.under_replicated
+        ]
+    if not listed:
+        return []
+    columns = (
+        _Column("partition", folds=True),
+        _Column("leader", right=True),
+        _Column("replicas", left_out=1),
+        _Column("in sync (ISR)"),
+        _Column("out of sync", left_out=2),
+    )
+    rows = [
+        (
+            escape(f"{name}-{partition.index}"),
+            "[red]none[/red]" if partition.leader_id is None else str(partition.leader_id),
+            _broker_ids(partition.replicas),
+            _broker_ids(partition.isr) or "[red]none[/red]",
+            f"[red]{_broker_ids(lagging_replicas(partition))}[/red]",
+        )
+        for name, partition in listed[:_PARTITIONS_SHOWN]
+    ]
+    view: list[RenderableType] = [_Fitting(columns, rows)]
+    if is_large:
+        note = (
+            f"Only partitions that lack a leader or a replica are listed ({len(rows)} of "
+            f"{len(listed):,}). 'ottla topic describe TOPIC' shows all of a topic."
+        )
+        view.append(Text(with_cluster(note), style="dim"))
+    return view
+
+
+def _broker_ids(broker_ids: Iterable[int]) -> str:
+    return ",".join(map(str, sorted(broker_ids)))
 
 
 def status_json(seen: ClusterStatus) -> dict[str, Any]:

@@ -142,3 +142,36 @@ def test_what_a_doctor_says_who_found_nothing(brokers: int, partitions: int, sen
 
 def test_brackets_of_names_are_no_markup() -> None:
     assert escape("[red]") == "\\[red]"
+
+
+def partition_lines(*partitions: tuple[int | None, tuple[int, ...]]) -> list[str]:
+    """The status of a topic whose partitions have these leaders and ISRs, from its last table."""
+    from rich.console import Console
+
+    described = tuple(
+        PartitionDescription(
+            index=index, leader_id=leader, leader_epoch=0, replicas=(3, 1, 2), isr=isr, offline=()
+        )
+        for index, (leader, isr) in enumerate(partitions)
+    )
+    seen = replace(status(), topics=(replace(status().topics[0], partitions=described),))
+    out = io.StringIO()
+    Console(file=out, width=200).print(status_view(seen, {}, with_partitions=True))
+    lines = [" ".join(line.split()) for line in out.getvalue().splitlines()]
+    return [line for line in lines if line.startswith(("a[b]-", "Only"))]
+
+
+def test_a_small_cluster_shows_the_leader_and_the_isr_of_each_partition() -> None:
+    assert partition_lines((3, (3, 1, 2)), (2, (3, 2)), (None, ())) == [
+        "a[b]-0 3 1,2,3 1,2,3",
+        "a[b]-1 2 1,2,3 2,3 1",
+        "a[b]-2 none 1,2,3 none 1,2,3",
+    ]
+
+
+def test_a_large_cluster_shows_a_bounded_list_that_starts_with_the_offline_partitions() -> None:
+    healthy = [(3, (3, 1, 2))] * 100
+    assert partition_lines(*healthy) == []
+    *rows, note = partition_lines(*healthy, *[(2, (3, 2))] * 100, (None, ()))
+    assert [row.split()[0] for row in rows] == [f"a[b]-{n}" for n in (200, *range(100, 119))]
+    assert "(20 of 101)" in note
