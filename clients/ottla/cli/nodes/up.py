@@ -175,6 +175,10 @@ def started_cluster(
             except BaseException:
                 _undo_start(cluster, before)
                 raise
+            try:
+                cluster.write_prometheus_config()
+            except OSError as error:
+                note(f"warning: cannot write the file for Prometheus in {data}: {error.strerror}")
             if not detach:
                 watched.enter_context(parent_pipe.held(data))
         yield cluster, time.monotonic() - started
@@ -368,6 +372,7 @@ def _warn_of_archive(cluster: LocalCluster) -> None:
 
 
 def _say_ready(cluster: LocalCluster, seconds: float, *, detach: bool) -> None:
+    from ottla.tools.local.prometheus import PROMETHEUS_FILE, is_generated
     from ottla.tools.local.secure_files import CLIENTS
 
     count = len(cluster.plan.nodes)
@@ -386,6 +391,8 @@ def _say_ready(cluster: LocalCluster, seconds: float, *, detach: bool) -> None:
         say(f"  console            {url}")
     if metrics := [f"http://{address}/metrics" for address in http if address]:
         say(f"  metrics            {metrics[0]}" + (" …" if metrics[1:] else ""))
+        if is_generated(config := cluster.directory / PROMETHEUS_FILE):
+            say(f"  scrape them        prometheus --config.file={shlex.quote(str(config))}")
     steps = shell_setup(cluster.directory)
     if detach:
         command = shlex.quote(_own_command())

@@ -5,6 +5,7 @@ Layout of the folder (mode 0700, files 0600)::
     cluster.json        the plan, what was initialised, and the identities of running processes
     cluster.lock        held while a command changes the cluster
     cluster.pipe        exists while `ottla up` runs in the foreground (parent_pipe.py)
+    prometheus.yml      lets a Prometheus scrape the nodes (prometheus.py)
     .gitignore          keeps all of this out of a repository
     certs/, clients/    of a secure cluster, as client.toml (secure_files.py)
     node-1/node.toml    settings of node 1, written anew from the plan at every start
@@ -50,6 +51,7 @@ from ottla.tools.local.processes import (
     lock_holder,
     start_node,
 )
+from ottla.tools.local.prometheus import PROMETHEUS_FILE, is_generated, write_prometheus_config
 from ottla.tools.local.secure_files import (
     PASSWORD_FILE,
     administrator,
@@ -68,8 +70,11 @@ _POLL_SECONDS = 0.015
 _OUTPUT_LINES_SHOWN = 20
 _KILLED_LINE = "Killed by the command 'ottla kill'."
 # Name each file, since the folder of --data may also contain the user's own files.
-_IGNORED = "/.gitignore\n/cluster.*\n/node-*/\n/certs/\n/clients/\n/client.toml\n"
-_IGNORED_BEFORE = "/.gitignore\n/cluster.*\n/node-*/\n"  # of the first release
+_IGNORED = "/.gitignore\n/cluster.*\n/node-*/\n/certs/\n/clients/\n/client.toml\n/prometheus.yml\n"
+_IGNORED_BEFORE = (  # of earlier releases
+    "/.gitignore\n/cluster.*\n/node-*/\n",
+    "/.gitignore\n/cluster.*\n/node-*/\n/certs/\n/clients/\n/client.toml\n",
+)
 
 
 class LocalCluster:
@@ -305,6 +310,14 @@ class LocalCluster:
         finally:
             self.save()
 
+    def write_prometheus_config(self) -> None:
+        """Write the file for Prometheus, and keep it out of git. Raises OSError if that fails."""
+        ignore_file = self.directory / IGNORE_FILE
+        with contextlib.suppress(OSError, ValueError):
+            if ignore_file.read_text("utf-8") in _IGNORED_BEFORE:
+                ignore_file.write_text(_IGNORED, "utf-8")
+        write_prometheus_config(self.directory, self.plan)
+
     def is_initialised(self, node_id: int) -> bool:
         return node_id in self._initialised
 
@@ -379,7 +392,7 @@ class LocalCluster:
             if line.strip() and not line.startswith("ottla-server node ")
         ]
         if lines[-1:] == [_KILLED_LINE]:
-            return f"node {node_id} was killed with the kill command"
+            return f"node {node_id} was killed on request"
         errors = [line for line in lines if line.startswith("error: ")]
         if errors:
             return f"node {node_id} stopped: {errors[-1].removeprefix('error: ')}"
@@ -441,6 +454,8 @@ class LocalCluster:
                     shutil.rmtree(self.folder(node.node_id))
             if self.plan.secure:
                 remove_secure_files(self.directory)
+            if is_generated(self.directory / PROMETHEUS_FILE):
+                (self.directory / PROMETHEUS_FILE).unlink()
             for name in (STATE_FILE, parent_pipe.PIPE, LOCK_FILE):
                 (self.directory / name).unlink(missing_ok=True)
         except OSError as error:
@@ -449,7 +464,7 @@ class LocalCluster:
                 "is still there"
             ) from None
         with contextlib.suppress(OSError):
-            if (self.directory / IGNORE_FILE).read_text("utf-8") in (_IGNORED, _IGNORED_BEFORE):
+            if (self.directory / IGNORE_FILE).read_text("utf-8") in (_IGNORED, *_IGNORED_BEFORE):
                 (self.directory / IGNORE_FILE).unlink()
 
     def _prepare(
