@@ -24,7 +24,7 @@ def run(ottla_cluster: Cluster) -> Iterator[Run]:
 
 def place(run: Run, *orders: Order) -> None:
     for order in orders:
-        run.send("orders", order, key=order.customer)
+        run.send("shop-orders", order, key=order.customer)
 
 
 def reserved(run: Run, count: int) -> list[str]:
@@ -44,12 +44,12 @@ def test_an_order_is_reserved_although_the_broker_refuses_writes(
 
 def test_bad_orders_become_dead_letters_and_the_next_order_continues(run: Run) -> None:
     with patch.object(warehouse, "reserve", wraps=warehouse.reserve) as reserve:
-        run.send("orders", b"\xff no JSON", key="bob")
+        run.send("shop-orders", b"\xff no JSON", key="bob")
         place(run, Order("2", "bob", "unicorn", 1), Order("3", "bob", "ink", 1))
         assert reserved(run, 1) == ["3"]
     assert [call.args[0].id for call in reserve.call_args_list] == ["2", "2", "2", "3"]
-    assert run.dead_letter("orders").value == b"\xff no JSON"
-    assert run.dead_letter("orders").failure.message == "there is no unicorn"
+    assert run.dead_letter("shop-orders").value == b"\xff no JSON"
+    assert run.dead_letter("shop-orders").failure.message == "there is no unicorn"
 
 
 def test_a_failure_between_two_sends_leaves_no_second_reservation(run: Run) -> None:
@@ -80,4 +80,4 @@ def test_the_demonstration_ends_by_itself(ottla_cluster: Cluster) -> None:
         timeout=120,
     )
     assert done.returncode == 0, done.stderr
-    assert "to 'operator': 'from orders: " in done.stderr
+    assert "to 'operator': 'from shop-orders: " in done.stderr

@@ -26,7 +26,7 @@ from tests.support.waiting import wait_until
 pytestmark = [pytest.mark.needs("mvn", "javac"), pytest.mark.xdist_group("spring")]
 
 CLIENTS = ROOT / "clients"
-TOPICS = ("orders", "reservations", "stock-movements", "orders-dlt", "reservations-dlt")
+TOPICS = ("shop-orders", "reservations", "stock-movements", "shop-orders-dlt", "reservations-dlt")
 SETTINGS = {"offsets.topic.num.partitions": 1, "transaction.state.log.num.partitions": 1}
 SECONDS_MAX = 180
 
@@ -97,36 +97,36 @@ def test_the_shops_exchange_records_and_dead_letters(cluster, monkeypatch) -> No
     with shop.app.on(cluster):
         asyncio.run(shop.place(shop.Order("py-1", "alice", "ink", 2)))
         dragon = shop.Order("py-2", "dave", "dragon", 1)
-        shop.app.send_sync("orders", dragon, key="dave", headers={"trace": b"\xff"})
+        shop.app.send_sync("shop-orders", dragon, key="dave", headers={"trace": b"\xff"})
         wait_for_mails(alice=1, operator=1)
 
     # Spring processes Python's orders again, and reads the results of both shops.
     start_over(cluster, "inventory", "notification", "dead-letters")
     log = run_spring(cluster)
     assert log.count("to alice: order py-1: 2 x ink reserved, shelf A2") == 2
-    of_python, of_spring, unicorn = records(cluster, "orders-dlt")
-    assert f"from orders: {of_python.value.decode()}: there is no dragon\n" in log
+    of_python, of_spring, unicorn = records(cluster, "shop-orders-dlt")
+    assert f"from shop-orders: {of_python.value.decode()}: there is no dragon\n" in log
     assert read_failure(of_spring.headers).exception == "java.lang.IllegalArgumentException"
     assert comparable(of_python) == comparable(of_spring)
     for topic in "reservations", "stock-movements":
         both = [(r.partition, r.key, r.value) for r in records(cluster, topic) if b"py" in r.value]
         assert both == [both[0]] * 2
 
-    # Python reads Spring's reservations and letters, and continues at its offsets in `orders`.
+    # Python reads Spring's reservations and letters, and continues at its offsets in `shop-orders`.
     start_over(cluster, "notification", "dead-letters")
     shop.mailbox.delivered.clear()
     monkeypatch.setattr(shop.warehouse, "SHELVES", {"dragon": "Z1", "unicorn": "Z2"})
     with shop.app.on(cluster):
         wait_for_mails(alice=3, operator=3)
         assert mails_to("alice")[2].endswith("1 x pen reserved, shelf A1")
-        assert mails_to("operator")[2].startswith(f"from orders: {unicorn.value.decode()}: ")
+        assert mails_to("operator")[2].startswith(f"from shop-orders: {unicorn.value.decode()}: ")
         assert mails_to("operator")[2].endswith("there is no unicorn")
 
         # The retry hands an order that Spring wrote to Python's inventory.
-        assert ottla(cluster.bootstrap, "dlt retry orders-dlt --json").json["duplicates"] == 1
+        assert ottla(cluster.bootstrap, "dlt retry shop-orders-dlt --json").json["duplicates"] == 1
         wait_for_mails(dave=2)
     assert mails_to("dave") == [
         "order py-2: 1 x dragon reserved, shelf Z1",
         f"order {json.loads(unicorn.value)['id']}: 1 x unicorn reserved, shelf Z2",
     ]
-    assert len(records(cluster, "orders-dlt")) == 3
+    assert len(records(cluster, "shop-orders-dlt")) == 3

@@ -28,7 +28,7 @@ async def main() -> None:
         while orders:
             await asyncio.sleep(0.05)
             orders = [order for order in orders if not is_mailed(order)]
-    logging.info("all customers are notified; the unicorn is in orders-dlt")
+    logging.info("all customers are notified; the unicorn is in shop-orders-dlt")
 
 
 if __name__ == "__main__":

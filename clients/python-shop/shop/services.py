@@ -12,16 +12,16 @@ app = App("shop")
 
 async def place(order: Order) -> Sent:
     """Return when every in-sync replica has the order."""
-    return await app.send("orders", order, key=order.customer)
+    return await app.send("shop-orders", order, key=order.customer)
 
 
 @app.listener(
-    "orders",
+    "shop-orders",
     group="inventory",
     workers=3,
     exactly_once=True,
     retry=RETRY_SECONDS,
-    dead_letters="orders-dlt",
+    dead_letters="shop-orders-dlt",
 )
 async def reserve(order: Order) -> None:
     """Both records and the offset of the order are committed together, or not at all."""
@@ -43,7 +43,7 @@ def notify(one: Reservation) -> None:
     mailbox.deliver(one.customer, text)
 
 
-@app.listener("orders-dlt", "reservations-dlt", group="dead-letters")
+@app.listener("shop-orders-dlt", "reservations-dlt", group="dead-letters")
 def alert(letter: Record[bytes | None]) -> None:
     """Report what no service could process. The value stays bytes, because it may be damaged."""
     failure = read_failure(list(letter.headers.items()))

@@ -11,7 +11,7 @@ import org.springframework.kafka.core.KafkaAdmin.NewTopics;
 public class Topics {
 
     public static final int PARTITIONS = 3;
-    public static final String ORDERS = "orders";
+    public static final String ORDERS = "shop-orders";
     public static final String RESERVATIONS = "reservations";
     public static final String STOCK_MOVEMENTS = "stock-movements";
     /** The dead-letter topics have Spring's default names and as many partitions as their sources. */
