@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
+from ottla.cli.terminal.backup_view import counted
 from ottla.cli.terminal.output import print_json, print_table, say
 from ottla.core.text.units import bytes_text
 
@@ -38,7 +39,8 @@ def show_plan(changes: Sequence[Change]) -> None:
     )
     added = sum(len(change.added) for change in changes)
     say(
-        f"{len(changes)} partitions change, {added} replicas are copied: "
+        f"The plan changes {counted(len(changes), 'partition')} and copies "
+        f"{counted(added, 'replica')}: "
         f"{bytes_text(sum(change.bytes_to_move for change in changes))} to move."
     )
 
@@ -60,4 +62,4 @@ def show_done(count: int, moved_bytes: int, *, json_output: bool) -> None:
     if json_output:
         print_json({"partitions": count, "bytes_moved": moved_bytes})
     else:
-        say(f"Done: {count} partitions are where they should be, {bytes_text(moved_bytes)} moved.")
+        say(f"Done: {counted(count, 'partition')} reassigned, {bytes_text(moved_bytes)} moved.")

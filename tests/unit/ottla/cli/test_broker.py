@@ -59,10 +59,10 @@ def test_a_broker_is_described(ottla: CommandLine, cluster: MovingCluster) -> No
 def test_one_is_drained_and_filled_again(ottla: CommandLine, cluster: MovingCluster) -> None:
     before = dict(cluster.replicas)
     planned = ottla("broker", "drain", "4", "--dry-run")
-    assert "3 partitions change" in planned.text
+    assert "changes 3 partitions" in planned.text
     assert cluster.replicas == before
     done = ottla("broker", "drain", "4", "--throttle", "1MB/s")
-    assert done.lines[-1] == "Done: 3 partitions are where they should be, 3.0 kB moved."
+    assert done.lines[-1] == "Done: 3 partitions reassigned, 3.0 kB moved."
     assert all(4 not in replicas for replicas in cluster.replicas.values())
     assert cluster.replicas["t", 0] == before["t", 0]  # it was not on 4, and is not touched
     assert [own for own in cluster.configs.values() if own] == [{"ottla.broker.drained": "true"}]

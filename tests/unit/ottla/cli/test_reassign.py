@@ -118,7 +118,7 @@ def test_a_plan_is_carried_out(ottla: CommandLine, cluster: MovingCluster, tmp_p
     done = ottla("reassign", "apply", file, "--throttle", "1MB/s")
     assert done.code == 0, done
     partitions = len(json.loads(Path(file).read_text())["partitions"])
-    assert done.lines == [f"Done: {partitions} partitions are where they should be, 3.0 kB moved."]
+    assert done.lines == [f"Done: {partitions} partitions reassigned, 3.0 kB moved."]
     assert "100%" in done.errors
     assert ottla("reassign", "plan", "--json").json == []
     again = ottla("reassign", "apply", file, "--json")
@@ -200,7 +200,7 @@ def test_a_plan_as_a_table(capsys: pytest.CaptureFixture[str]) -> None:
     assert lines[0].split()[:3] == ["Topic", "Partition", "Replicas"]
     assert lines[2].split() == ["t", "0", "1,", "2,", "3", "4,", "2,", "3", "4", "1", "1.5", "kB"]
     assert lines[3].split()[-4:] == ["none", "none", "0", "B"]
-    assert lines[-1] == "2 partitions change, 1 replicas are copied: 1.5 kB to move."
+    assert lines[-1] == "The plan changes 2 partitions and copies 1 replica: 1.5 kB to move."
 
 
 def test_an_empty_plan(capsys: pytest.CaptureFixture[str]) -> None:
