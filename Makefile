@@ -139,6 +139,8 @@ clean: ## Remove the virtual environment and caches (never data)
 
 ##@ Measure and break
 
+chaos: ## Kill and pause brokers under load, and account for every record; MINUTES=n
+
 bench: ## Run a benchmark: WHAT=name; WHAT=list shows them
 	@$(call choose,b,bench-,$(or $(WHAT),machine))
 
@@ -397,6 +399,9 @@ compose-restarts: $(GROUP)test
 	$(LONG_PYTEST) tests/compose/test_first_start.py
 	$(LONG_PYTEST) tests/compose/test_lost_volumes.py
 	$(LONG_PYTEST) tests/compose/test_upgrade.py
+
+readme: $(GROUP)test #c# Paste the README's blocks into zsh in a fresh clone; needs zsh, java, mvn, the default ports, and Docker or root
+	$(PYTEST) -o faulthandler_timeout=1800 tests/readme
 
 # More JVMs at once starve each other on two cores.
 conformance-%: WORKERS = 2

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from dataclasses import replace
 from pathlib import Path
 
 from docs.generator.plots import bar_chart
@@ -17,17 +16,19 @@ from docs.generator.tables import table
 
 TEMPLATE = Path(__file__).with_name("measurements.md.in")
 PAGE = "docs/reference/measurements.md"
-HEADLINES = (
+README_ROWS = (
     "start to the first acknowledged record",
     "memory of an idle node",
     "writes resume after `kill -9` of a leader",
     "produce, librdkafka",
     "requests on 1,000 connections",
+)
+"""The rows of the comparison that need no explanation."""
+PLOT_ROWS = (
+    *README_ROWS,
     "median delay beside a compacted topic",
     "a backlog is moved to another broker",
 )
-"""The rows of the comparison that the README and the first plot show."""
-SERVICES_HEADLINE = "500 records/s, 240 partitions"
 Results = Mapping[str, Result]
 
 
@@ -36,7 +37,7 @@ def measured_files(results: Results, readme: str) -> dict[str, str]:
     plots = {
         "comparison.svg": (
             "Beside Kafka: longer is better for rates, shorter for time and memory",
-            _headlines(results),
+            _rows(results, PLOT_ROWS),
         ),
         "services.svg": ("Median latency of 20 services", _figures(results, "services", "median")),
         "connections.svg": ("Produce requests of 1 KB", _figures(results, "connections", "Ottla")),
@@ -69,26 +70,19 @@ def _figures(results: Results, name: str, *columns: str) -> list[Figure]:
     return [one for one in figures if one.column in columns and one.ottla]
 
 
-def _headlines(results: Results) -> list[Figure]:
+def _rows(results: Results, rows: tuple[str, ...]) -> list[Figure]:
     by_row = {one.row: one for name in results for one in _figures(results, name, "Ottla")}
-    return [by_row[row] for row in HEADLINES if row in by_row]
+    return [by_row[row] for row in rows if row in by_row]
 
 
 def _readme(results: Results, readme: str) -> str:
     """Replace the text between `<!-- comparison -->` and `<!-- /comparison -->`."""
-    headlines = _headlines(results)
-    services = [
-        one for one in _figures(results, "services", "median") if one.row == SERVICES_HEADLINE
-    ]
+    rows = _rows(results, README_ROWS)
     sources = {
         f"{_measured_with(result)}, interpreted by {result.software[0]}"
         for result in results.values()
-        if any(one in result.figures for one in headlines + services)
+        if any(row in result.figures for row in rows)
     }
-    rows = headlines + [
-        replace(one, row=f"median latency of 20 services, {one.row}", column="Ottla")
-        for one in services
-    ]
     text = f"\n{figure_table(rows, ranges=False)}\n{'; '.join(sorted(sources))}.\n\n"
     before, after = re.split(
         r"(?s)(?<=<!-- comparison -->\n).*(?=<!-- /comparison -->)", readme, maxsplit=1

@@ -19,7 +19,7 @@ from tests.support.machine.installed import (
 )
 from tests.support.paths import ROOT
 
-README = ROOT / "README.md"
+APPLICATIONS = ROOT / "docs/develop/applications.md"
 MANUAL = ROOT / "docs/reference/installation.md"
 DIST = ROOT / "dist"
 PYTHONS = pythons()
@@ -63,10 +63,10 @@ def test_the_application_of_the_readme_works_or_names_the_missing_extra(project,
         assert " install 'confluent-kafka" in project("ottla", "run", "billing:app", code=1)
         return
     began = time.monotonic()
-    write_files(README, tmp_path)
-    (up, _), *others = session(README)
+    write_files(APPLICATIONS, tmp_path)
+    up = f"ottla up --detach --port {first_port(3)}"
     try:
-        follow([(f"{up} --port {first_port(3)}", ""), *others], tmp_path, project.variables)
+        follow([(up, ""), *session(APPLICATIONS)], tmp_path, project.variables)
         seconds = time.monotonic() - began
     finally:
         project("ottla", "down", "--data", tmp_path / ".ottla")

@@ -1,4 +1,4 @@
-"""A project with the libraries of January 2025 installs Ottla as the README and the manual say.
+"""A project with the libraries of January 2025 installs Ottla as the manual says.
 
 The git address is that of the checkout, so those cases install the last commit.
 """
@@ -103,9 +103,9 @@ def project(tmp_path):
     return Project(tmp_path / "my home")
 
 
-def test_the_readme_works_from_git_and_the_client_uses_the_servers_code(project):
-    project.follow(README, "uv tool install")
-    project.follow(README, "pip list")
+def test_the_manual_works_from_git_and_the_client_uses_the_servers_code(project):
+    project.follow(MANUAL, "uv tool install")
+    project.follow(MANUAL, "pip list")
     project.check()
 
     check_command_line(project.run)
@@ -140,9 +140,9 @@ def test_the_manual_works_from_wheels_and_a_secure_cluster_has_schemas(project):
 
 
 @pytest.mark.parametrize("pins", ["fastapi==0.95.2 pydantic==1.10.13", "fastapi typer"])
-def test_the_readme_keeps_pydantic_1_and_also_the_newest_typer(tmp_path, pins):
+def test_the_manual_keeps_pydantic_1_and_also_the_newest_typer(tmp_path, pins):
     project = Project(tmp_path, pins)
-    project.follow(README, "pip list")
+    project.follow(MANUAL, "pip list")
     assert "ottla" in project.added()
     project.run("pip", "check")
     project.run("python", "-c", "import fastapi; fastapi.FastAPI().openapi()")
@@ -153,7 +153,7 @@ def test_the_command_for_pipx_works(project):
     project.run("uv", "tool", "install", "pipx")
     (project.uv.parent / "pipx").symlink_to(project.home / "bin/pipx")
     project.follow(MANUAL, "pipx install")
-    project.follow(README, "pip list")
+    project.follow(MANUAL, "pip list")
     project.check()
 
 
@@ -161,7 +161,7 @@ def test_the_command_for_pipx_works(project):
 def test_the_command_in_the_error_installs_the_server_from_git(project, has_uv):
     if not has_uv:
         project.hide_uv()
-    project.follow(README, "pip list")
+    project.follow(MANUAL, "pip list")
     advice = project.advice("ottla", "up")
     assert advice.startswith("uv tool install") == has_uv
     assert not (project.home / "data").exists()
@@ -171,7 +171,7 @@ def test_the_command_in_the_error_installs_the_server_from_git(project, has_uv):
 
 def test_a_project_of_uv_gets_its_own_server_beside_the_tool_of_an_earlier_release(project):
     project.variables["URL"] += f"@{RELEASED}"
-    project.follow(README, "uv tool install")
+    project.follow(MANUAL, "uv tool install")
     project.run("uv", "init", "--bare", "--name", "shop", "--python", ".venv")
     project.run("uv", "add", *PINS.split(), f"ottla @ git+{ROOT.as_uri()}#subdirectory=clients")
     project.run("sh", "-c", project.advice("ottla", "up"))

@@ -11,6 +11,8 @@ from docs.generator.__main__ import PAGES
 from docs.generator.measurements import measured_files
 from docs.generator.results import load
 from ottla.client import Admin
+from tests.kafka_suite.verdicts import read_left_out
+from tests.support.cluster.code_blocks import shell_blocks
 from tests.support.paths import ROOT, matching
 
 DOCS = ROOT / "docs"
@@ -36,6 +38,36 @@ def test_the_readme_links_to_the_cases_of_loss():
     assert "(docs/deploy/safety.md#what-can-still-be-lost)" in (ROOT / "README.md").read_text(
         "utf-8"
     )
+
+
+@pytest.mark.parametrize(
+    "use",
+    [
+        "Raft",
+        "docker compose .*up",
+        "ottla reassign apply",
+        "ottla kill",
+        "make chaos",
+        "Prometheus",
+        "Grafana",
+        "KafkaTemplate",
+        "@KafkaListener",
+    ],
+)
+def test_the_readme_shows_each_main_use(use):
+    assert re.search(use, (ROOT / "README.md").read_text("utf-8"))
+
+
+def test_the_readme_counts_the_tests_of_kafka_that_are_not_run():
+    excuses = read_left_out((ROOT / "tests/kafka_suite/left_out.toml").read_text("utf-8"))
+    count = sum(excuse.kind == "not_run" for excuse in excuses.values())
+    assert f"Another {count} tests are not run" in (ROOT / "README.md").read_text("utf-8")
+
+
+def test_no_shell_block_has_a_comment_which_zsh_would_pass_on_as_arguments():
+    pages = matching("*.md", "docs/**/*.md", "clients/*/README.md", "tests/**/README.md")
+    lines = [line for page in pages for block in shell_blocks(page) for line in block.splitlines()]
+    assert [line for line in lines if re.search(r"(^|\s)#", line)] == []
 
 
 def anchors(page):

@@ -78,13 +78,13 @@ ELSEWHERE = (
 
 
 def commands(text: str) -> list[str]:
-    """The lines of the shell blocks in `text`, without comments."""
+    """Return the lines of the shell blocks in `text`."""
     lines = [
-        line.partition("  #")[0].strip()
+        line.strip()
         for block in re.findall(r"^```sh\n(.*?)^```", text, re.M | re.S)
         for line in block.splitlines()
     ]
-    return [line for line in lines if line and not line.startswith("#")]
+    return [line for line in lines if line]
 
 
 def shell_lines(file: Path) -> list[str]:
@@ -172,7 +172,7 @@ def test_the_shell_commands_work(file: Path, cluster_of: Cluster, tmp_path: Path
     write_files_of_a_node(tmp_path)
     (tmp_path / ".ottla").symlink_to(cluster.directory)
     for line in runnable(file):
-        run(line, tmp_path, OTTLA_BOOTSTRAP=cluster.bootstrap)
+        assert "Nothing to do" not in run(line, tmp_path, OTTLA_BOOTSTRAP=cluster.bootstrap), line
 
 
 def test_the_test_cluster_serves_a_foreign_client(cluster: Cluster) -> None:
@@ -180,14 +180,23 @@ def test_the_test_cluster_serves_a_foreign_client(cluster: Cluster) -> None:
 
 
 def test_a_beginner_can_follow_the_readme_and_the_concepts(tmp_path: Path) -> None:
-    """These pages restart a broker and need empty topics, so they share a cluster of their own."""
-    up, *readme = runnable(README)
+    """These pages kill a broker and need empty topics, so they share a cluster of their own.
+
+    tests/readme runs the README's other blocks, which need Docker, Maven or an installation.
+    """
+    readme = [
+        line
+        for block in blocks(README, "sh")
+        if re.search("greetings|clicks", block)
+        for line in block.splitlines()
+        if not line.startswith(ELSEWHERE)
+    ]
     (tmp_path / "clients").symlink_to(ROOT / "clients")
     before, _, after = CONCEPTS.read_text("utf-8").partition("```console\n")
     ((read_partition, shown),) = session(CONCEPTS)
     try:
         port = first_port(3)
-        run(f"{up} --port {port}", tmp_path)
+        run(f"ottla up --detach --port {port}", tmp_path)
         lines = [*readme, *commands(before), read_partition, *commands(after)]
         printed = [(line, run(line, tmp_path)) for line in lines]
         check_group_and_transaction(f"127.0.0.1:{port}")
@@ -198,6 +207,8 @@ def test_a_beginner_can_follow_the_readme_and_the_concepts(tmp_path: Path) -> No
         return next(output for line, output in printed if words in line)
 
     assert output_of("consume greetings") == "hello\n"
+    assert re.search(r"3 partitions reassigned, [\d.]+ kB moved", output_of("reassign apply"))
+    assert output_of("consume clicks").strip() == "10000"
     assert output_of(read_partition) == shown
     assert "total lag 2" in output_of("group describe stats")
     assert len(output_of("--group archive").splitlines()) == 5
@@ -280,7 +291,7 @@ def test_the_python_examples_run(cluster: Cluster, monkeypatch: pytest.MonkeyPat
     examples = [block for file in pages for block in blocks(file, "python")]
     assert len(examples) >= 2
     for example in examples:
-        if re.match(r"# [\w/]+\.py\n", example):
+        if re.match(r"# (?!test_orders)[\w/]+\.py\n", example):
             continue  # a project's file: serving/test_examples.py or app/test_services.py runs it
         names: dict[str, object] = {"confluent_kafka": confluent_kafka, "__name__": "example"}
         exec(compile(example, "README", "exec", dont_inherit=True), names)

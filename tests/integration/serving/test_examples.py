@@ -1,9 +1,9 @@
-"""The files that the README and the manual of applications show. tests/package follows the
-README's commands."""
+"""The files that the README and the manual of applications show. tests/readme follows the
+README's commands, and tests/package those of the manual."""
 
 import re
 
-from tests.support.app.first_application import session, write_files
+from tests.support.app.first_application import write_files
 from tests.support.app.manual_project import MANUAL, project
 from tests.support.paths import ROOT
 
@@ -11,11 +11,10 @@ README = ROOT / "README.md"
 
 
 def test_the_manual_begins_with_the_example_of_the_readme(tmp_path):
-    (name,) = write_files(README, tmp_path)
+    name, _test = write_files(README, tmp_path)
     example = (tmp_path / name).read_text()
     assert write_files(MANUAL, tmp_path)[0] == name
     assert (tmp_path / name).read_text() == example
-    assert session(MANUAL) == session(README)
 
 
 def test_the_tests_of_the_manual_pass(tmp_path):

@@ -22,7 +22,7 @@ def write_files(page: Path, folder: Path) -> list[str]:
 def session(page: Path) -> list[tuple[str, str]]:
     """The commands of the first console block, with the output that the page shows."""
     block = page.read_text("utf-8").split("```console\n")[1].split("```")[0]
-    return re.findall(r"^\$ (.*?)(?: +#.*)?\n((?:[^$].*\n)*)", block, re.M)
+    return re.findall(r"^\$ (.*)\n((?:[^$].*\n)*)", block, re.M)
 
 
 def follow(commands: list[tuple[str, str]], folder: Path, environment: dict[str, str]) -> None:

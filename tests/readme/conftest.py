@@ -1,0 +1,3 @@
+from tests.support.machine.docker_engine import engine
+
+__all__ = ["engine"]
