@@ -30,7 +30,7 @@ from broker.http.routes import HttpLimits, Site
 from broker.http.routes import HttpRequest as HttpRequest
 from broker.http.routes import HttpResponse as HttpResponse
 from broker.http.routes import Route as Route
-from broker.ports.listening import Backlog, bind_fault, hosts_to_bind
+from broker.ports.listening import Backlog, bind_fault, hosts_of_listener
 from ottla.core.errors import ConfigError
 from storage.process.interpreter import compute_in_thread
 
@@ -61,9 +61,16 @@ class HttpServer:
     `start()` binds, `run()` serves until cancelled."""
 
     def __init__(
-        self, host: str, port: int, routes: Mapping[str, Route], site: Site | None = None
+        self,
+        host: str,
+        port: int,
+        routes: Mapping[str, Route],
+        site: Site | None = None,
+        *,
+        ipv6_loopback: bool = False,
     ) -> None:
         self._host = host
+        self._ipv6_loopback = ipv6_loopback
         self._routes = dict(routes)
         self._site = site
         self._sockets: list[socket.socket] = []
@@ -76,8 +83,11 @@ class HttpServer:
     async def start(self) -> None:
         """Bind the port; ConfigError if that fails."""
         try:
+            hosts = await hosts_of_listener(
+                self._host, self.port, ipv6_loopback=self._ipv6_loopback
+            )
             bound = await asyncio.get_running_loop().create_server(
-                asyncio.Protocol, await hosts_to_bind(self._host), self.port, start_serving=False
+                asyncio.Protocol, hosts, self.port, start_serving=False
             )
         except OSError as error:
             raise ConfigError(bind_fault(self._host, self.port, error, "http.listener")) from error

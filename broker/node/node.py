@@ -160,7 +160,8 @@ class Node:
                 "/health/ok-to-stop": parts.ok_to_stop.respond,
                 "/metrics": parts.metrics.respond,
             }
-            server = HttpServer(where.host, where.port, routes, parts.web)
+            both = parts.settings.addresses.ipv6_loopback
+            server = HttpServer(where.host, where.port, routes, parts.web, ipv6_loopback=both)
             await server.start()
             parts.start(group, server.run())
             parts.start(group, parts.web.run())

@@ -6,8 +6,11 @@ import asyncio
 import contextlib
 import errno
 import ipaddress
+import logging
 import socket
 from typing import Any, Final
+
+logger = logging.getLogger(__name__)
 
 ACCEPTS_PER_TURN_MAX: Final = 32
 
@@ -58,6 +61,24 @@ async def hosts_to_bind(host: str) -> str | list[str] | None:
         for family, *_, address in found
         if not _is_missing(family, address)
     ] or host
+
+
+async def hosts_of_listener(host: str, port: int, *, ipv6_loopback: bool) -> str | list[str] | None:
+    """Return `hosts_to_bind`. With `ipv6_loopback`, add ::1 to 127.0.0.1 if `port` is free there.
+
+    Port 0 stays on one address, because the system would choose another port for each.
+    """
+    if not ipv6_loopback or host != "127.0.0.1" or not port:
+        return await hosts_to_bind(host)
+    try:
+        with socket.socket(socket.AF_INET6) as probe:
+            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            probe.bind(("::1", port))
+    except OSError as error:
+        if error.errno == errno.EADDRINUSE:
+            logger.warning("[::1]:%d is taken; clients of localhost may reach that program", port)
+        return host
+    return [host, "::1"]
 
 
 def _is_missing(family: int, address: tuple[Any, ...]) -> bool:

@@ -61,6 +61,12 @@ class AddressSettings:
         "The address that serves health, metrics, the console and the HTTP API, as host:port. "
         "Without a value there is none.",
     )
+    ipv6_loopback: bool = setting(
+        "ipv6.loopback.enable",
+        False,
+        "Those of listeners and http.listener that are on 127.0.0.1 also accept clients on ::1, if "
+        "the machine has that address. The nodes of 'ottla up' and of test clusters always do.",
+    )
     controller_quorum_voters: tuple[str, ...] = setting(
         "controller.quorum.voters",
         (),

@@ -36,7 +36,7 @@ from broker.api.security.principal_rules import KEEP_NAMES, PrincipalRules
 from broker.api.security.sasl.authentication import SaslListener
 from broker.api.security.session import Session
 from broker.ports.addresses import Address
-from broker.ports.listening import bind_fault, hosts_to_bind
+from broker.ports.listening import bind_fault, hosts_of_listener
 from ottla.core.clock import Clock, SystemClock
 from ottla.core.errors import ConfigError
 from ottla.core.health.problems import Problem, ProblemKind
@@ -73,6 +73,8 @@ class Listener:
     """How clients authenticate by SASL; None: they do not."""
     proxies: tuple[Network, ...] = ()
     """The load balancers that send the PROXY protocol."""
+    ipv6_loopback: bool = False
+    """Whether a listener on 127.0.0.1 also accepts clients on ::1."""
 
 
 class Server:
@@ -396,7 +398,9 @@ class Server:
         try:
             server = await loop.create_server(
                 asyncio.Protocol,
-                await hosts_to_bind(listener.host),
+                await hosts_of_listener(
+                    listener.host, listener.port, ipv6_loopback=listener.ipv6_loopback
+                ),
                 listener.port,
                 backlog=self.limits.backlog,
                 start_serving=False,

@@ -30,7 +30,9 @@ class OpenedListeners:
     token_keys: list[TokenKeys]
 
 
-def open_listeners(wanted: Sequence[ClientListener], credentials: Credentials) -> OpenedListeners:
+def open_listeners(
+    wanted: Sequence[ClientListener], credentials: Credentials, *, ipv6_loopback: bool = False
+) -> OpenedListeners:
     """Read the certificates and choose the mechanisms. Raises ConfigError if a file is unusable.
 
     Listeners with the same TLS settings share one certificate.
@@ -60,6 +62,7 @@ def open_listeners(wanted: Sequence[ClientListener], credentials: Credentials) -
                 )
                 if bound.uses_sasl
                 else None,
+                ipv6_loopback=ipv6_loopback,
             )
         )
     return OpenedListeners(listeners, list(contexts.values()), mechanisms.token_keys)

@@ -288,7 +288,9 @@ class BrokerRole:
     def _listeners(self, group: asyncio.TaskGroup, services: BrokerServices) -> list[Listener]:
         """The listeners for clients. Their certificates and keys are renewed."""
         opened = open_listeners(
-            self._parts.settings.client_listeners(), Credentials(services.metadata, services.tokens)
+            self._parts.settings.client_listeners(),
+            Credentials(services.metadata, services.tokens),
+            ipv6_loopback=self._parts.settings.addresses.ipv6_loopback,
         )
         for certificate in opened.certificates:
             self._parts.certificates.append(certificate)

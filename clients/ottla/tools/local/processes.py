@@ -142,10 +142,11 @@ def check_settings(settings_file: Path, *options: str) -> str | None:
 def node_environment() -> dict[str, str]:
     """The environment without a node's settings, which would take precedence over its file.
 
-    All nodes get the same settings. A variable says so, because earlier releases ignore it.
+    All nodes get the same settings, and listen on both loopback addresses. Variables say so,
+    because earlier releases ignore them.
     """
     kept = {name: value for name, value in os.environ.items() if not name.startswith("OTTLA_")}
-    return {**kept, "OTTLA_SETTINGS_SHARED": "true"}
+    return {**kept, "OTTLA_SETTINGS_SHARED": "true", "OTTLA_IPV6_LOOPBACK_ENABLE": "true"}
 
 
 def start_node(

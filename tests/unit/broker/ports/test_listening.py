@@ -13,7 +13,7 @@ from broker.api.network.dispatch import Dispatcher
 from broker.api.network.listener import Listener, Server
 from broker.api.security.authorizer import AllowAll
 from broker.http.server import HttpServer
-from broker.ports.listening import ACCEPTS_PER_TURN_MAX, bind_fault
+from broker.ports.listening import ACCEPTS_PER_TURN_MAX, bind_fault, hosts_of_listener
 from broker.rpc.accepting import Acceptor
 from ottla.core.errors import ConfigError
 from storage.process.measures import ErrorCounts
@@ -90,6 +90,21 @@ def test_a_name_is_bound_at_those_of_its_addresses_that_the_machine_has(listenin
 
     with asyncio.Runner(loop_factory=Loop) as runner:
         runner.run(test())
+
+
+@pytest.mark.parametrize("number", [errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT, errno.EADDRINUSE])
+def test_a_listener_stays_on_ipv4_if_it_cannot_bind_the_ipv6_loopback(number, monkeypatch, caplog):
+    def refuse(self, address) -> None:
+        raise OSError(number, "refused")
+
+    monkeypatch.setattr(socket.socket, "bind", refuse)
+    assert asyncio.run(hosts_of_listener("127.0.0.1", 7092, ipv6_loopback=True)) == "127.0.0.1"
+    assert ("[::1]:7092 is taken" in caplog.text) == (number == errno.EADDRINUSE)
+
+
+@pytest.mark.parametrize(("host", "is_wanted"), [("127.0.0.1", False), ("127.0.0.2", True)])
+def test_other_listeners_bind_only_the_address_that_they_name(host, is_wanted) -> None:
+    assert asyncio.run(hosts_of_listener(host, 7092, ipv6_loopback=is_wanted)) == host
 
 
 def test_an_address_that_the_machine_lacks_is_refused() -> None:
