@@ -23,7 +23,8 @@ this machine. `ottla-server` runs one node ([operating](../operate/operating.md)
 
 - **Which cluster.** The commands connect to the brokers in `--bootstrap` or
   `OTTLA_BOOTSTRAP`. Without these, they use the cluster that `ottla up` runs in this
-  folder's `.ottla/` or in `OTTLA_DATA`, or else `127.0.0.1:9092`. `--cluster staging` chooses
+  folder's `.ottla/` or in `OTTLA_DATA`, or else the cluster of `127.0.0.1:9092`, through any of
+  the ports 9092 to 9094. `--cluster staging` chooses
   a cluster that [a file describes](../develop/clients.md#connect-to-a-cluster).
 - **Which user.** The [connection options](#connection-options) name your user, password
   file and certificates. You can write them before or after the command.

@@ -13,7 +13,12 @@ from typing import Any, Final
 from ottla.app.log import RepeatFilter
 from ottla.client.security import PASSWORD_MECHANISM, TOKEN_MECHANISM
 from ottla.client.settings import redirects, target
-from ottla.client.settings.cluster_settings import ClusterSettings, from_variables, read_secret
+from ottla.client.settings.cluster_settings import (
+    ClusterSettings,
+    from_variables,
+    read_secret,
+    security_of,
+)
 from ottla.core.errors import ConfigError
 
 logger = logging.getLogger("ottla.app")
@@ -78,12 +83,19 @@ class Connection:
         )
         if is_local and (conflict := target.address_conflict(target.data_folder())):
             logger.warning("the app may use the wrong cluster: %s", conflict)
-        self.bootstrap = found.get("bootstrap", target.DEFAULT_BOOTSTRAP)
+        security = {} if "security.protocol" in config else _security(found)
+        if "bootstrap" in found:
+            self.bootstrap = found["bootstrap"]
+        elif config.get("security.protocol", "plaintext").lower() != "plaintext":
+            self.bootstrap = target.DEFAULT_BOOTSTRAP  # only librdkafka can log in with `config`
+        else:
+            identity = security_of(found, lambda _: "", logger.debug) if security else None
+            self.bootstrap = target.default_bootstrap(identity)
         self._settings: dict[str, Any] = {
             **_COMMON,
             "client.id": name,
             "logger": _library_logger,
-            **({} if "security.protocol" in config else _security(found)),
+            **security,
             **config,
             "bootstrap.servers": self.bootstrap,
         }

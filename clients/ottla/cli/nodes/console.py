@@ -39,16 +39,21 @@ def console(
     import webbrowser
 
     from ottla.tools.local.health import http_address_of
+    from ottla.tools.local.probes import brokers_seen
 
-    cluster, target = chosen_cluster(context, data, bootstrap)
+    cluster, target = chosen_cluster(context, data, bootstrap, only_shows=True)
     if cluster is not None:
         running_bootstrap(cluster)
         addresses = [cluster.plan.http_address(node.node_id) for node in cluster.plan.nodes]
     else:
         with common.admin(target) as admin:
             addresses = [
-                http_address_of(admin, one.broker_id, str(Address(one.host, one.port)))
-                for one in admin.describe_cluster().brokers
+                http_address_of(admin, broker.broker_id, address)
+                for broker in admin.describe_cluster().brokers
+                # A request to a dead broker that is not fenced yet would wait for its deadline.
+                if brokers_seen(
+                    address := str(Address(broker.host, broker.port)), security=target.security
+                )
             ]
     reason = "no broker reports an http.listener; set it, or ask for the right to see settings"
     for address in filter(None, addresses):

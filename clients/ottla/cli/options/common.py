@@ -27,7 +27,7 @@ BootstrapOption = Annotated[
         "-b",
         metavar="HOST:PORT,…",
         help="Brokers to connect to first. Default: OTTLA_BOOTSTRAP, else the cluster of 'ottla "
-        f"up' in this folder, else {DEFAULT_BOOTSTRAP}.",
+        f"up' in this folder, else {DEFAULT_BOOTSTRAP} and the next two ports.",
         show_default=False,
     ),
 ]

@@ -36,16 +36,23 @@ def existing_cluster(data: Path) -> LocalCluster:
 
 
 def chosen_cluster(
-    context: typer.Context, data: Path, bootstrap: str | None, *, check_address: bool = True
+    context: typer.Context,
+    data: Path,
+    bootstrap: str | None,
+    *,
+    check_address: bool = True,
+    only_shows: bool = False,
 ) -> tuple[LocalCluster | None, Target]:
     """The cluster to show or check: the one in the folder, or None, and how to connect to it.
 
     A folder that is named on the command line must have a cluster. It comes before variables that
-    name another one.
+    name another one. The keywords are those of `find_target`.
     """
     source = context.get_parameter_source("data")
     is_typed = source is not None and source.name == "COMMANDLINE"
-    target = find_target(bootstrap, data if is_typed else None, check_address=check_address)
+    target = find_target(
+        bootstrap, data if is_typed else None, check_address=check_address, only_shows=only_shows
+    )
     if not target.is_local or not IS_POSIX:
         return None, target
     if not is_typed and not (data / STATE_FILE).exists():

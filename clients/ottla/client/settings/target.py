@@ -5,7 +5,9 @@ The first of these that is present chooses the cluster:
 1. `--cluster`, `--bootstrap`
 2. `OTTLA_CLUSTER`, `OTTLA_BOOTSTRAP`
 3. the cluster of `ottla up` in this folder
-4. 127.0.0.1:9092
+4. the cluster with a broker at 127.0.0.1:9092, through any of the ports 9092 to 9094 (discovery.py)
+
+A command that only shows a cluster's health also accepts another cluster on these ports, and warns.
 
 All other settings come from options, else from variables, else from the client.toml of the folder's
 cluster. A named cluster has its settings in a file, and only options change them: variables can
@@ -17,7 +19,6 @@ from __future__ import annotations
 import contextlib
 import json
 import os
-import socket
 import sys
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -25,6 +26,7 @@ from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from ottla.client.settings import discovery
 from ottla.core.errors import ConfigError
 from ottla.core.system.operating_system import IS_POSIX, is_locked, process_started
 
@@ -34,7 +36,7 @@ if TYPE_CHECKING:
 
 DEFAULT_FOLDER = ".ottla"
 STATE_FILE = "cluster.json"
-DEFAULT_BOOTSTRAP = "127.0.0.1:9092"
+DEFAULT_BOOTSTRAP = discovery.DEFAULT_ADDRESSES[0]
 
 typed: ClusterSettings = {}
 """The connection options of the command line. One process runs one command."""
@@ -51,12 +53,20 @@ class Target:
 
 
 def find_target(
-    bootstrap: str | None = None, data: Path | None = None, *, check_address: bool = True
+    bootstrap: str | None = None,
+    data: Path | None = None,
+    *,
+    check_address: bool = True,
+    only_shows: bool = False,
 ) -> Target:
     """The target of a command with this `--bootstrap`. `data` is the folder that the command line
     names, which comes before a cluster that variables name. With `check_address`, an
-    `address_conflict` of the folder's cluster raises ConfigError."""
-    from ottla.client.settings.cluster_settings import from_variables, security_of
+    `address_conflict` of the folder's cluster raises ConfigError.
+
+    A command that `only_shows` uses the cluster that runs in place of the folder's stopped one,
+    unless `data` or OTTLA_DATA names the folder.
+    """
+    from ottla.client.settings.cluster_settings import from_variables, merged
 
     options = typed.copy()
     if bootstrap is not None:
@@ -67,10 +77,68 @@ def find_target(
         variables.pop("bootstrap", None)
     folder = data or data_folder()
     settings, is_local = choose(options, variables, local_settings(folder), named_cluster)
+    may_replace = is_local and only_shows and data is None and not os.environ.get("OTTLA_DATA")
+    # The folder's password is not for another cluster.
+    if may_replace and (replacement := _replacement(folder, merged(options, variables))):
+        return replacement
     if is_local and check_address and (conflict := address_conflict(folder)):
         raise ConfigError(conflict)
-    security = security_of(settings, _ask_password, warn_once)
-    return Target(settings.get("bootstrap", DEFAULT_BOOTSTRAP), security, is_local)
+    security = _security(settings)
+    if "bootstrap" in settings:
+        return Target(settings["bootstrap"], security, is_local)
+    return Target(default_bootstrap(security, only_shows=only_shows), security, is_local)
+
+
+def default_bootstrap(security: Security | None, *, only_shows: bool = False) -> str:
+    """Return the addresses to use if nothing names a cluster."""
+    first = discovery.DEFAULT_ADDRESSES[0]
+    found = discovery.discover(discovery.DEFAULT_ADDRESSES, security)
+    if found is None:
+        address = next(filter(discovery.accepts_connections, discovery.DEFAULT_ADDRESSES), first)
+        if address != first:
+            warn_once(
+                f"nothing listens at {first}, and the program at {address} does not serve this "
+                f"client; if it is your broker, --bootstrap {address} shows why"
+            )
+        return first
+    if found.owns_first:
+        return found.bootstrap
+    warn_once(
+        f"nothing listens at {first}, and the cluster at {found.bootstrap} has no broker there; "
+        + _how_to_use(found, is_shown=only_shows)
+    )
+    return found.bootstrap if only_shows else first
+
+
+def _replacement(folder: Path, settings: ClusterSettings) -> Target | None:
+    """Return the cluster that responds at the addresses of the folder's stopped cluster, if any."""
+    addresses = _addresses_if_stopped(folder)
+    if not addresses:
+        return None
+    if addresses[0] == discovery.DEFAULT_ADDRESSES[0]:
+        addresses = [*dict.fromkeys([*addresses, *discovery.DEFAULT_ADDRESSES])]
+    if not any(map(discovery.accepts_connections, addresses)) or _has_locked_node(folder):
+        return None
+    security = _security(settings)
+    found = discovery.discover(addresses, security)
+    if found is None:
+        return None
+    warn_once(
+        f"the cluster in {folder} is stopped, and another one responds; "
+        + _how_to_use(found, is_shown=True)
+    )
+    return Target(found.bootstrap, security)
+
+
+def _how_to_use(found: discovery.Discovered, *, is_shown: bool) -> str:
+    purpose = "this command shows it. For other commands" if is_shown else "to use it"
+    return f"{purpose}, set OTTLA_BOOTSTRAP={found.bootstrap}"
+
+
+def _security(settings: ClusterSettings) -> Security | None:
+    from ottla.client.settings.cluster_settings import security_of
+
+    return security_of(settings, _ask_password, warn_once)
 
 
 def choose(
@@ -121,19 +189,8 @@ def address_conflict(folder: Path) -> str | None:
     Local clusters have the same ports by default, and a copied folder has the same cluster id too.
     Only the processes show whether a client would reach this folder's cluster.
     """
-    if not IS_POSIX:
-        return None
-    try:
-        state = json.loads((folder / STATE_FILE).read_text(encoding="utf-8"))
-        inode = folder.stat().st_ino
-        is_alive = any(process_started(pid) == started for _, pid, started in state["processes"])
-        if is_alive and state.get("folder", inode) == inode:
-            return None
-        address = next(filter(_accepts_connections, state["bootstrap"].split(",")), None)
-    except (OSError, ValueError, KeyError, TypeError, AttributeError, RecursionError):
-        return None
-    # A node that was started by hand, or in a container, is known only by its locks.
-    if address is None or any(map(is_locked, folder.glob("node-*/*/*lock"))):
+    address = ",".join(filter(discovery.accepts_connections, _addresses_if_stopped(folder)))
+    if not address or _has_locked_node(folder):
         return None
     return (
         f"the cluster in {folder} is stopped, and another program listens at its address; to use "
@@ -141,11 +198,24 @@ def address_conflict(folder: Path) -> str | None:
     )
 
 
-def _accepts_connections(address: str) -> bool:
-    host, _, port = address.rpartition(":")
-    with contextlib.suppress(OSError), socket.create_connection((host, int(port)), timeout=1):
-        return True
-    return False
+def _addresses_if_stopped(folder: Path) -> list[str]:
+    """Return the addresses of the folder's cluster if none of its recorded processes runs."""
+    if not IS_POSIX:
+        return []
+    try:
+        state = json.loads((folder / STATE_FILE).read_text(encoding="utf-8"))
+        inode = folder.stat().st_ino
+        is_alive = any(process_started(pid) == started for _, pid, started in state["processes"])
+        if is_alive and state.get("folder", inode) == inode:
+            return []
+        return [*state["bootstrap"].split(",")]
+    except (OSError, ValueError, KeyError, TypeError, AttributeError, RecursionError):
+        return []
+
+
+def _has_locked_node(folder: Path) -> bool:
+    """Whether a node runs that was started by hand or in a container. Only its locks show that."""
+    return any(map(is_locked, folder.glob("node-*/*/*lock")))
 
 
 def clusters_file() -> Path:

@@ -4,6 +4,7 @@ doctor`."""
 from __future__ import annotations
 
 import contextlib
+import re
 import shutil
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
@@ -54,6 +55,7 @@ from ottla.tools.local.doctor import (
     Finding,
     NodeFacts,
     ReportedProblem,
+    machine_of,
 )
 from ottla.tools.local.isolation import Isolation, isolated_among_fenced, isolation_at
 from ottla.tools.local.plan import EVERYWHERE
@@ -244,12 +246,24 @@ def http_address_of(admin: Admin, broker_id: int, address: str) -> str | None:
         entries = admin.describe_configs(ConfigResource(ResourceKind.BROKER, str(broker_id)))
     except OttlaError:
         return None
-    listener = next((entry.value for entry in entries if entry.name == "http.listener"), None)
-    if not listener:
+    values = {entry.name: entry.value or "" for entry in entries}
+    if not (listener := values.get("http.listener")):
         return None
+    if published := _published_address(values.get("http.advertised.url", ""), address):
+        return published
     host, _, port = listener.rpartition(":")
     # The port is open on all addresses of the broker's machine, including the one that clients use.
     return f"{address.rpartition(':')[0]}:{port}" if host in EVERYWHERE else listener
+
+
+def _published_address(url: str, broker_address: str) -> str | None:
+    """Return the ``host:port`` of an advertised URL on the broker's own host, such as a published
+    port of a container. Returns None for other URLs: a proxy may serve all brokers there."""
+    found = re.fullmatch(r"http://(([^/]+):[0-9]+)/?", url.strip())
+    if found is None:
+        return None
+    hosts = (found[2], broker_address.rpartition(":")[0])
+    return found[1] if len({machine_of(host.strip("[]")) for host in hosts}) == 1 else None
 
 
 def _offsets(

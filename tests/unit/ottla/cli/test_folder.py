@@ -54,6 +54,7 @@ def test_without_a_folder_the_usual_address_is_asked(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("OTTLA_DATA", str(tmp_path / "none"))
+    monkeypatch.setattr("ottla.client.settings.discovery.accepts_connections", lambda _: False)
     assert chosen((), tmp_path / "none") == (False, "127.0.0.1:9092")
     with pytest.raises(ConfigError, match="there is no cluster in"):
         chosen(("data",), tmp_path / "none")

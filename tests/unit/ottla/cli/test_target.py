@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from ottla.cli.options.common import client_options
-from ottla.client.settings import target
+from ottla.client.settings import discovery, target
 from ottla.client.settings.cluster_settings import KEYS
 from ottla.client.settings.target import find_target
 from ottla.core.errors import ConfigError
@@ -32,6 +32,7 @@ bootstrap = "open:1"
 def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(target, "typed", {})
+    monkeypatch.setattr(discovery, "accepts_connections", lambda _: False)
     for name in ("DATA", "CLUSTERS_FILE", *map(str.upper, KEYS)):
         monkeypatch.delenv(f"OTTLA_{name}", raising=False)
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / "config"))

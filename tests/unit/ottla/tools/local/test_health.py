@@ -98,6 +98,23 @@ def test_where_brokers_tell_of_themselves_is_known_from_their_settings() -> None
     ]
 
 
+@pytest.mark.parametrize(
+    ("url", "broker", "shown"),
+    [
+        ("http://127.0.0.1:9405", "127.0.0.1:9093", "127.0.0.1:9405"),
+        ("http://localhost:9405/", "[::1]:9093", "localhost:9405"),
+        ("http://127.0.0.1:9405", "broker-2:9092", "broker-2:9404"),  # from another container
+        ("http://proxy:80", "broker-2:9092", "broker-2:9404"),
+        ("https://broker-2:443/kafka", "broker-2:9092", "broker-2:9404"),
+    ],
+)
+def test_a_published_http_port_is_shown_to_clients_that_can_reach_it(url, broker, shown) -> None:
+    values = {"http.listener": "0.0.0.0:9404", "http.advertised.url": url}
+    entries = [SimpleNamespace(name=name, value=value) for name, value in values.items()]
+    admin = cast(Any, SimpleNamespace(describe_configs=lambda _: entries))
+    assert health.http_address_of(admin, 2, broker) == shown
+
+
 def test_a_rate_counts_appended_records_despite_retention_and_returning_leaders() -> None:
     kafka = FakeKafka()
     busy, idle = kafka.create("orders", partitions=2)

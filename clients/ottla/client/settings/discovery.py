@@ -1,0 +1,78 @@
+"""Finds a cluster on the default ports of this machine, even if its first broker is down.
+
+The default cluster is the one with a broker at port 9092. Ports 9093 and 9094 can belong to it, or
+to an unrelated cluster, such as the other end of a tunnel. The advertised addresses show which.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import socket
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final
+
+from ottla.core.errors import OttlaError
+
+if TYPE_CHECKING:
+    from ottla.client.security import Security
+
+DEFAULT_ADDRESSES: Final = ("127.0.0.1:9092", "127.0.0.1:9093", "127.0.0.1:9094")
+_FIRST_SECONDS_MAX: Final = 2.0
+"""A paused first broker delays each command by this time."""
+_OTHER_SECONDS_MAX: Final = 5.0
+
+
+@dataclass(frozen=True, slots=True)
+class Discovered:
+    """A cluster that responds at one of several addresses."""
+
+    bootstrap: str
+    """The address that responds, and then the other addresses that this cluster advertises."""
+    owns_first: bool
+    """Whether the first of the addresses belongs to this cluster."""
+
+
+def discover(addresses: Sequence[str], security: Security | None) -> Discovered | None:
+    """Return the cluster that owns the first of these loopback addresses, or else any that
+    responds. Returns None if none responds, or if an unknown program listens at the first."""
+    unrelated = None
+    for address in filter(accepts_connections, addresses):
+        seconds = _FIRST_SECONDS_MAX if address == addresses[0] else _OTHER_SECONDS_MAX
+        advertised = _advertised_at(address, security, seconds)
+        if advertised is None:
+            continue
+        others = [other for other in addresses if other in advertised and other != address]
+        bootstrap = ",".join([address, *(advertised[other] for other in others)])
+        if addresses[0] in (address, *others):
+            return Discovered(bootstrap, owns_first=True)
+        unrelated = unrelated or Discovered(bootstrap, owns_first=False)
+    return None if unrelated is None or accepts_connections(addresses[0]) else unrelated
+
+
+def accepts_connections(address: str) -> bool:
+    """Whether any program listens at ``host:port``."""
+    host, _, port = address.rpartition(":")
+    with contextlib.suppress(OSError, ValueError, OverflowError):
+        socket.create_connection((host, int(port)), timeout=1).close()
+        return True
+    return False
+
+
+def _advertised_at(
+    address: str, security: Security | None, seconds: float
+) -> dict[str, str] | None:
+    """Return the addresses of all brokers, also fenced ones. In the keys, localhost is written as
+    127.0.0.1. Returns None if no broker responds."""
+    from ottla.client.admin import Admin
+
+    try:
+        with Admin(address, timeout_seconds=seconds, security=security) as admin:
+            try:
+                brokers = admin.describe_cluster(include_fenced=True).brokers
+            except ValueError:  # the request of Apache Kafka before 4.0 has no such field
+                brokers = admin.describe_cluster().brokers
+    except OttlaError:
+        return None
+    advertised = (f"{broker.host}:{broker.port}" for broker in brokers)
+    return {entry.replace("localhost:", "127.0.0.1:"): entry for entry in advertised}
