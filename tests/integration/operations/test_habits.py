@@ -15,7 +15,7 @@ from ottla.testing import Cluster
 from ottla.tools.local.plan import RAFT_PORT_DISTANCE, plan_ports
 from ottla.tools.local.ports import claim_ports, port_is_free
 from tests.support.client.command_line import ottla, run_in_process
-from tests.support.client.habits import ON_A_CLUSTER, hinted
+from tests.support.client.habits import ON_A_CLUSTER, hinted, hinted_commands
 from tests.support.cluster.local_user import user as user
 from tests.support.cluster.shell import SECONDS_MAX, Terminal, User, run_in_child
 
@@ -35,13 +35,39 @@ def test_everyday_commands_do_what_their_tools_do(monkeypatch: pytest.MonkeyPatc
         for case in ON_A_CLUSTER:
             typed = shlex.split(case.typed.replace("BROKERS", cluster.bootstrap))
             done = run_in_process(*typed, stdin=case.stdin)
-            if case.response == "hint":
+            if case.response != "runs":
                 done = run_in_process(*hinted(done), stdin=case.stdin)
             assert done.code == 0, (case, done)
             if case.prints.endswith("\n"):
                 assert done.text == case.prints, case
             else:
                 assert case.prints in done.text, case
+
+
+@pytest.fixture(scope="module")
+def guarded() -> Iterator[Cluster]:
+    settings = {
+        "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "super.users": "User:ANONYMOUS",
+    }
+    with Cluster(brokers=1, settings=settings) as running:
+        yield running
+
+
+@pytest.mark.parametrize("tool", ["kafka-acls.sh --remove", "rpk acl delete"])
+@pytest.mark.parametrize(("removed", "kept"), [("allow", "deny"), ("deny", "allow")])
+def test_the_translation_of_a_removal_keeps_the_opposite_entry(guarded, tool, removed, kept):
+    address, topic = guarded.bootstrap, f"payroll-{tool[:3]}-{removed}"
+    for entry in ("allow User:*", "allow User:eve", "deny User:eve"):
+        ottla(address, f"acl {entry} read topic:{topic}")
+    listing = f"acl list --principal User:eve --resource topic:{topic} --json"
+    assert [entry["permission"] for entry in ottla(address, f"{listing} --{kept}").json] == [kept]
+    typed = f"{tool} --{removed}-principal User:eve --operation Read --topic {topic}"
+    for command in hinted_commands(ottla(address, typed, code=2)):
+        run_in_process(*command, code=0)
+    assert [entry["permission"] for entry in ottla(address, listing).json] == [kept]
+    ottla(address, f"acl test User:eve read topic:{topic}", code=0 if kept == "allow" else 1)
+    ottla(address, f"acl test User:bob read topic:{topic}")
 
 
 def test_the_key_option_of_kcat_warns_a_script_and_keeps_its_meaning(cluster: Cluster) -> None:

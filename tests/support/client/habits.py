@@ -3,7 +3,7 @@
 Each case is a line as typed, and a line with what Ottla makes of it:
 
     runs      Ottla names this command, and runs it
-    hint      Ottla shows this exact equivalent, and changes nothing
+    hint      Ottla shows this equivalent, and changes nothing; see `equivalents` for the proof
     closest   Ottla explains a difference, and shows this command
 
 The cases of `ON_A_CLUSTER` build on each other. A third line has what the command prints, with the
@@ -23,7 +23,7 @@ hint topic create events --bootstrap BROKERS --partitions 1
 Created topic events: 1 partition
 
 rpk topic create audit -p 2 -r 1 -c cleanup.policy=compact
-hint topic create audit --partitions 2 --replication-factor 1 --config cleanup.policy=compact
+closest topic create audit --partitions 2 --replication-factor 1 --config cleanup.policy=compact
 Created topic audit: 2 partitions
 
 topic --list --bootstrap-server BROKERS
@@ -35,15 +35,15 @@ runs topic describe audit
 cleanup.policy=compact
 
 kcat -P -t events -K: -z snappy
-hint produce events --key-separator : --compression snappy --partitioner consistent_random
+closest produce events --key-separator : --compression snappy --partitioner consistent_random
 2 records sent<a:1\nb:2
 
 topic produce events -k alice -H source:shop
-hint produce events --key alice --header source=shop --compression snappy
+closest produce events --key alice --header source=shop --compression snappy
 1 record sent<alice pays
 
 kafka-console-producer.sh --topic events --property parse.key=true --property key.separator=,
-hint produce events --key-separator ,
+closest produce events --key-separator ,
 1 record sent<d,4
 
 -b BROKERS -C -t events -e -f '%o %k=%s %h\n'
@@ -75,7 +75,7 @@ runs consume events --partition 0 --offset 3 --timeout 1500ms
 4\n
 
 topic consume events audit -g billing -n 4 -f '%v;'
-hint consume events audit --group billing --max-messages 4 --format '%v;' --from-beginning
+closest consume events audit --group billing --max-messages 4 --format '%v;' --from-beginning
 1;2;alice pays;4;
 
 kafka-consumer-groups.sh --bootstrap-server BROKERS --list
@@ -87,11 +87,11 @@ hint group reset-offsets billing --topic events --shift-by -1 --execute
 events
 
 kcat -G billing events -e
-hint consume events --group billing --to-end --isolation read_committed
+closest consume events --group billing --to-end --isolation read_committed
 4\n
 
 group seek billing --to start
-hint group reset-offsets billing --to-earliest --all-topics --execute
+closest group reset-offsets billing --to-earliest --all-topics --execute
 events
 
 group --describe --group billing --members
@@ -107,19 +107,19 @@ hint topic add-partitions events --total 3
 has 3 partitions
 
 topic add-partitions events -n 1
-hint topic add-partitions events --add 1
+closest topic add-partitions events --add 1
 has 4 partitions
 
 topic alter-config events --set retention.ms=86400000
-hint config set retention.ms=86400000 --topic events
+closest config set retention.ms=86400000 --topic events
 retention.ms
 
 configs --alter --topic events --add-config cleanup.policy=[compact,delete]
-hint config set cleanup.policy=compact,delete --topic events
+closest config set cleanup.policy=compact,delete --topic events
 cleanup.policy
 
 configs --alter --entity-type topics --entity-name events --delete-config retention.ms,segment.ms
-hint config unset retention.ms segment.ms --topic events
+closest config unset retention.ms segment.ms --topic events
 retention.ms
 
 kafka-configs.sh --describe --entity-type topics --entity-name events
@@ -127,11 +127,11 @@ runs config describe --topic events
 compact,delete
 
 configs --alter --add-config producer_byte_rate=1024 --entity-type clients --entity-name reports
-hint quota set producer_byte_rate=1024 --client reports
+closest quota set producer_byte_rate=1024 --client reports
 reports
 
 topic trim-prefix events -o 2 -p 0 --no-confirm
-hint topic delete-records events --before 2 --partition 0 --yes
+closest topic delete-records events --before 2 --partition 0 --yes
 events
 
 kcat -Q -t events:0:1000000000000
@@ -151,7 +151,7 @@ runs quorum describe --bootstrap BROKERS
 eader
 
 --bootstrap-server BROKERS --delete --topic audit
-hint topic delete audit --bootstrap BROKERS
+closest topic delete audit --bootstrap BROKERS
 audit
 
 topic ls --quiet
@@ -161,22 +161,22 @@ events\n
 
 _OTHERS = r"""
 up -d --secure
-hint up --detach --secure
+closest up --detach --secure
 
 docker compose up -d
-hint up --detach
+closest up --detach
 
 compose up -d kafka
 closest up --detach
 
 up -p 9092:9092 --wait
-hint up --port 9092 --detach
+closest up --port 9092 --detach
 
 container start -n 3
-hint up --brokers 3
+closest up --brokers 3
 
 down -v
-hint down --delete
+closest down --delete
 
 log -f
 runs logs --follow
@@ -191,13 +191,13 @@ cluster health
 runs doctor
 
 topic alter orders
-closest config set KEY=VALUE --topic orders
+closest config set KEY=VALUE --topic orders --dry-run
 
 topic alter orders --partitions 6
-hint topic add-partitions orders --total 6
+closest topic add-partitions orders --total 6
 
 topic alter-config orders -d retention.ms
-hint config unset retention.ms --topic orders
+closest config unset retention.ms --topic orders
 
 topic list --command-config admin.properties
 closest topic list
@@ -206,10 +206,10 @@ topic list --format json
 runs topic list --json
 
 topic delete -r 'a.*'
-closest topic delete 'a.*'
+closest topic delete 'a.*' --dry-run
 
 topic create orders -d --replicas 3
-hint topic create orders --dry-run --replication-factor 3
+closest topic create orders --dry-run --replication-factor 3
 
 kafka-topics.sh --describe
 runs topic list
@@ -239,7 +239,7 @@ topic consume orders -f '%T %t\n'
 closest consume orders --from-beginning --json
 
 topic produce orders -f '%k %v\n'
-hint produce orders --key-separator ' ' --compression snappy
+closest produce orders --key-separator ' ' --compression snappy
 
 consume orders -K:
 runs consume orders --format '%k:%s\n'
@@ -263,22 +263,22 @@ kcat -G billing orders -o beginning
 closest consume orders --group billing --isolation read_committed
 
 kcat -P -t files -p 0 picture.png
-hint produce files --partition 0 --file picture.png --whole
+closest produce files --partition 0 --file picture.png --whole
 
 kcat -P -t orders -K: -X topic.partitioner=murmur2_random
-hint produce orders --key-separator : --partitioner murmur2_random
+closest produce orders --key-separator : --partitioner murmur2_random
 
 kcat -P -t orders -k alice -p 2
-hint produce orders --key alice --partition 2
+closest produce orders --key alice --partition 2
 
 kcat -C -t orders -e -X isolation.level=read_uncommitted
 runs consume orders --to-end --isolation read_uncommitted
 
 kcat -P -t orders -l lines.txt
-hint produce orders --file lines.txt
+closest produce orders --file lines.txt
 
 kcat -P -t orders -k alice -X transactional.id=one
-hint produce orders --key alice --transactional-id one --partitioner consistent_random
+closest produce orders --key alice --transactional-id one --partitioner consistent_random
 
 kcat -P -t orders -Z -K:
 closest produce orders --key-separator : --partitioner consistent_random
@@ -305,7 +305,7 @@ kafka-consumer-groups.sh --describe --all-groups
 runs group list
 
 kafka-configs.sh --alter --entity-type brokers --entity-default --add-config a=1,b=2
-hint config set a=1 b=2 --all-brokers
+closest config set a=1 b=2 --all-brokers
 
 configs --describe --entity-type users --entity-name a --entity-type clients --entity-default
 runs quota describe --user a --any-client
@@ -317,25 +317,64 @@ kafka-acls.sh --add --allow-principal User:Bob --consumer --topic t --group g
 hint acl allow User:Bob consume topic:t group:g
 
 kafka-acls.sh --add --allow-principal 'User:*' --deny-principal User:Eve --operation Read --topic t
-closest acl deny User:Eve read topic:t
+hint acl allow 'User:*' read topic:t
 
 kafka-acls.sh --list --topic t
 runs acl list --resource topic:t
 
 security acl create --allow-principal bob --operation all --cluster
-hint acl allow User:bob all cluster
+closest acl allow User:bob all cluster
+
+rpk acl create --allow-principal bob --topic t
+closest acl allow User:bob OPERATION topic:t --dry-run
+
+rpk acl list --deny-principal eve
+runs acl list --principal User:eve --deny
+
+rpk security acl list --allow-principal bob --topic t
+runs acl list --principal User:bob --allow --resource topic:t
+
+rpk acl delete --allow-principal eve --topic t -d
+closest acl remove User:eve any topic:t --dry-run --allow
+
+rpk acl delete --allow-principal eve --registry-subject s --no-confirm
+closest acl remove User:eve any --allow --dry-run
+
+kafka-acls.sh --remove --force --deny-principal User:Eve --topic t
+hint acl remove User:Eve all topic:t --deny --host '*'
+
+kafka-acls.sh --add --allow-principal User:Bob --topic '*' --resource-pattern-type prefixed
+closest acl allow User:Bob all topic:PREFIX --prefix --dry-run
+
+kafka-acls --add --allow-principal User:Bob --cluster --topic t --resource-pattern-type prefixed
+closest acl allow User:Bob all topic:t --prefix --dry-run
+
+rpk group offset-delete -t orders:0,1 billing
+closest group delete-offsets billing orders:0,1 --execute
+
+kafka-leader-election.sh --election-type unclean --path-to-json-file one.json
+closest leader elect --unclean --dry-run
+
+kafka-reassign-partitions.sh --cancel --reassignment-json-file plan.json
+closest reassign cancel --dry-run
+
+kafka-features.sh upgrade --metadata 4.0
+closest upgrade finalize --dry-run
+
+kafka-consumer-groups.sh --delete --group billing --topic orders
+closest group delete billing --dry-run
 
 security user create alice -p secret
-closest user add alice
+closest user add alice --dry-run
 
 kafka-leader-election.sh --election-type preferred --all-topic-partitions
-hint leader elect
+closest leader elect
 
 kafka-reassign-partitions.sh --reassignment-json-file plan.json --execute --throttle 50000000
-hint reassign apply plan.json --execute --throttle 50000000
+closest reassign apply plan.json --execute --throttle 50000000
 
 registry schema create orders-value --schema order.avsc
-hint schema register orders-value order.avsc
+closest schema register orders-value order.avsc
 
 config describe --entity-type brokers --entity-name 1
 runs config describe --broker 1
@@ -347,7 +386,7 @@ kcat -P -t orders -H nullheader
 closest produce orders
 
 kafka-dump-log.sh --files a.log,b.log --print-data-log
-hint log dump a.log b.log --records
+closest log dump a.log b.log --records
 
 registry compatibility-level get
 closest schema --help
@@ -383,9 +422,15 @@ ON_A_CLUSTER = _cases(_ON_A_CLUSTER)
 ALL = ON_A_CLUSTER + _cases(_OTHERS)
 
 
-def hinted(outcome: Outcome) -> list[str]:
-    """The arguments of the command with which an error ends."""
+def hinted_commands(outcome: Outcome) -> list[list[str]]:
+    """Return the arguments of each command with which an error ends."""
     assert outcome.code == 2, outcome
-    program, *arguments = shlex.split(outcome.errors.splitlines()[-1])
-    assert program == "ottla"
+    lines = [line for line in outcome.errors.splitlines() if line.startswith("  ottla ")]
+    assert lines, outcome
+    return [shlex.split(line)[1:] for line in lines]
+
+
+def hinted(outcome: Outcome) -> list[str]:
+    """Return the arguments of the only command with which an error ends."""
+    (arguments,) = hinted_commands(outcome)
     return arguments

@@ -87,7 +87,13 @@ def kcat_metadata(line: Line) -> None:
 
 
 def group_first(line: Line) -> None:
-    line.arguments[:0] = line.values("group")
+    line.arguments = [*line.values("group"), *line.arguments, *line.values("topic")]
+
+
+def literal_topics(line: Line) -> None:
+    """kafka-topics reads the topic as a regular expression, in which a dot matches anything."""
+    if not all(re.fullmatch(r"[\w-]+", name) for name in line.arguments):
+        line.caveats.append("kafka-topics reads --topic as a pattern, and Ottla as one name.")
 
 
 def topic_as_option(line: Line) -> None:
@@ -117,23 +123,3 @@ def entities(line: Line) -> None:
             line.options.append((default,))
         elif line.command != ["quota", "describe"]:
             line.differences.append(f"Name one of the {kind}; the command's --help shows how.")
-
-
-def rights(line: Line) -> None:
-    operations = [
-        re.sub("(?<=[a-z])_?(?=[A-Z])|_", "-", one).lower()
-        for value in line.values("operation")
-        for one in value.split(",")
-    ]
-    operations += [role for role in ("produce", "consume") if line.values(role)]
-    principals = [one if ":" in one else f"User:{one}" for one in line.values("principal")]
-    resources = line.arguments + ["cluster"] * len(line.values("cluster")[:1])
-    if line.command == ["acl", "list"]:
-        line.arguments = []
-        line.options += [("--principal", one) for one in principals]
-        line.options += [("--resource", one) for one in resources]
-        return
-    if len(principals) != 1:
-        line.differences.append("The command takes one principal; run it once for each.")
-    principal = principals[0] if principals else "PRINCIPAL"
-    line.arguments = [principal, ",".join(operations) or "all", *resources]

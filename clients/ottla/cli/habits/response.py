@@ -1,7 +1,8 @@
 """Decides what happens to a command line that another tool would understand.
 
 A translation runs only if it is complete and only reads. Every other one is shown as a hint, so a
-mistake in the table cannot change a cluster.
+mistake in the table cannot change a cluster. A translation is called the closest command, unless
+`equivalence` knows a test of it.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ import shlex
 from collections.abc import Sequence
 from typing import Final
 
+from ottla.cli.habits import equivalence
 from ottla.cli.habits.rules import Line
 from ottla.cli.habits.translation import Tree, translate
 from ottla.cli.options.safeguards import confirm_on_terminal
@@ -32,17 +34,24 @@ def own_arguments(arguments: Sequence[str], tree: Tree) -> list[str] | None:
             confirm_on_terminal(doubt.question)
     if not line.is_translated:
         return list(arguments)
-    command = shlex.join(["ottla", *line.words])
-    if differences := line.differences + ([f"{line.error}."] if line.error else []):
-        lines = ["Ottla cannot run this as typed.", *dict.fromkeys(differences)]
-        fail("\n".join([*lines, "The closest command is:", f"  {command}"]))
-        return None
-    if not _only_reads(line):
-        fail(f"Ottla spells this differently, and has changed nothing. Run:\n  {command}")
-        return None
-    if line.command:
-        note(f"Running: {command}")
-    return line.words
+    commands = [shlex.join(["ottla", *part.words]) for part in (line, *line.following)]
+    indented = [f"  {command}" for command in commands]
+    differences = line.differences + ([f"{line.error}."] if line.error else [])
+    caveats = [] if not line.command or line.has("--help") else equivalence.caveats(line)
+    if not differences and _only_reads(line):
+        for caveat in line.caveats:
+            note(caveat)
+        if caveats:
+            note(f"Running the closest command, with Ottla's output and defaults: {commands[0]}")
+        elif line.command:
+            note(f"Running: {commands[0]}")
+        return line.words
+    if reasons := dict.fromkeys(differences + caveats):
+        heading = "The closest commands are:" if line.following else "The closest command is:"
+        fail("\n".join(["Ottla cannot run this as typed.", *reasons, heading, *indented]))
+    else:
+        fail("\n".join(["Ottla spells this differently, and has changed nothing. Run:", *indented]))
+    return None
 
 
 def _only_reads(line: Line) -> bool:

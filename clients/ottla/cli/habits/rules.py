@@ -65,6 +65,14 @@ class Line:
     fields: list[tuple[str, str]] = field(default_factory=list)
     differences: list[str] = field(default_factory=list)
     """Sentences about what the line does not do as typed."""
+    caveats: list[str] = field(default_factory=list)
+    """Sentences about how Ottla's command differs, although every option is translated."""
+    following: list[Line] = field(default_factory=list)
+    """Further commands, if one cannot do all that was typed."""
+    tool: str = ""
+    """kcat or one of Kafka's scripts, if the user has named it."""
+    typed: list[tuple[str, str]] = field(default_factory=list)
+    """The options as the user typed them, each with the word after it."""
     doubts: list[Doubt] = field(default_factory=list)
     is_translated: bool = False
     error: str | None = None

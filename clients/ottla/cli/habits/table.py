@@ -1,7 +1,7 @@
 """What the commands and options of kcat, rpk, Docker and Kafka's scripts are called in Ottla.
 
 `rules` explains the notation. To support another command, add a row here and a line to
-tests/support/client/habits.py.
+tests/support/client/habits.py. A row is only the closest command until `equivalence` lists it.
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ from collections.abc import Callable
 from typing import Final
 
 from ottla.cli.habits import combinations as combine
+from ottla.cli.habits import rights
 from ottla.cli.habits.rules import Doubt, Each, Field, Habit, Lacking, Line, Rules
 
 TOOLS: Final = r"(?:\S*/)?(?:kcat|kafkacat|rpk|docker[ -]compose|docker|compose)"
@@ -42,7 +43,6 @@ SYNONYMS: Final = {
     r"user delete": "user remove",
     r"registry (?:subject|schema) (list|delete)": r"schema \1",
     r"registry schema get": "schema show",
-    r"group offset-delete": "group delete-offsets",
     r"topic trim(?:-prefix)?": "topic delete-records",
     r"metadata-quorum": "quorum",
     r"dump-log": "log dump",
@@ -97,6 +97,15 @@ _ENTITY: Rules = {
     "--entity-type .*": Field("type"),
     "--entity-name .*": Field("name"),
     "--entity-default": Field("default"),
+}
+_ENTRIES: Rules = {
+    "--allow-principal .*": Field("allow"),
+    "--deny-principal .*": Field("deny"),
+    "--topic .*": Field("topic"),
+    "--group .*": Field("group"),
+    "--transactional-id .*": Field("transactional-id"),
+    "--cluster !": Field("cluster"),
+    "--resource-pattern-type (?i:literal)": Field("literal"),
 }
 _CONFIGS = ("config set", "config unset", "config describe")
 _QUOTAS = ("quota set", "quota unset", "quota describe")
@@ -227,7 +236,7 @@ OPTIONS: Final[dict[str, Rules]] = {
         "--members|--offsets|--state|--verbose|-s|-c|--print-summary|--print-commits": "",
     },
     "group delete": _GROUP,
-    "group delete-offsets": {**_TOPIC, "-g|--group .*": Field("group")},
+    "group delete-offsets": {"-t|--topic .*": Field("topic"), "-g|--group .*": Field("group")},
     "group reset-offsets": {
         **_GROUP,
         "--to start": "--to-earliest",
@@ -250,11 +259,7 @@ OPTIONS: Final[dict[str, Rules]] = {
         )
     },
     "log dump": {"--files .*": Each("{0}"), "--print-data-log|--deep-iteration": "--records"},
-    "acl list": {
-        "--allow-principal|--deny-principal .*": "--principal {0}",
-        "--topic .*": "--resource topic:{0}",
-        "--group .*": "--resource group:{0}",
-    },
+    "acl list": _ENTRIES,
     "dlt show": _TOPIC,
     "dlt retry": _TOPIC,
     "up": {
@@ -280,6 +285,7 @@ COMBINATIONS: Final[dict[str, Callable[[Line], None]]] = {
     "consume": combine.consume,
     "produce": combine.produce,
     "group delete-offsets": combine.group_first,
+    "acl list": rights.show,
     **dict.fromkeys(_CONFIGS + _QUOTAS, combine.entities),
 }
 
@@ -309,7 +315,6 @@ _RPK_CONSUME: Rules = {
 }
 _SCRIPT: Rules = {
     "--list|--create|--describe|--delete|--alter|--reset-offsets|--delete-offsets": "",
-    "--add|--remove": "",
 }
 """In Kafka's scripts, these options choose the command."""
 _ALTER: Rules = {
@@ -331,26 +336,17 @@ _SCRAM: Rules = {
 }
 _QUOTA = "--entity-type=(users|clients|ips)|--user|--client|--ip"
 _RIGHTS: Rules = {
-    **_SCRIPT,
-    "--allow-principal|--deny-principal|--principal .*": Field("principal"),
+    **_ENTRIES,
+    "--add|--remove": Field("script"),
+    "--allow-host .*": Field("allow-host"),
+    "--deny-host .*": Field("deny-host"),
     "--operation .*": Field("operation"),
     "--producer": Field("produce"),
     "--consumer": Field("consume"),
-    "--cluster !": Field("cluster"),
-    "--topic .*": Each("topic:{0}"),
-    "--group .*": Each("group:{0}"),
-    "--transactional-id .*": Each("transactional-id:{0}"),
-    "--resource-pattern-type (?i:literal)": "",
-    "--force|--no-confirm": "",
+    "--resource-pattern-type (?i:prefixed)": "--prefix",
+    "--force|--no-confirm": Field("confirmed"),
+    "-d": "--dry-run",
 }
-_CHANGE: Rules = {"--resource-pattern-type (?i:prefixed)": "--prefix", **_RIGHTS}
-_ALLOW: Rules = {"--allow-host .*": "--host {0}", **_CHANGE}
-_DENY: Rules = {
-    "--allow-principal|--allow-host .*": Lacking("run 'ottla acl allow' for this part"),
-    "--deny-host .*": "--host {0}",
-    **_CHANGE,
-}
-_REMOVE: Rules = {"--allow-host|--deny-host .*": "--host {0}", **_CHANGE}
 _RESET = Lacking("a group continues at its offsets; 'ottla group reset-offsets' changes them")
 _DIRECTION = "Ottla does not guess the direction; to send records, use 'ottla produce'."
 _EXECUTE = {"--execute": "--dry-run"}
@@ -364,6 +360,7 @@ HABITS: Final = (
     Habit("up", "up", rules={"-d": "--detach"}),
     # rpk
     Habit("group delete", "group delete", defaults=_EXECUTE),
+    Habit("group offset-delete", "group delete-offsets", defaults=_EXECUTE),
     Habit(
         "topic consume",
         "consume",
@@ -458,11 +455,11 @@ HABITS: Final = (
         defaults={"--share console-share-consumer": ""},
     ),
     Habit("console-producer", "produce"),
-    Habit("acl(?: delete)?|", "acl remove", "--remove", _REMOVE, combine=combine.rights),
-    Habit("acl delete", "acl remove", rules=_REMOVE, combine=combine.rights),
-    Habit("acl(?: create)?|", "acl deny", "--deny-principal", _DENY, combine=combine.rights),
-    Habit("acl(?: create)?|", "acl allow", "--allow-principal", _ALLOW, combine=combine.rights),
-    Habit("acl", "acl list", "--list", _RIGHTS, combine=combine.rights),
+    Habit("acl", "acl list", "--list", {"--list": Field("script")}),
+    Habit("acl(?= -)|", "acl remove", "--remove", _RIGHTS, combine=rights.remove),
+    Habit("acl delete", "acl remove", rules=_RIGHTS, combine=rights.remove),
+    Habit("acl create|acl(?= -)|", "acl deny", "--deny-principal", _RIGHTS, combine=rights.add),
+    Habit("acl create|acl(?= -)|", "acl allow", "--allow-principal", _RIGHTS, combine=rights.add),
     Habit(
         "config|",
         "user remove",
@@ -497,8 +494,14 @@ HABITS: Final = (
     Habit("group", "group list", "--list --state|--type", {**_SCRIPT, "--state|--type !": ""}),
     Habit("group", "group list", "--list", _SCRIPT, {"--names": "--json"}),
     Habit("topic|", "topic create", "--create", _SCRIPT),
-    Habit("topic|", "topic delete", "--delete", _SCRIPT),
-    Habit("topic|", "topic add-partitions", "--alter --partitions", _SCRIPT),
+    Habit("topic|", "topic delete", "--delete", _SCRIPT, combine=combine.literal_topics),
+    Habit(
+        "topic|",
+        "topic add-partitions",
+        "--alter --partitions",
+        _SCRIPT,
+        combine=combine.literal_topics,
+    ),
     Habit("topic|", "config set", "--alter --config", _ALTER, combine=combine.topic_as_option),
     Habit("topic|", "topic describe", "--describe", _SCRIPT, combine=combine.topic_or_all),
     Habit("topic|", "topic list", "--list", _SCRIPT, defaults={"--names": "--json"}),

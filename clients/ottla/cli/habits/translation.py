@@ -10,13 +10,14 @@ import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, Final
 
-from ottla.cli.habits import table
+from ottla.cli.habits import equivalence, table
 from ottla.cli.habits.rules import Doubt, Each, Field, Habit, Lacking, Line, Result, Rules
 
 Tree = Callable[[str], Any]
 """Returns the top-level group, with at least the command of this name."""
 
 _HELP: Final = ("-h", "--help")
+_RUN_MODES: Final = ("--dry-run", "--execute")
 _FREE_TEXT: Final = ("TEXT", "KEY", "FORMAT")
 """The values with these placeholders are the user's data, and may look like an option."""
 
@@ -29,6 +30,7 @@ def translate(arguments: Sequence[str], tree: Tree) -> Line | None:
         words = _replace_start(words, table.TOOLS, "")
     names_tool = len(words) < len(arguments)
     front, moved, words = _split_front(words, root)
+    tool = "".join(map(equivalence.tool_named, arguments[:1] if names_tool else words[:1]))
     if _own_command(words, tree) is None:
         for pattern, replacement in table.SYNONYMS.items():
             words = _replace_start(words, pattern, replacement)
@@ -38,7 +40,7 @@ def translate(arguments: Sequence[str], tree: Tree) -> Line | None:
         reader = _Reader(habit, _find(habit.command, tree))
         line = reader.read([*moved, *rest])
         if all(any(re.fullmatch(need, one) for one in reader.seen) for need in habit.needs.split()):
-            line.front = front
+            line.front, line.tool = front, tool
             line.is_translated |= [*front, *line.command, *rest] != list(arguments)
             if line.is_translated:
                 reader.complete()
@@ -170,6 +172,7 @@ class _Reader:
             word = words.pop(0)
             if word == "--":
                 self._line.arguments += words
+                self._line.typed += [(equivalence.ARGUMENT, word) for word in words]
                 break
             if word.startswith("--"):
                 name, has_value, value = word.partition("=")
@@ -179,6 +182,7 @@ class _Reader:
                     words.insert(0, f"-{word[2:]}")  # several flags in one word
             else:
                 self._line.arguments.append(word)
+                self._line.typed.append((equivalence.ARGUMENT, word))
         if foreign := table.FOREIGN_ARGUMENTS.get(self._habit.command):
             self._line.is_translated |= any(re.match(foreign, one) for one in self._line.arguments)
         return self._line
@@ -195,8 +199,6 @@ class _Reader:
         for combine in (habit.combine, table.COMBINATIONS.get(habit.command)):
             if combine is not None:
                 combine(line)
-        if habit.difference:
-            line.differences.append(habit.difference)
         line.options = list(dict.fromkeys(line.options))
         names = [option[0] for option in line.options]
         for name in dict.fromkeys(names):
@@ -204,6 +206,19 @@ class _Reader:
                 line.differences.append(f"Only one {name} applies.")
         if line.command == habit.command.split() and not line.has(*_HELP):
             self._check_arguments()
+        if line.differences and "--dry-run" in self.own:
+            self._only_preview()
+        if habit.difference:
+            line.differences.append(habit.difference)
+
+    def _only_preview(self) -> None:
+        """Make the commands change nothing. An option that was left out may have limited them."""
+        for line in (self._line, *self._line.following):
+            kept = [option for option in line.options if option[0] not in _RUN_MODES]
+            line.options = [*kept, ("--dry-run",)]
+        self._line.caveats.append(
+            "--dry-run only shows the change; --execute in its place makes it."
+        )
 
     def _check_arguments(self) -> None:
         line = self._line
@@ -221,6 +236,7 @@ class _Reader:
         """Read one option. Return whether it has used `attached`, the rest of its word."""
         self.seen.append(name)
         following = attached if attached is not None else next(iter(self._words), None)
+        self._line.typed.append((name, following or ""))
         rule = _rule(name, following, self._habit.rules, table.OPTIONS.get(self._habit.command, {}))
         if rule is None and name not in self.own and name not in _HELP:
             rule = _rule(name, following, table.COMMON)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
+from dataclasses import replace
 from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
@@ -57,6 +58,8 @@ HostsOption = Annotated[
         help="Only for clients from this address or range, such as 10.0.0.0/8. Repeatable.",
     ),
 ]
+AllowOption = Annotated[bool, typer.Option("--allow", help="Only entries that allow.")]
+DenyOption = Annotated[bool, typer.Option("--deny", help="Only entries that deny.")]
 
 
 @app.callback()
@@ -144,6 +147,8 @@ def list_acls(
             help="Only entries that apply to this resource, such as topic:orders.",
         ),
     ] = None,
+    allowing: AllowOption = False,
+    denying: DenyOption = False,
     bootstrap: BootstrapOption = None,
     json_output: JsonOption = False,
 ) -> None:
@@ -167,7 +172,7 @@ def list_acls(
     if of is not None:
         wanted = AclFilter(of.type, PatternType.MATCH, of.name, who)
     with common.admin(bootstrap) as admin:
-        entries = admin.describe_acls(wanted)
+        entries = admin.describe_acls(replace(wanted, permission=_permission(allowing, denying)))
     if json_output:
         print_json([as_json(one) for one in entries])
     elif entries:
@@ -209,16 +214,21 @@ def remove(
         bool, typer.Option("--prefix", help="Remove entries that were added with --prefix.")
     ] = False,
     host: HostsOption = None,
+    allowing: AllowOption = False,
+    denying: DenyOption = False,
     dry_run: DryRunOption = False,
     execute: ExecuteOption = False,
     bootstrap: BootstrapOption = None,
     json_output: JsonOption = False,
 ) -> None:
-    """Remove entries, both those that allow and those that deny, and show them.
+    """Remove entries, and show them.
+
+    Without --allow or --deny, the command removes both kinds, which can end a ban. Without --host,
+    it removes the entries of all hosts; --host '*' selects those that were added without a host.
 
     Examples:
 
-      ottla acl remove User:alice read topic:orders
+      ottla acl remove User:alice read topic:orders --allow
 
       ottla acl remove User:alice --dry-run
 
@@ -234,6 +244,8 @@ def remove(
         wanted = filters(principal, operations, chosen, host or [], prefix=prefix)
     except ValueError as error:
         raise typer.BadParameter(str(error)) from None
+    permission = _permission(allowing, denying)
+    wanted = [replace(selection, permission=permission) for selection in wanted]
     with common.admin(bootstrap) as admin:
         if execute:
             found = admin.delete_acls(wanted)
@@ -323,6 +335,15 @@ def decide(
             _note_other_groups(rules, decisions, groups)
     if not all(decision.is_allowed for _, decision in decisions):
         raise typer.Exit(DENIED)
+
+
+def _permission(allowing: bool, denying: bool) -> AclPermission:
+    """Return the permission that --allow and --deny select. Both, or neither, select any."""
+    from ottla.core.security.acls import AclPermission
+
+    if allowing == denying:
+        return AclPermission.ANY
+    return AclPermission.ALLOW if allowing else AclPermission.DENY
 
 
 def _note_other_groups(

@@ -8,11 +8,12 @@ from typing import Any
 import pytest
 import typer
 
-from ottla.cli.habits import table
+from ottla.cli.habits import equivalence, table
 from ottla.cli.habits.response import own_arguments
 from ottla.cli.habits.rules import Doubt, Each
+from ottla.cli.habits.translation import translate
 from ottla.cli.main import build_app
-from tests.support.client import habits
+from tests.support.client import equivalents, habits
 from tests.support.client.command_line import CommandLine
 from tests.support.paths import ROOT
 
@@ -38,12 +39,78 @@ def option_names(path: str) -> set[str]:
 
 
 @pytest.mark.parametrize("case", habits.ALL, ids=lambda case: case.typed)
-def test_a_command_of_another_tool_runs_or_names_its_equivalent(case, capsys) -> None:
+def test_a_command_of_another_tool_runs_or_names_its_translation(case, capsys) -> None:
     arguments = respond(case.typed)
     errors = capsys.readouterr().err
     assert errors.splitlines()[-1].endswith(f" ottla {case.command}")
     assert arguments == (shlex.split(case.command) if case.response == "runs" else None)
     assert ("The closest command" in errors) == (case.response == "closest")
+
+
+def test_exactly_the_tested_options_count_as_equivalent(capsys) -> None:
+    tested: dict[tuple[str, str], set[str]] = {}
+    for case in equivalents.ALL:
+        words = equivalents.words(case, "a:1")
+        line = translate(words, lambda _: root())
+        assert line is not None
+        key = (line.tool, " ".join(line.command))
+        tested.setdefault(key, set()).update(equivalence.used_options(line))
+        respond(shlex.join(words))
+        assert "closest" not in capsys.readouterr().err, case
+    assert tested == {key: set(options.split()) for key, options in equivalence.PROVEN.items()}
+
+
+@pytest.mark.parametrize(
+    ("line", "difference"),
+    [
+        ("rpk topic create t", "No test compares this with the other tool"),
+        ("kafka-topics.sh delete --topic t", "No test compares this with the other tool"),
+        ("rpk topic list", "Running the closest command"),
+        ("kafka-share-groups.sh --delete --group g", "a group of any type"),
+        ("kafka-topics.sh --delete --topic a --topic b", "this use of --topic"),
+        ("kafka-topics.sh --delete --topic a b", "this use of ARGUMENT"),
+        ("kafka-topics.sh --delete --topic shop.orders", "as a pattern"),
+        (
+            "kafka-configs.sh --alter --entity-type brokers --entity-name 1 --add-config a=1",
+            "-type",
+        ),
+        ("kafka-acls.sh --remove --allow-principal User:a --topic t", "without asking"),
+        ("kafka-acls.sh --remove --force --operation Read --topic t", "removes every operation"),
+        ("kafka-acls.sh --add --allow-principal a --topic t", "without a type"),
+        ("kafka-acls.sh --add --allow-principal User:a --operation Read,Write --topic t", "one op"),
+        ("kafka-acls.sh --add --allow-principal User:a --consumer --topic t", "Fill in GROUP"),
+        ("kafka-acls.sh --list --topic t", "wildcards and prefixes"),
+        ("rpk acl delete --allow-principal a --topic t --no-confirm", "also removes prefixes"),
+    ],
+)
+def test_the_closest_command_comes_with_its_difference(line: str, difference: str, capsys) -> None:
+    respond(line)
+    errors = capsys.readouterr().err
+    assert "closest command" in errors
+    assert difference in errors
+
+
+@pytest.mark.parametrize(
+    ("line", "commands"),
+    [
+        (
+            "rpk acl create --allow-principal a,b --deny-principal c --operation read --topic t,u",
+            [
+                "deny User:c read topic:t topic:u",
+                "allow User:a read topic:t topic:u",
+                "allow User:b read topic:t topic:u",
+            ],
+        ),
+        (
+            "rpk acl delete --deny-principal a --allow-principal '\"User:CN=b,O=c\"'",
+            ["remove User:CN=b,O=c any --allow", "remove User:a any --deny"],
+        ),
+    ],
+)
+def test_each_principal_gets_a_command_and_bans_last_longest(line, commands, capsys) -> None:
+    assert respond(line) is None
+    printed = capsys.readouterr().err.partition("The closest commands are:\n")[2]
+    assert printed.splitlines() == [f"  ottla acl {command}" for command in commands]
 
 
 def test_each_example_of_the_help_stays_as_typed(capsys) -> None:

@@ -1,0 +1,106 @@
+"""Decides whether a translation is called equivalent, or only the closest command.
+
+It is equivalent if a test runs the real tool and Ottla's command, and finds the same effect. That
+holds for a tool, a command and the options that the tests use. The cases are in
+tests/support/client/equivalents.py, and a unit test keeps `PROVEN` equal to what they cover.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from ottla.cli.habits.rules import Line
+
+_TOOL: Final = r"(?:\S*[/\\])?(kcat|kafka-[a-z-]+)(?:\.sh|\.bat)?"
+_SELECTORS: Final = ("--entity-type", "--resource-pattern-type", "-o")
+"""Each value of these options needs a test of its own."""
+ARGUMENT: Final = "ARGUMENT"
+"""Stands for a word that belongs to no option."""
+
+_ENTRIES = (
+    "--bootstrap-server --allow-principal --allow-principal… --allow-host --operation --operation… "
+    "--topic --topic… --group --transactional-id --cluster --producer --consumer "
+    "--resource-pattern-type=literal --resource-pattern-type=prefixed"
+)
+_SETTINGS = "--alter --bootstrap-server --entity-type=topics --entity-name"
+PROVEN: Final = {
+    ("kafka-acls", "acl allow"): f"--add {_ENTRIES}",
+    ("kafka-acls", "acl deny"): (
+        "--add --bootstrap-server --deny-principal --deny-host --allow-principal --allow-host "
+        "--operation --topic"
+    ),
+    ("kafka-acls", "acl remove"): f"--remove --force --deny-principal --deny-host {_ENTRIES}",
+    ("kafka-topics", "topic create"): (
+        "--create --bootstrap-server --topic --partitions --replication-factor --config --config… "
+        "--if-not-exists"
+    ),
+    ("kafka-topics", "topic delete"): "--delete --bootstrap-server --topic --if-exists",
+    ("kafka-topics", "topic add-partitions"): "--alter --bootstrap-server --topic --partitions",
+    ("kafka-configs", "config set"): f"{_SETTINGS} --topic --add-config",
+    ("kafka-configs", "config unset"): f"{_SETTINGS} --delete-config",
+    ("kafka-consumer-groups", "group delete"): "--delete --bootstrap-server --group --group…",
+    ("kafka-consumer-groups", "group delete-offsets"): (
+        "--delete-offsets --bootstrap-server --group --topic"
+    ),
+    ("kafka-consumer-groups", "group reset-offsets"): (
+        "--reset-offsets --bootstrap-server --group --topic --all-topics --to-earliest --to-latest "
+        "--to-offset --shift-by --execute --dry-run"
+    ),
+    ("kcat", "consume"): "-C -b -t -p -e -q -c -f -K -o=beginning",
+}
+"""The tested options for each tool and Ottla command. The first selects the tool's action, so a
+line must have it. "…" marks an option that is repeated."""
+
+_DIFFERENCES: Final = {
+    "consume": "The output and the client's settings are Ottla's.",
+    "produce": (
+        "Unlike kcat, Ottla drops a carriage return at the end of a line, and may send empty lines."
+    ),
+    "topic delete": "Ottla asks first on a terminal. It takes names, and no patterns.",
+    "topic delete-records": "An offset needs --partition. Deleted records cannot be restored.",
+    "group delete": "With --execute, Ottla deletes a group of any type without asking.",
+    "group delete-offsets": "With --execute, Ottla deletes the offsets without asking.",
+    "group reset-offsets": "Ottla also sets offsets for a topic or group that has none yet.",
+    "config set": "Ottla asks first on a terminal if the change may remove records.",
+    "user add": "If the user exists, Ottla replaces the passwords of all mechanisms.",
+    "user remove": "The user's access control entries stay.",
+    "schema delete": "Without --version, Ottla deletes all versions of the subject.",
+    "leader elect": "Without --topic, the election applies to all partitions.",
+    "reassign apply": "Ottla removes the throttle when the move ends.",
+    "reassign cancel": "Without --topic, Ottla cancels all reassignments.",
+    "upgrade finalize": "Ottla raises the cluster to its latest level. This cannot be undone.",
+    "up": "Ottla starts local processes, and no containers.",
+    "down": "This applies to the cluster of 'ottla up', and to no container or volume.",
+}
+"""What a user of another tool may not expect of an Ottla command."""
+
+
+def tool_named(word: str) -> str:
+    """Return kcat or the name of one of Kafka's scripts, or "" if the word is neither."""
+    found = re.fullmatch(_TOOL, word)
+    return found[1] if found else ""
+
+
+def used_options(line: Line) -> set[str]:
+    """Return the options that the user typed, in the notation of `PROVEN`."""
+    used: set[str] = set()
+    for name, value in line.typed:
+        option = f"{name}={value.lower()}" if name in _SELECTORS else name
+        used.add(f"{option}…" if option in used else option)
+    return used
+
+
+def caveats(line: Line) -> list[str]:
+    """Return why the translation may have another effect. An equivalent has no such reason."""
+    command = " ".join(line.command)
+    proven, used = PROVEN.get((line.tool, command), "").split(), used_options(line)
+    if not proven or proven[0] not in used:
+        untested = "No test compares this with the other tool, whose defaults may differ."
+    elif others := sorted(used.difference(proven)):
+        names = dict.fromkeys(re.sub("=.*", "", option) for option in others)
+        untested = f"No test compares this use of {', '.join(names)} with {line.tool}."
+    else:
+        return line.caveats
+    known = [_DIFFERENCES[command]] if command in _DIFFERENCES else []
+    return [*line.caveats, *known, untested]

@@ -1,0 +1,164 @@
+"""Translates the options of kafka-acls and `rpk acl` into `ottla acl` commands.
+
+The two tools share the names of their options, but not their meaning:
+
+                               kafka-acls        rpk
+    a comma in a value         part of the name  separates names
+    no operation, to add       All               an error
+    no operation, to remove    the entry "All"   every entry
+    no host, to remove         the host "*"      every host
+
+One Ottla command has one principal and one permission, so a line may become several commands. Their
+order opens no access in between: a ban is added first, and removed last.
+"""
+
+from __future__ import annotations
+
+import csv
+import re
+from dataclasses import replace
+from typing import Final
+
+from ottla.cli.habits.rules import Line
+
+_ROLES: Final = {"produce": ("topic", "transactional-id"), "consume": ("topic", "group")}
+"""The types of resources to which --producer and --consumer apply."""
+
+
+def add(line: Line) -> None:
+    """Translate a line that adds entries."""
+    grants = _grants(line, default="all" if _is_script(line) else "")
+    commands = [
+        _command(line, permission, [principal, *grant], _hosts(line, permission))
+        for permission in ("deny", "allow")
+        for principal in _principals(line, permission)
+        for grant in grants
+    ]
+    _replace(line, commands)
+
+
+def remove(line: Line) -> None:
+    """Translate a line that removes entries."""
+    is_script = _is_script(line)
+    chosen = [
+        (permission, principal)
+        for permission in ("allow", "deny")
+        for principal in _principals(line, permission)
+    ]
+    grants = _grants(line, default="all" if is_script and chosen else "any")
+    commands = []
+    for permission, principal in chosen:
+        hosts = _hosts(line, permission) or ([("--host", "*")] if is_script else [])
+        options = [(f"--{permission}",), *hosts]
+        commands += [_command(line, "remove", [principal, *grant], options) for grant in grants]
+    if not chosen:
+        commands = [_command(line, "remove", ["any", *grant], []) for grant in grants]
+        if is_script and any(grant[0] != "any" for grant in grants):
+            line.differences.append("Without a principal, kafka-acls removes every operation.")
+    if not line.values("confirmed") and not line.has("--dry-run"):
+        line.caveats.append("Ottla removes the entries without asking; --dry-run shows them first.")
+    if not is_script and not line.values("literal") and not line.has("--prefix"):
+        line.caveats.append("For a named resource, rpk also removes prefixes; these need --prefix.")
+    _replace(line, commands)
+
+
+def show(line: Line) -> None:
+    """Translate a line that lists entries."""
+    permissions = [name for name in ("allow", "deny") if line.values(name)]
+    for permission in permissions:
+        line.options += [("--principal", name) for name in _principals(line, permission)]
+    line.options += [(f"--{permission}",) for permission in permissions]
+    if resources := _resources(line):
+        line.options += [("--resource", resource) for resource in resources]
+        line.caveats.append("Ottla also lists the wildcards and prefixes that match the resource.")
+
+
+def _is_script(line: Line) -> bool:
+    return bool(line.tool or line.values("script"))
+
+
+def _names(line: Line, field: str) -> list[str]:
+    values = line.values(field)
+    if not _is_script(line):
+        rows = csv.reader(" ".join(value.splitlines()) for value in values)
+        return [name for row in rows for name in row]
+    return values if field == "transactional-id" else [value.strip() for value in values]
+
+
+def _principals(line: Line, permission: str) -> list[str]:
+    names = _names(line, permission)
+    if _is_script(line) and not all(":" in name for name in names):
+        line.differences.append("kafka-acls refuses a principal without a type, such as User:.")
+    if line.values(f"{permission}-host") and not names:
+        line.differences.append(f"--{permission}-host needs --{permission}-principal.")
+    return [name if ":" in name else f"User:{name}" for name in names]
+
+
+def _hosts(line: Line, permission: str) -> list[tuple[str, ...]]:
+    return [("--host", host) for host in _names(line, f"{permission}-host")]
+
+
+def _resources(line: Line) -> list[str]:
+    resources = []
+    for kind in ("topic", "group", "transactional-id"):
+        for name in _names(line, kind):
+            if name == "*" and line.has("--prefix"):
+                line.differences.append(
+                    "The prefix * matches only names that begin with a star. Fill in PREFIX."
+                )
+                name = "PREFIX"
+            resources.append(f"{kind}:{name}")
+    if line.values("cluster") and line.has("--prefix"):
+        line.differences.append("The cluster has no prefix; name it in a command of its own.")
+    elif line.values("cluster"):
+        resources.append("cluster")
+    return resources
+
+
+def _grants(line: Line, *, default: str) -> list[list[str]]:
+    """Return the operations and resources of each command. `default` is empty if there is none."""
+    resources = _resources(line)
+    operations = ",".join(
+        re.sub("(?<=[a-z])_?(?=[A-Z])|_", "-", name).lower() for name in _names(line, "operation")
+    )
+    if line.arguments or line.has("--cluster"):
+        line.differences.append("Name each resource with an option; --cluster has no value.")
+    if roles := [role for role in _ROLES if line.values(role)]:
+        if operations or line.values("deny"):
+            line.differences.append("--producer and --consumer take no operation, and never deny.")
+        return [[role, *_resources_of_role(line, role, resources)] for role in roles]
+    if _is_script(line) and any(
+        re.search(r"(?i)[,_-]|^(any|produce|consume)$", name) for name in _names(line, "operation")
+    ):
+        line.differences.append("kafka-acls takes one operation per option, such as AlterConfigs.")
+    if not (operations := operations or default):
+        operations = "OPERATION"
+        line.differences.append("Fill in OPERATION.")
+    if not resources and (_is_script(line) or operations != "any" or line.has("--prefix")):
+        resources = ["RESOURCE"]
+        line.differences.append("Fill in RESOURCE.")
+    return [[operations, *resources]]
+
+
+def _resources_of_role(line: Line, role: str, resources: list[str]) -> list[str]:
+    chosen = [resource for resource in resources if resource.partition(":")[0] in _ROLES[role]]
+    if role == "consume" and line.values("transactional-id") and not line.values("produce"):
+        line.differences.append("--transactional-id needs --producer.")
+    for kind in ("topic", "group") if role == "consume" else ("topic",):
+        if not line.values(kind):
+            chosen.append(f"{kind}:{kind.upper()}")
+            line.differences.append(f"Fill in {kind.upper()}.")
+    return chosen
+
+
+def _command(line: Line, name: str, arguments: list[str], options: list[tuple[str, ...]]) -> Line:
+    options = [*line.options, *options]
+    return replace(line, command=["acl", name], arguments=arguments, options=options, following=[])
+
+
+def _replace(line: Line, commands: list[Line]) -> None:
+    if not commands:
+        line.arguments = []
+        return
+    first, *line.following = commands
+    line.command, line.arguments, line.options = first.command, first.arguments, first.options
