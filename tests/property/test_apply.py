@@ -77,6 +77,18 @@ def exported(state: State) -> Declaration:
     return parse_declaration(yaml_text(export_document(state)), Path("file"))
 
 
+@pytest.mark.parametrize("hidden", "\u202e\u2066\u200b\xa0\xad\x9b\x1b\u2028\U000e0001")
+@pytest.mark.parametrize("form", ["pay{}gnp", "{}", "Zoë\\{}", "two\nlines{}"])
+def test_an_export_escapes_hidden_characters_and_reads_back_the_same(form: str, hidden: str):
+    name = form.format(hidden)
+    state = State("id", set(SECTIONS), {})
+    state.users = {name: User(frozenset({name}))}
+    text = yaml_text(export_document(state))
+    assert text.replace("\n", "").isprintable()
+    assert ("Zoë" in text) == ("Zoë" in name)
+    assert {key: user.groups for key, user in exported(state).users.items()} == {name: {name}}
+
+
 def execute(state: State, step: steps.Step) -> None:
     match step:
         case steps.CreateTopic(name, topic):

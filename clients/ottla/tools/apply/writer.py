@@ -63,7 +63,8 @@ def export_document(state: State, sections: Collection[str] = SECTIONS) -> dict[
 
 
 def yaml_text(document: dict[str, object]) -> str:
-    return yaml.dump(
+    """Return YAML in which every character that is not printable is an escape."""
+    text: str = yaml.dump(
         document,
         Dumper=_Dumper,
         sort_keys=False,
@@ -71,6 +72,12 @@ def yaml_text(document: dict[str, object]) -> str:
         explicit_end=True,
         width=2**30,
     )
+    # PyYAML leaves characters such as U+202E raw. `_Dumper` has put them in double quotes.
+    return re.sub(r"[^\n -~]", _escape_unprintable, text)
+
+
+def _escape_unprintable(found: re.Match[str]) -> str:
+    return found[0] if found[0].isprintable() else ascii(found[0])[1:-1]
 
 
 def _without_empty(values: Mapping[str, object]) -> dict[str, object]:
