@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import os
-import sys
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -226,12 +225,14 @@ def _nodes(config: Sequence[str] | None, data: Path | None) -> tuple[Nodes, bool
 
 def _read_inventories(files: Sequence[str]) -> list[Inventory]:
     from broker.node.recovery.inventory import parse_lines
-    from ottla.core.text.text_files import read_text_file
+    from ottla.core.text.terminal_input import read_standard_input
+    from ottla.core.text.text_files import decode_text, read_text_file
 
     found = []
     for file in files:
         if file == "-":
-            found += parse_lines(sys.stdin.read(), "standard input")
+            name = "standard input"
+            found += parse_lines(decode_text(read_standard_input(), name), name)
         else:
             found += parse_lines(read_text_file(file), file)
     return found

@@ -80,6 +80,8 @@ def _more_waits(stream: ByteStream) -> bool:
         descriptor = stream.fileno()
     except (OSError, ValueError):  # a stream in memory
         return True
+    if os.isatty(descriptor):  # the waiting keys may be a line that nobody finishes
+        return False
     try:
         return bool(select.select([descriptor], [], [], 0)[0])
     except (OSError, ValueError):  # Windows can wait only for sockets

@@ -26,6 +26,7 @@ from ottla.cli.terminal.output import note, print_json, say
 from ottla.client.settings.target import Target, find_target
 from ottla.core.errors import ConfigError, OttlaError
 from ottla.core.hashing import KeyPartitioner, librdkafka_partition_for_key, partition_for_key
+from ottla.core.text.terminal_input import CutLineError, whole_lines
 from ottla.core.text.text_files import MARKS
 
 if TYPE_CHECKING:
@@ -273,7 +274,11 @@ def produce(
         client = registry_of(target, registry)
         reader.value_encoder = encoder_of(client, subject, schema_version) if subject else None
         reader.key_encoder = encoder_of(client, key_subject, None) if key_subject else None
-    with _input(file) as (stream, size), common.admin(target) as admin:
+    with (
+        _input(file) as (source, size),
+        contextlib.nullcontext(source) if deletes_one_key else whole_lines(source) as stream,
+        common.admin(target) as admin,
+    ):
         name = "standard input" if file is None else str(file)
         only: NewRecord | None = None
         if deletes_one_key:
@@ -291,7 +296,7 @@ def produce(
         if only is None and stream.isatty():
             note(f"Type a {'key' if tombstone else 'record'} in each line; Ctrl-D ends.")
         with (
-            _progress(f"to {topic}", size) as progress,
+            _progress(f"to {topic}", size, is_typed=stream.isatty()) as progress,
             _producer(
                 target, acks, compression, transactional_id, _PARTITIONERS[partitioner]
             ) as producer,
@@ -342,6 +347,8 @@ def _send_lines(
             _send(producer, destination.topic, record)
             if producer.failed:
                 break  # the rest would fail alike, each after its own deadline
+    except CutLineError as error:
+        raise OttlaError(f"{error}; {_sent(producer)}") from None
     except ConfigError as error:
         raise OttlaError(f"line {number}: {error}; {_sent(producer)}") from None
     except UnicodeError as error:
@@ -473,10 +480,12 @@ def _input(file: Path | None) -> Iterator[tuple[BufferedReader, int | None]]:
 
 
 @contextlib.contextmanager
-def _progress(description: str, size: int | None) -> Iterator[Callable[[int], None]]:
+def _progress(
+    description: str, size: int | None, *, is_typed: bool
+) -> Iterator[Callable[[int], None]]:
     """Yield a function to call with the number of bytes read. It moves a progress bar, if standard
     error is a terminal and the input is not typed."""
-    if not sys.stderr.isatty() or (size is None and sys.stdin.isatty()):
+    if is_typed or not sys.stderr.isatty():
         yield lambda count: None
         return
     from rich.console import Console

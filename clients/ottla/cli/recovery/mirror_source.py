@@ -157,6 +157,6 @@ def _ask_password(user: str) -> str:
             f"the source's user '{user}' has no password; name a file that contains it with "
             "--from-password-file"
         )
-    from getpass import getpass
+    from ottla.core.text.terminal_input import ask_password
 
-    return getpass(f"Password of {visible(user)} at the source: ")
+    return ask_password(f"Password of {visible(user)} at the source: ")

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import sys
 import time
 from collections.abc import Collection
 from pathlib import Path
@@ -169,13 +168,14 @@ def apply(
 
 def read_file(file: Path, *, needs_passwords: bool) -> Declaration:
     """End the command if the file has a fault."""
+    from ottla.core.text.terminal_input import read_standard_input
     from ottla.core.text.text_files import BYTES_MAX, decode_text
     from ottla.tools.apply.reader import parse_declaration, read_declaration
 
     try:
         if str(file) != "-":
             return read_declaration(file, needs_passwords=needs_passwords)
-        name, data = "standard input", sys.stdin.buffer.read(BYTES_MAX + 1)
+        name, data = "standard input", read_standard_input(BYTES_MAX + 1)
         if len(data) > BYTES_MAX:
             raise ConfigError(f"{name} has more than {BYTES_MAX} bytes")
         return parse_declaration(

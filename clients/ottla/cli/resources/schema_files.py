@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import re
-import sys
 from pathlib import Path
 from typing import Any
 
 import typer
 
 from ottla.core.errors import ConfigError
+from ottla.core.text.terminal_input import read_standard_input
 from ottla.core.text.text_files import BYTES_MAX, decode_text, read_text_file
 from ottla.schemas.client import SUBJECT_NOT_FOUND, RegistryClient, RegistryError
 from ottla.schemas.detection import imports_of, kind_of
@@ -26,7 +26,7 @@ def read_schema(
     """
     if str(file) == "-":
         name = "standard input"
-        text = decode_text(sys.stdin.buffer.read(BYTES_MAX), name)
+        text = decode_text(read_standard_input(BYTES_MAX), name)
     else:
         name, text = str(file), read_text_file(file)
     if not text.strip():

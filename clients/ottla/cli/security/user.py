@@ -592,9 +592,9 @@ def _new_password(name: str, file: str | None, *, generate: bool) -> str:
         return read_secret(file, warn_once)
     if not (sys.stdin.isatty() and sys.stderr.isatty()):
         raise ConfigError(f"{name} needs a password: add --generate or --new-password-file FILE")
-    from getpass import getpass
+    from ottla.core.text.terminal_input import ask_password
 
-    password = getpass(f"New password of {name}: ")
-    if getpass("The same again: ") != password:
+    password = ask_password(f"New password of {name}: ")
+    if ask_password("The same again: ") != password:
         raise ConfigError("the two passwords differ; nothing was changed")
     return password

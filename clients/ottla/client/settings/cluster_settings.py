@@ -33,6 +33,7 @@ from ottla.client.security import Mechanism, Security, client_context
 from ottla.client.settings.pem_files import pair_fault
 from ottla.core.errors import ConfigError
 from ottla.core.system.operating_system import is_on_read_only_mount
+from ottla.core.text.terminal_input import whole_lines
 from ottla.core.text.text_files import decode_text, read_text_file
 
 CLIENT_FILE: Final = "client.toml"
@@ -139,9 +140,9 @@ def read_secret(path: str, warn: Callable[[str], None]) -> str:
     `warn` is called if other users of this machine can read the file.
     """
     try:
-        with open(path, "rb") as file:
+        with open(path, "rb") as file, whole_lines(file) as stream:
             mode = os.fstat(file.fileno()).st_mode
-            data = file.read(SECRET_BYTES_MAX + 1)
+            data = stream.read(SECRET_BYTES_MAX + 1)
     except OSError as error:
         raise ConfigError(f"cannot read {path}: {error.strerror}") from None
     try:

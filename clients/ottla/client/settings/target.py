@@ -276,9 +276,9 @@ def _ask_password(user: str) -> str:
             f"the user '{user}' has no password; name a file that contains it with --password-file "
             "or OTTLA_PASSWORD_FILE"
         )
-    from getpass import getpass
+    from ottla.core.text.terminal_input import ask_password
 
-    return getpass(f"Password of {user}: ")
+    return ask_password(f"Password of {user}: ")
 
 
 @cache

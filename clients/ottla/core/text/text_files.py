@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from ottla.core.errors import ConfigError
+from ottla.core.text.terminal_input import whole_lines
 
 BYTES_MAX: Final = 64 * 1024 * 1024
 """Maximum size of a file, inclusive."""
@@ -33,8 +34,8 @@ def read_text_file(path: str | Path, fallback: str | None = None) -> str:
     `fallback` is the encoding that the file's format prescribes, for a file that is not Unicode.
     """
     try:
-        with open(path, "rb") as file:
-            data = file.read(BYTES_MAX + 1)
+        with open(path, "rb") as file, whole_lines(file) as stream:
+            data = stream.read(BYTES_MAX + 1)
     except OSError as error:
         raise ConfigError(f"cannot read {path}: {error.strerror}") from None
     if len(data) > BYTES_MAX:

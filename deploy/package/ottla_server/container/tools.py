@@ -21,6 +21,7 @@ from ottla.client.errors import ClientError
 from ottla.client.model import TopicDescription
 from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
 from ottla.core.identifiers import random_uuid, uuid_text
+from ottla.core.text.terminal_input import whole_lines
 from ottla_server.container.options import ToolParser, connect
 
 
@@ -140,11 +141,13 @@ def _quorum(arguments: Sequence[str]) -> None:
 
 
 def _groups(arguments: Sequence[str]) -> None:
+    from ottla.cli.terminal.output import visible
+
     parser = ToolParser("kafka-consumer-groups", "ottla group")
     parser.add_argument("--list", action="store_true", required=True)
     with connect(parser.parse(arguments)) as admin:
         for group in admin.list_groups():
-            print(group.group_id)
+            print(visible(group.group_id) if sys.stdout.isatty() else group.group_id)
 
 
 def _cub(arguments: Sequence[str]) -> None:
@@ -172,16 +175,19 @@ def _produce(arguments: Sequence[str]) -> None:
     if properties or not separator:
         parser.error("--property can only set parse.key, and a key.separator that is not empty")
     connect(options).close()
-    with Producer(options.bootstrap_server, security=options.security) as producer:
-        for number, line in enumerate(sys.stdin.buffer, 1):
+    with (
+        whole_lines(sys.stdin.buffer) as stream,
+        Producer(options.bootstrap_server, security=options.security) as producer,
+    ):
+        for number, line in enumerate(stream, 1):
             key, value = None, line.rstrip(b"\r\n")
             if has_keys:
                 key, found, value = value.partition(separator)
                 if not found:
                     raise ConfigError(f"line {number} has no key.separator")
             producer.send(options.topic, value, key)
-            if not select.select([sys.stdin], [], [], 0)[0]:  # the next line may never come
-                producer.flush()
+            if stream.isatty() or not select.select([stream], [], [], 0)[0]:
+                producer.flush()  # the next line may never come
 
 
 def _storage(arguments: Sequence[str]) -> None:
