@@ -83,6 +83,14 @@ class UserRequest:
             (self._rights[key],) = self.node.call(messages.May(operation, resource, [name]))
         return self._rights[key]
 
+    def load_rights(
+        self, operation: Operation, resource: ResourceType, names: Sequence[str]
+    ) -> None:
+        """Ask for the right on all names in one call, so that `may` needs no call for each."""
+        self._forget_if_changed()
+        permitted = {*self.permitted(operation, resource, names)}
+        self._rights |= {(operation, resource, name): name in permitted for name in names}
+
     def may_see(self, resource: ResourceType, name: str = CLUSTER_NAME) -> bool:
         return self.may(Operation.DESCRIBE, resource, name)
 

@@ -1,17 +1,21 @@
-"""Brokers with their disks, and the partitions that move between them."""
+"""Brokers with their disks and settings, and the partitions that move between them."""
 
 from __future__ import annotations
 
 from typing import Final
 
 from broker.http.site.messages import DescribeHealth
+from broker.http.site.problems import Problem
 from broker.web.console.page import Page, PageRequest, View
+from broker.web.console.quorum import describe_quorum
+from ottla.client.configs import ConfigResource, ResourceKind
 from ottla.core.reassignment.progress import Copying, copied
 from ottla.core.security.acls import Operation, ResourceType
 
 
 def show_brokers(request: PageRequest) -> View:
-    health = request.user.node.call(DescribeHealth())
+    user = request.user
+    health = user.node.call(DescribeHealth())
     page = request.slice_of(
         health.brokers,
         sortable={
@@ -23,7 +27,38 @@ def show_brokers(request: PageRequest) -> View:
             "#Not in sync": lambda one: one.behind,
         },
     )
-    return View("brokers.html", {"health": health, "page": page})
+    may_describe = user.may_see(ResourceType.CLUSTER)
+    has_leader = health.controller_id is not None
+    values = {
+        "health": health,
+        "page": page,
+        "may_describe": may_describe,
+        "quorum": describe_quorum(user) if may_describe and has_leader else None,
+        "may_see_settings": user.may(Operation.DESCRIBE_CONFIGS, ResourceType.CLUSTER),
+    }
+    return View("brokers.html", values)
+
+
+def show_settings(request: PageRequest) -> View:
+    """Show the settings that a broker reports. It leaves out the values of secrets."""
+    user, wanted = request.user, request.query.get("q", "").strip().lower()
+    user.require(Operation.DESCRIBE_CONFIGS, ResourceType.CLUSTER)
+    broker_id = request.path["broker"]
+    states = {str(row.broker_id): row.state for row in user.node.call(DescribeHealth()).brokers}
+    if broker_id not in states:
+        raise Problem(404, f"the cluster has no broker '{broker_id}'")
+    if states[broker_id] in ("fenced", "silent"):
+        raise Problem(
+            503,
+            f"broker {broker_id} is {states[broker_id]}, so it cannot report its settings; "
+            "try again when it is up",
+        )
+    reported = user.admin.describe_configs(ConfigResource(ResourceKind.BROKER, broker_id))
+    entries = sorted(
+        (entry for entry in reported if wanted in entry.name.lower()),
+        key=lambda entry: entry.is_default,
+    )
+    return View("broker.html", {"broker_id": broker_id, "entries": entries})
 
 
 def show_reassignments(request: PageRequest) -> View:
@@ -43,5 +78,6 @@ def show_reassignments(request: PageRequest) -> View:
 
 PAGES: Final = (
     Page("/brokers", "brokers", show_brokers),
+    Page("/brokers/{broker}", "brokers", show_settings),
     Page("/reassignments", "reassignments", show_reassignments),
 )

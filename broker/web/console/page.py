@@ -14,6 +14,7 @@ from broker.web.exchange import Exchange
 from broker.web.records.schemas import Schemas
 from broker.web.records.writing import Writer
 from broker.web.user_request import UserRequest
+from ottla.core.security.acls import Operation, ResourceType
 
 T = TypeVar("T")
 
@@ -63,6 +64,11 @@ class PageRequest:
     def link(self, **changes: object) -> str:
         """This page with other values in its query. None removes one."""
         return link(self.url.removeprefix(_root), **{**self.query, "done": None, **changes})
+
+    def topic_link(self, name: str, /, **query: object) -> str:
+        """Return the URL of a topic's records, or of its partitions if the user may not read it."""
+        may_read = self.user.may(Operation.READ, ResourceType.TOPIC, name)
+        return link(f"/topics/{name}/records" if may_read else f"/topics/{name}", **query)
 
     def slice_of(
         self,

@@ -42,6 +42,7 @@ def show_all(request: PageRequest) -> View:
     )
     if not is_by_logs:
         facts = _sums(user, page.rows)
+    user.load_rights(Operation.READ, _TOPIC, [topic.name for topic in page.rows])
     may_create = user.may(Operation.CREATE, _TOPIC, None) or user.may(
         Operation.CREATE, ResourceType.CLUSTER
     )
@@ -63,7 +64,7 @@ def create(request: PageRequest) -> Redirect:
     topics.create_topic(
         request.user, name, partitions, replicas, topic_settings.of_new_topic(request.form)
     )
-    return Redirect(link(f"/topics/{name}", done="created"))
+    return Redirect(request.topic_link(name, done="created"))
 
 
 def show_one(request: PageRequest) -> View:

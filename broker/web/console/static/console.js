@@ -41,6 +41,11 @@ function parsePage(text) {
 
 async function load(url) {
   const response = await fetch(url, { signal: AbortSignal.timeout(RESPONSE_MS_MAX) });
+  // A broker that may be cut off from its cluster refuses the request before any page is made.
+  if (response.headers.get("content-type")?.startsWith("application/problem+json")) {
+    const { detail } = await response.json();
+    throw new Error(`${detail[0].toUpperCase()}${detail.slice(1)}.`);
+  }
   const page = parsePage(await response.text());
   if (response.redirected) throw new Error("Your login has ended. Reload the page.");
   if (!response.ok) {
