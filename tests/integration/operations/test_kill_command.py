@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 import json
+import re
 import subprocess
 import sys
 import time
@@ -96,10 +97,10 @@ def test_every_acknowledged_record_arrives_when_the_leader_is_killed(
         traffic.run_for(100)
         killed = during_traffic("kill", str(leader))
         assert [node for node, pid in pids.items() if process_started(pid)] == others
-        (successor,) = (node for node in others if f"{node} now leads 1 partition (or" in killed)
+        assert (found := re.search(r"Broker (\d) now leads 1 partition \(orders-0", killed)), killed
         assert killed.endswith(f"Bring it back with 'ottla restart {leader}'.\n")
         status = " ".join(during_traffic("status").split())
-        assert f"orders-0 {successor} 1,2,3 {others[0]},{others[1]} {leader} " in status
+        assert f"orders-0 {found[1]} 1,2,3 {others[0]},{others[1]} {leader} " in status
         assert f"was killed on request; start it again with 'ottla restart {leader}'" in status
         assert "Ready after" in during_traffic("restart", str(leader))
         assert traffic.producer.flush(GAP_SECONDS_MAX) == 0

@@ -81,7 +81,9 @@ def describe_failover(node_id: int, before: Leaders | None, after: Leaders) -> I
     is_same = before is not None and before.controller_id == after.controller_id
     yield f"Node {after.controller_id} is {'still' if is_same else 'now'} the active controller."
     led = _led_by(node_id, before, after)
-    if before is not None and not led:
+    if before is None:
+        yield with_cluster("The earlier leaders are unknown. 'ottla status' shows the new ones.")
+    elif not led:
         yield f"Broker {node_id} led no partition."
     successors = {after.partitions[partition] for partition in led}
     for successor in sorted(successors, key=lambda broker_id: (broker_id is None, broker_id)):

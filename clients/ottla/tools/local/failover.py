@@ -12,7 +12,7 @@ from ottla.tools.local.cluster import LocalCluster
 
 FAILOVER_SECONDS_MAX = 15.0
 """How long `watch_failover` waits. It is longer than the default session of a broker."""
-_REQUEST_SECONDS_MAX = 2.0
+_REQUEST_SECONDS_MAX = 5.0
 _POLL_SECONDS = 0.05
 
 
@@ -23,6 +23,16 @@ class Leaders:
     controller_id: int | None = None
     partitions: Mapping[tuple[str, int], int | None] = field(default_factory=dict)
     internal_topics: frozenset[str] = frozenset()
+    is_electing: bool = False
+    """Whether a partition has no leader yet, although one of its in-sync replicas runs."""
+
+    def are_settled_without(self, node_id: int) -> bool:
+        """Whether the node leads nothing, and each election that is possible has ended."""
+        return (
+            self.controller_id not in (None, node_id)
+            and node_id not in self.partitions.values()
+            and not self.is_electing
+        )
 
 
 def check_killable(cluster: LocalCluster, node_id: int) -> None:
@@ -47,7 +57,8 @@ def compose_advice(node_id: int) -> str:
 
 def read_leaders(cluster: LocalCluster) -> Leaders | None:
     """Ask the running nodes for the leaders. Returns None if they do not respond in time."""
-    bootstrap = ",".join(map(cluster.plan.address, cluster.running()))
+    running = cluster.running()
+    bootstrap = ",".join(map(cluster.plan.address, running))
     try:
         with Admin(
             bootstrap, timeout_seconds=_REQUEST_SECONDS_MAX, security=cluster.security
@@ -64,6 +75,11 @@ def read_leaders(cluster: LocalCluster) -> Leaders | None:
             for partition in topic.partitions
         },
         frozenset(topic.name for topic in topics if topic.internal),
+        is_electing=any(
+            partition.leader_id is None and not set(partition.isr).isdisjoint(running)
+            for topic in topics
+            for partition in topic.partitions
+        ),
     )
 
 
@@ -75,11 +91,7 @@ def watch_failover(cluster: LocalCluster, node_id: int) -> Leaders | None:
     deadline = time.monotonic() + FAILOVER_SECONDS_MAX
     while cluster.has_majority() and time.monotonic() < deadline:
         leaders = read_leaders(cluster)
-        if (
-            leaders is not None
-            and leaders.controller_id not in (None, node_id)
-            and node_id not in leaders.partitions.values()
-        ):
+        if leaders is not None and leaders.are_settled_without(node_id):
             return leaders
         time.sleep(_POLL_SECONDS)
     return None
