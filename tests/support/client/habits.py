@@ -328,6 +328,9 @@ closest acl allow User:bob all cluster
 rpk acl create --allow-principal bob --topic t
 closest acl allow User:bob OPERATION topic:t --dry-run
 
+rpk acl delete --allow-principal '' --topic t
+closest acl remove User: any topic:t --allow
+
 rpk acl list --deny-principal eve
 runs acl list --principal User:eve --deny
 

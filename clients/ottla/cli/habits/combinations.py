@@ -113,6 +113,8 @@ def name_and_value(line: Line) -> None:
 
 def entities(line: Line) -> None:
     """kafka-configs pairs its types and names in their order."""
+    if line.tool and any(re.match(r"[^=]*[+-]=", change) for change in line.arguments):
+        line.caveats.append("kafka-configs has no += or -=; in Ottla they change a list's items.")
     names = [None if key == "default" else name for key, name in line.fields if key != "type"]
     for number, kind in enumerate(line.values("type")):
         one, default = _ENTITIES.get(kind, (None, None))

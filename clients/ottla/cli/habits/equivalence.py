@@ -71,7 +71,7 @@ _DIFFERENCES: Final = {
     "reassign cancel": "Without --topic, Ottla cancels all reassignments.",
     "upgrade finalize": "Ottla raises the cluster to its latest level. This cannot be undone.",
     "up": "Ottla starts local processes, and no containers.",
-    "down": "This applies to the cluster of 'ottla up', and to no container or volume.",
+    "down": "This stops all brokers of 'ottla up', and no container. --delete removes their data.",
 }
 """What a user of another tool may not expect of an Ottla command."""
 

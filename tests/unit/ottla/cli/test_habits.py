@@ -65,6 +65,7 @@ def test_exactly_the_tested_options_count_as_equivalent(capsys) -> None:
     [
         ("rpk topic create t", "No test compares this with the other tool"),
         ("kafka-topics.sh delete --topic t", "No test compares this with the other tool"),
+        ("kafka-configs.sh --alter --topic t --add-config cleanup.policy+=compact", "no += or -="),
         ("rpk topic list", "Running the closest command"),
         ("kafka-share-groups.sh --delete --group g", "a group of any type"),
         ("kafka-topics.sh --delete --topic a --topic b", "this use of --topic"),
