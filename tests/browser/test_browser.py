@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from broker.http.site.problems import PROBLEM_JSON, Problem
 from broker.web.console.app import PAGES
 from ottla.client import Admin, Producer
 from ottla.client.configs import ConfigChange, ConfigOperation, ConfigResource, ResourceKind
@@ -52,7 +53,8 @@ PICTURES = {
     "dead-letters": ("/dead-letters", "order 2 has no address"),
     "letters": ("/dead-letters/orders.dlt", "ValueError"),
     "retry": ("/dead-letters/orders.dlt/retry", "Send them again"),
-    "brokers": ("/brokers", "active controller"),
+    "brokers": ("/brokers", "leads the quorum"),
+    "broker-settings": ("/brokers/1", "node.id"),
     "reassignments": ("/reassignments", "archive"),
     "mirrors": ("/mirrors", "legacy.invoices"),
     "transactions": ("/transactions", "refunds-1"),
@@ -235,6 +237,8 @@ def test_the_keyboard_alone_creates_a_topic_and_produces_to_it(page, expect):
     check_usable(page)
     picture(page, "new-topic")
     follow("Create")
+    expect(page.locator(".tabs [aria-current]")).to_have_text("Records")
+    follow("Partitions")
     expect(page.get_by_role("row")).to_have_count(3)
     follow("Produce")
     tab_to("Value")
@@ -428,8 +432,24 @@ def test_the_overview_reports_a_killed_broker_without_a_reload(page, expect, clu
     picture(page, "overview-broker-down")
     for name, (url, _) in PICTURES.items():
         assert page.request.get("/console" + url).status == 200, name
+    page.goto("/console/brokers")
+    expect(page.get_by_role("main")).to_contain_text("Voters that respond: 2 of 3")
+    check_usable(page)
+    picture(page, "brokers-voter-down")
+    page.goto("/console/")
     cluster.start(2)
     expect(health).to_contain_text("Every broker responds")
+
+
+def test_a_page_says_why_a_cut_off_broker_refuses_its_update(page, expect):
+    refusal = Problem(503, "broker 1 may be cut off from its cluster").json()
+    page.goto("/console/brokers")
+    with page.route(
+        "**/console/brokers",
+        lambda route: route.fulfill(status=503, content_type=PROBLEM_JSON, body=refusal),
+    ):
+        expect(page.locator("#connection")).to_contain_text("Broker 1 may be cut off")
+    expect(page.locator("#connection")).to_be_empty()
 
 
 def test_a_page_says_when_its_own_broker_is_gone(page, expect, cluster):
