@@ -1,4 +1,4 @@
-"""`ottla up`, `down`, `restart`, `status`, `logs`, `doctor`: a cluster on this machine."""
+"""`ottla up`, `down`, `kill`, `restart`, `status`, `logs`, `doctor`: a cluster on this machine."""
 
 from __future__ import annotations
 
@@ -114,7 +114,9 @@ def status(
 ) -> None:
     """Show brokers, leaders, in-sync replicas and topics, and the problems that the doctor finds.
 
-    Problems do not change the exit code.
+    Up to 20 partitions are listed, each with its leader and its in-sync replicas (ISR). If there
+    are more, only those that lack a leader or a replica are listed. Problems do not change the
+    exit code.
 
     Examples:
 
@@ -128,7 +130,7 @@ def status(
     from ottla.tools.local.health import observe, observe_for_doctor
     from ottla.tools.local.isolation import explaining_isolation
 
-    cluster, target = chosen_cluster(context, data, bootstrap)
+    cluster, target = chosen_cluster(context, data, bootstrap, only_shows=True)
     if cluster is not None:
         running_bootstrap(cluster)
 
@@ -155,7 +157,7 @@ def status(
         print_json_line({**status_json(seen), "healthy": verdict.healthy, "findings": findings})
     else:
         out = console()
-        out.print(status_view(seen, {}))
+        out.print(status_view(seen, {}, with_partitions=True))
         print_findings(out, verdict.findings)
 
 
@@ -240,7 +242,7 @@ def doctor(
     from ottla.tools.local.doctor import diagnose, urgent_hints
     from ottla.tools.local.health import observe_for_doctor
 
-    cluster, target = chosen_cluster(context, data, bootstrap, check_address=False)
+    cluster, target = chosen_cluster(context, data, bootstrap, check_address=False, only_shows=True)
     facts = observe_for_doctor(target.bootstrap, cluster, target.security, http or ())
     health = diagnose(facts)
     diagnosis = with_checklist(health, facts, is_production=production)
