@@ -32,7 +32,7 @@ class Feature:
 
 
 FEATURES: Final[Mapping[str, Feature]] = {
-    # From 3.3-IV3, the first of clusters without ZooKeeper, to 4.3-IV0. It tells clients that
+    # From 3.3-IV3, the first of clusters without ZooKeeper, to 4.4-IV0. It tells clients that
     # KIP-896 and later protocol rules apply.
     RULES_FEATURE: Feature(LEVEL_MIN, Level.LATEST, Level.FIRST),
     # 1: groups of the consumer protocol (KIP-848).

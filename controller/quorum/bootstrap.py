@@ -10,8 +10,8 @@ The mark, `voter.mark`, is text, one `key=value` a line, the last line the CRC-3
 
     version=1, cluster.id, node.id, voters (ids, ascending), directory.id (22 characters), state
 
-Versions 2 to 6 have the same content. A voter writes them when its cluster has finalized level 26
-to 30 (controller/metadata/rules.py), so that earlier releases cannot start this voter. If a crash
+Versions 2 to 7 have the same content. A voter writes them when its cluster has finalized level 26
+to 31 (controller/metadata/rules.py), so that earlier releases cannot start this voter. If a crash
 or a full disk prevents that, the voter writes the version after its next start.
 
 `voters` lists the founders of the cluster, this node among them. An empty list means that this node
@@ -48,7 +48,7 @@ from storage.vfs import OsVfs, Vfs, read_file, replace_file
 
 MARK_NAME = "voter.mark"
 _FIRST_VERSION = "1"
-_VERSIONS = (_FIRST_VERSION, "2", "3", "4", "5", "6")
+_VERSIONS = (_FIRST_VERSION, "2", "3", "4", "5", "6", "7")
 """One for each level, from Level.FIRST on."""
 
 

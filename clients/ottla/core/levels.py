@@ -108,5 +108,7 @@ class Level:
     SET_ASIDE_FOLDERS: Final = 30
     """Brokers report the folders with committed records that they have set aside."""
 
-    LATEST: Final = 30
+    # 0.7.0
+
+    LATEST: Final = 31
     """The highest level that this release supports."""
