@@ -397,9 +397,9 @@ def _say_ready(cluster: LocalCluster, seconds: float, *, detach: bool) -> None:
     if detach:
         command = shlex.quote(_own_command())
         steps += [
-            f"{command} topic create orders --partitions 3",
-            f"echo 'hello' | {command} produce orders",
-            f"{command} consume orders --from-beginning",
+            f"{command} topic create greetings --partitions 3",
+            f"echo 'hello' | {command} produce greetings",
+            f"{command} consume greetings --from-beginning",
             f"{command} status  ·  {command} logs -f  ·  {command} down",
         ]
     if steps:
