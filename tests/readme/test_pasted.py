@@ -81,7 +81,7 @@ def test_each_block_works_as_pasted(home, terminal):
     assert "\nhello\n" in paste_next("make up")
     assert waiting.pop(0) == "make test\n"
 
-    assert "localhost:9094" in paste_next("up -d --wait")
+    assert "127.0.0.1:9094" in paste_next("up -d --wait")
     wait_until(lambda: scraped_nodes() == 6, "Prometheus scrapes all nodes")
     paste("docker compose kill broker-1")
     check_commands_without_broker_1(terminal)
@@ -111,8 +111,8 @@ def scraped_nodes():
 
 def check_commands_without_broker_1(terminal):
     status = terminal.paste("ottla status").output
-    assert "localhost:9093" in status
-    assert "localhost:9094" in status
+    assert "127.0.0.1:9093" in status
+    assert "127.0.0.1:9094" in status
     doctor = terminal.paste("ottla doctor")
     assert doctor.failures == [1]
     assert re.search(r"[Bb]roker 1\b", doctor.output)
