@@ -178,6 +178,12 @@ closest up --brokers 3
 down -v
 closest down --delete
 
+docker compose down --volumes --dry-run
+closest down
+
+docker compose down -v prometheus
+closest down
+
 log -f
 runs logs --follow
 
@@ -330,6 +336,9 @@ closest acl allow User:bob OPERATION topic:t --dry-run
 
 rpk acl delete --allow-principal '' --topic t
 closest acl remove User: any topic:t --allow
+
+rpk acl delete --allow-host 10.0.0.1 --topic t
+closest acl remove any any topic:t --allow --host 10.0.0.1 --dry-run
 
 rpk acl list --deny-principal eve
 runs acl list --principal User:eve --deny

@@ -52,7 +52,13 @@ def remove(line: Line) -> None:
         options = [(f"--{permission}",), *hosts]
         commands += [_command(line, "remove", [principal, *grant], options) for grant in grants]
     if not chosen:
-        commands = [_command(line, "remove", ["any", *grant], []) for grant in grants]
+        filters = [
+            [(f"--{permission}",), *hosts]
+            for permission in ("allow", "deny")
+            if (hosts := _hosts(line, permission))
+        ]
+        for options in filters or [[]]:
+            commands += [_command(line, "remove", ["any", *grant], options) for grant in grants]
         if is_script and any(grant[0] != "any" for grant in grants):
             line.differences.append("Without a principal, kafka-acls removes every operation.")
     if not line.values("confirmed") and not line.has("--dry-run"):

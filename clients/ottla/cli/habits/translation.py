@@ -208,6 +208,8 @@ class _Reader:
             self._check_arguments()
         if line.differences and "--dry-run" in self.own:
             self._only_preview()
+        elif line.differences and line.command == ["down"] and line.has("--delete"):
+            line.options.remove(("--delete",))  # what was left out may have limited it
         if habit.difference:
             line.differences.append(habit.difference)
 
