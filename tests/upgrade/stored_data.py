@@ -5,13 +5,18 @@ release had one, and `what.json`: what clients saw in that cluster.
 """
 
 import contextlib
+import hashlib
 import json
 import os
 import subprocess
 import tarfile
 from pathlib import Path
 
+import confluent_kafka
+from confluent_kafka import TopicPartition
+
 from ottla.tools.local.plan import ClusterPlan
+from tests.support.waiting import attempts
 from tests.upgrade.releases import PRESENT, RELEASES
 
 _YEARS_MS = 100 * 365 * 86_400_000
@@ -20,7 +25,7 @@ _NO_EXPIRY = {
     "OTTLA_OFFSETS_RETENTION_MINUTES": str(2**31 - 1),
 }
 """The samples grow older, and retention is not the subject here."""
-_MIRROR_SOURCE_PORTS = (4817, 5097)
+_MIRROR_SOURCE_PORTS = (4817, 5097, 5197)
 """The mirror links in the samples from 0.4.0 on name these ports. No cluster may listen there."""
 
 
@@ -49,6 +54,41 @@ def running_sample(release, folder, *options):
         yield bootstrap, json.loads((folder / "what.json").read_text("utf-8"))
     finally:
         _ottla("down", "--data", data)
+
+
+def consumer(bootstrap, isolation):
+    settings = {
+        "bootstrap.servers": bootstrap,
+        "group.id": "reader",
+        "enable.auto.commit": False,
+        "auto.offset.reset": "earliest",
+        "enable.partition.eof": True,
+        "isolation.level": isolation,
+    }
+    return confluent_kafka.Consumer(settings)
+
+
+def records(bootstrap, topic, partitions, isolation="read_committed"):
+    """All that a reader gets, by partition."""
+    found = {partition: [] for partition in partitions}
+    left = set(partitions)
+    reader = consumer(bootstrap, isolation)
+    reader.assign([TopicPartition(topic, partition, 0) for partition in partitions])
+    for _ in attempts(lambda: f"partitions {left} of {topic}", pause_seconds=0):
+        for message in reader.consume(1000, 0.2):
+            if message.error():
+                left.discard(message.partition())
+            else:
+                found[message.partition()].append(message)
+        if not left:
+            break
+    reader.close()
+    return found
+
+
+def digest(messages):
+    rows = [(m.offset(), m.key(), m.value(), m.headers(), m.timestamp()) for m in messages]
+    return hashlib.sha256(repr(rows).encode()).hexdigest()
 
 
 def _open(release):

@@ -1,7 +1,5 @@
 """Data that a released version left after kill -9 of all nodes opens whole."""
 
-import hashlib
-
 import confluent_kafka
 import pytest
 from confluent_kafka import TopicPartition
@@ -10,50 +8,15 @@ from confluent_kafka.admin import AdminClient
 from ottla.client import Admin
 from ottla.client.configs import ConfigResource, ResourceKind
 from ottla.client.quotas import CLIENT_ID, QuotaEntity
-from tests.support.waiting import SECONDS_MAX, attempts
+from tests.support.waiting import SECONDS_MAX
 from tests.upgrade.releases import RELEASES
-from tests.upgrade.stored_data import running_sample
+from tests.upgrade.stored_data import consumer, digest, records, running_sample
 
 
 @pytest.fixture(scope="module", params=RELEASES)
 def opened(request, tmp_path_factory):
     with running_sample(request.param, tmp_path_factory.mktemp("stored")) as sample:
         yield sample
-
-
-def consumer(bootstrap, isolation):
-    settings = {
-        "bootstrap.servers": bootstrap,
-        "group.id": "reader",
-        "enable.auto.commit": False,
-        "auto.offset.reset": "earliest",
-        "enable.partition.eof": True,
-        "isolation.level": isolation,
-    }
-    return confluent_kafka.Consumer(settings)
-
-
-def records(bootstrap, topic, partitions, isolation="read_committed"):
-    """All that a reader gets, by partition."""
-    found = {partition: [] for partition in partitions}
-    left = set(partitions)
-    reader = consumer(bootstrap, isolation)
-    reader.assign([TopicPartition(topic, partition, 0) for partition in partitions])
-    for _ in attempts(lambda: f"partitions {left} of {topic}", pause_seconds=0):
-        for message in reader.consume(1000, 0.2):
-            if message.error():
-                left.discard(message.partition())
-            else:
-                found[message.partition()].append(message)
-        if not left:
-            break
-    reader.close()
-    return found
-
-
-def digest(messages):
-    rows = [(m.offset(), m.key(), m.value(), m.headers(), m.timestamp()) for m in messages]
-    return hashlib.sha256(repr(rows).encode()).hexdigest()
 
 
 def test_every_record_is_there_as_it_was(opened):

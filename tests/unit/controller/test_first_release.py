@@ -231,3 +231,15 @@ def test_a_log_of_level_29_leads_to_the_same_state(seed: int, fingerprint: str) 
     for _ in range(1_500):
         story.step()
     assert story.fingerprint() == fingerprint
+
+
+@pytest.mark.parametrize(
+    ("seed", "fingerprint"),
+    [(1, "fe9ebfb24928cac9"), (2, "8d1a1b56588edda5"), (3, "913d89302ef68ebf")],
+)
+def test_a_log_of_level_30_leads_to_the_same_state(seed: int, fingerprint: str) -> None:
+    story = Story(seed)
+    story.begin(30)
+    for _ in range(1_500):
+        story.step()
+    assert story.fingerprint() == fingerprint
