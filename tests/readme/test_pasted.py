@@ -93,7 +93,7 @@ def test_each_block_works_as_pasted(home, terminal):
     assert paste_next("spring-boot:run").count('"orderId":') == 10
 
     assert write_files(readme, readme.parent) == ["billing.py", "test_orders.py"]
-    assert '{"order":1}' in paste_next("ottla run")
+    assert '{"order": 1}' in paste_next("ottla run")
     assert "orders.dlt" not in paste("ottla topic list")
     assert "1 passed" in paste_next("pytest")
 
