@@ -86,6 +86,10 @@ class Network:
             self.hosts[target].powered and self.hosts[source].powered
         )
 
+    def holds(self, source: End) -> bool:
+        """Whether the messages from this end of a stream have to wait."""
+        return self.is_cut(source.host, source.peer.host)
+
     def delay(self, source: str, target: str) -> float:
         chance = self.chance
         delay = 0.0001 + chance.random() * 0.001
@@ -308,6 +312,10 @@ class Network:
             return False
         await asyncio.sleep(2 * self.delay(caller.host, host))
         return target.powered and not target.listening
+
+    async def returns_ping(self, end: End) -> bool:
+        """Whether the other end responds to a ping on the connection of this stream."""
+        return await self.responds(end.peer.host)
 
     async def responds(self, host: str) -> bool:
         """Whether the process on `host` responds to a ping. A pause or a cut delays it."""

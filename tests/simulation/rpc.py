@@ -125,7 +125,7 @@ class SessionContext(PlaintextCaller):
         end = self._end
 
         async def exchange() -> None:
-            if await end.stream.network.responds(end.peer.host) and not end.peer.dead:
+            if await end.stream.network.returns_ping(end) and not end.peer.dead:
                 on_pong()
 
         assert end.owner is not None
@@ -139,7 +139,7 @@ async def serve_control(service: ControllerService, kind: str, request: bytes) -
     """One call of the service `Control`."""
     match kind:
         case "Locate":
-            located = await service.Locate(pb.LocateRequest.FromString(request), None)
+            located = await service.Locate(pb.LocateRequest.FromString(request), PlaintextCaller())
             return located.SerializeToString()
         case "Execute":
             executed = await service.Execute(

@@ -139,7 +139,7 @@ class Stream:
 
     def send(self, source: End, message: Any) -> None:
         self.waiting[source] += 1
-        if self.held[source] or self.network.is_cut(source.host, source.peer.host):
+        if self.held[source] or self.network.holds(source):
             self.held[source].append(message)
             self.network.held_for_cut += 1
         else:
@@ -198,7 +198,7 @@ class Stream:
     def mend(self) -> None:
         """A link may carry again."""
         for source, held in self.held.items():
-            if held and not self.network.is_cut(source.host, source.peer.host):
+            if held and not self.network.holds(source):
                 while held:
                     self._depart(source, held.popleft())
 

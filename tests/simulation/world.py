@@ -60,6 +60,7 @@ class World:
     end        everything is compared once more
     """
 
+    network_type = Network
     ledger_type = Ledger
     faults_type = Faults
     prober_type = Prober
@@ -72,7 +73,7 @@ class World:
         self.chance = Random(seed)
         self.loop = VirtualLoop()
         self.event_log = log
-        self.network = Network(self.loop, self.random())
+        self.network = self.network_type(self.loop, self.random())
         self.network.slow_share = settings.slow_share
         self.network.overtaking = settings.overtaking
         self.ledger = self.ledger_type(self._fail)
