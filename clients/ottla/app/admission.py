@@ -1,4 +1,4 @@
-"""Whether a listener may start calls: its pause, its rate and the outages of its handlers."""
+"""Decides whether a listener may start calls, given its pause, its rate and its outages."""
 
 from __future__ import annotations
 
@@ -18,27 +18,31 @@ from ottla.app.telemetry import Metrics
 logger = logging.getLogger("ottla.app")
 
 _BURST_SECONDS: Final = 0.05
-"""A listener with a rate may catch up this much, since timers are late."""
+"""A listener with a rate may catch up on this much time, since timers fire late."""
 _RUN_SECONDS: Final = 0.002
-"""With a rate, a run has the records of this much time."""
+"""With a rate, a run has as many records as the rate allows in this time."""
 _REPORT_SECONDS: Final = 2.0
-"""A shorter outage is not reported."""
+"""An outage is reported once it has lasted this long."""
 
 
 class Admission:
-    """Outlives the listener's sessions. Times are monotonic seconds.
+    """Decides when the calls of one listener may start. It outlives the listener's sessions.
 
-    Any thread may call `pause`, `resume`, `halt` and `problem`. The others belong to the loop.
+    Times are monotonic seconds. Any thread may call `pause`, `resume`, `halt` and `problem`. Only
+    the event loop may call the other methods.
     """
 
     def __init__(self, listener: Listener, observers: Sequence[Observer]) -> None:
         self.is_paused = False
         self.is_halted = False
-        """The app stops, or a handler has called `sys.exit`."""
+        """Whether the app is stopping, or a handler has called `sys.exit`."""
         self.breakers = [Breaker(is_queue=listener.queue) for _ in listener.handlers]
-        """A `handler` is an index of this list, or None for a record that has no handler."""
+        """The circuit breaker of each handler.
+
+        A `handler` argument is an index into this list, or None for a record that has no handler.
+        """
         self.interrupt: Callable[[], None] = lambda: None
-        """Ends the runs in progress after their current call. The workers set it."""
+        """Ends the runs in progress after their current call. The workers set this callback."""
         self._listener = listener
         self._observers = observers
         self._shadows = {
@@ -46,7 +50,10 @@ class Admission:
             for handler, one in enumerate(listener.handlers)
             if one.warns_of_outage
         }
-        """In a test, the breakers that production would have. They pause nothing."""
+        """In a test, the breakers that the handlers would have in production.
+
+        They pause nothing.
+        """
         retry = listener.retry
         self._retry_seconds = math.inf if isinstance(retry, Endless) else sum(retry)
         self._metrics = [one for one in observers if isinstance(one, Metrics)]
@@ -66,7 +73,7 @@ class Admission:
         self._publish()
 
     def resume(self) -> None:
-        """End the pause. If there is none, end the outage."""
+        """End the pause. If the listener is not paused, end its outage instead."""
         self._is_released = self.has_outage and not self.is_paused
         self.is_paused = False
         self._publish()
@@ -79,7 +86,7 @@ class Admission:
         self.interrupt()
 
     def admits(self, now: float) -> bool:
-        """Whether the pause and the rate let a call start."""
+        """Return whether the pause and the rate allow a call to start."""
         return not (self.is_paused or self.is_halted or now < self._next_start_at)
 
     def run_size(self, wanted: int) -> int:
@@ -88,14 +95,17 @@ class Admission:
         return max(1, min(wanted, int(self._listener.rate * _RUN_SECONDS)))
 
     def on_start(self, handler: int | None, records: int, now: float) -> None:
-        """Calls for this many records start. `handler` matters only during an outage."""
+        """Note that calls for `records` records start. `handler` matters only during an outage."""
         if (rate := self._listener.rate) is not None:
             self._next_start_at = max(self._next_start_at, now - _BURST_SECONDS) + records / rate
         if handler is not None:
             self.breakers[handler].on_start(now)
 
     def on_end(self, succeeded: Container[int], started_at: float, now: float) -> None:
-        """The calls have ended in any way, and these handlers have had a success."""
+        """Note that calls have ended, with any result.
+
+        `succeeded` has the handlers that had a success.
+        """
         for handler, breaker in (*enumerate(self.breakers), *self._shadows.items()):
             breaker.on_end(started_at, now, is_success=handler in succeeded)
 
@@ -110,9 +120,11 @@ class Admission:
         *,
         blocks_others: bool = False,
     ) -> float | Breaker | None:
-        """Return the seconds until the record's next attempt, or infinity during an outage.
+        """Decide what follows a failed attempt at a record.
 
-        None: it becomes a dead letter. A breaker: it does, unless `is_at_fault` soon denies that.
+        Returns the seconds until the next attempt, or infinity during an outage. Returns None if
+        the record becomes a dead letter. Returns the breaker if the record becomes a dead letter
+        unless `Breaker.is_at_fault` soon clears the record.
         """
         options, breaker = self._listener.handlers[handler], self.breakers[handler]
         if is_final(options, error):
@@ -139,13 +151,13 @@ class Admission:
     def is_overdue(
         self, handler: int, case: Case | None, now: float, *, blocks_others: bool
     ) -> bool:
-        """Whether a record is expendable in an outage, and the time of its retries has passed."""
+        """Return whether a record is expendable in an outage and its retry time has passed."""
         breaker = self.breakers[handler]
         since = breaker.expendable_since(case, blocks_others=blocks_others)
         return breaker.is_open and now >= since + self._retry_seconds
 
     def end_outages(self, now: float, unused_seconds: float = -math.inf) -> None:
-        """End all outages, or those whose probe has found no record for this long."""
+        """End all outages, or only those whose probe has found no record for `unused_seconds`."""
         for breaker in self.breakers:
             if now - breaker.probe_at > unused_seconds:
                 breaker.close(now)

@@ -46,7 +46,7 @@ _NOTICE_SECONDS: Final = 0.05
 _LOGIN_SECONDS: Final = 2.0
 """An app with only an outbox waits this long for the cluster, to report a wrong login at once."""
 _MOVE_SECONDS: Final = 5.0
-"""How long calls may last when a running app moves to a test's cluster."""
+"""How long calls may take to finish when a running app moves to a test's cluster."""
 
 
 class App(Router, Template):
@@ -90,15 +90,19 @@ class App(Router, Template):
         self._runners: Runners | None = None
         self._has_halted = False
         self._hosts: list[Host] = []
-        """The first one leaves the lifespan. A test can take over from it."""
+        """The hosts that run the app, oldest first.
+
+        The first host exits the lifespan, and a test can take over from that host.
+        """
         self._blocks: list[Host | None] = []
-        """For each ``async with``. None: it has joined a test."""
+        """The host of each open ``async with`` block, or None if the block has joined a test."""
 
     async def start(self, timeout: float = 10.0) -> None:
         """Start the listeners on the running loop. ``async with app:`` starts and stops them.
 
-        OttlaError: no broker responds within `timeout` seconds, or a listener cannot run.
-        An app with an outbox starts without a broker, and its listeners follow when one responds.
+        Raises OttlaError if no broker responds within `timeout` seconds, or if a listener cannot
+        run. An app with an outbox starts without a broker, and its listeners start once a broker
+        responds.
         """
         check_can_listen()
         if self._joins_test():
@@ -111,7 +115,10 @@ class App(Router, Template):
             raise
 
     async def _start(self, timeout: float = 10.0) -> None:
-        """The caller must call `stop`, also after a failure: some listeners may run."""
+        """Start the listeners and relays.
+
+        The caller must call `stop` even after a failure, since some listeners may be running.
+        """
         connection, sender = self._linked()
         self.tracer = self.tracer or configured_tracer(self.name)
         runners = self._runners = Runners()
@@ -145,7 +152,10 @@ class App(Router, Template):
         await runners.start()
 
     async def _check_cluster(self, connection: Connection, timeout: float) -> str | None:
-        """Why no broker responds, if the app has an outbox. Other apps raise that error."""
+        """Wait for a broker to respond, and return None if one does.
+
+        If none does, an app with an outbox returns the reason, and any other app raises the error.
+        """
         if self._background and not self.listeners:
             timeout = min(timeout, _LOGIN_SECONDS)
         try:
@@ -189,7 +199,8 @@ class App(Router, Template):
                 await self._release(is_owner)
 
     def _begin_stop(self, runners: Runners, timeout: float) -> None:
-        if runners is self._runners:  # the listeners learn of the stop only some turns later
+        # the listeners notice the stop only some loop iterations later
+        if runners is self._runners:
             for admission in self._admissions.values():
                 admission.halt()
         if runners.begin_stop(timeout) and self._hosts:
@@ -227,7 +238,10 @@ class App(Router, Template):
             await asyncio.to_thread(self._unlink)
 
     def _enter(self, host: Host) -> None:
-        """The host then starts the app. It must call `_leave`, also after a failure."""
+        """Register a host, which then starts the app.
+
+        The host must call `_leave`, even after a failure.
+        """
         host.task = asyncio.current_task()
         self._hosts.append(host)
 
@@ -256,7 +270,10 @@ class App(Router, Template):
                 )
 
     async def _move(self, runners: Runners) -> None:
-        """Start the listeners and relays again. The host and the lifespan continue."""
+        """Restart the listeners and relays on the test's cluster.
+
+        The host and the lifespan continue.
+        """
         while not (runners.has_started or runners.is_stopping):  # noqa: ASYNC110
             await asyncio.sleep(_NOTICE_SECONDS)
         was_running = runners.begin_stop(_MOVE_SECONDS)
@@ -273,7 +290,7 @@ class App(Router, Template):
         return bool(self._hosts) and isinstance(self._hosts[-1], TestHost)
 
     def _joins_test(self) -> bool:
-        """Whether `on` runs the app already, so that the code under test need not start it."""
+        """Return whether `on` already runs the app, so the code under test need not start it."""
         loop = self._loop()
         if loop is None or not self._is_tested():
             return False
@@ -286,7 +303,7 @@ class App(Router, Template):
         return True
 
     def _loop(self) -> asyncio.AbstractEventLoop | None:
-        """None: the app does not run."""
+        """Return the loop on which the app runs, or None if the app is not running."""
         runners = self._runners
         return None if runners is None or runners.stopped.done() else runners.loop
 
@@ -324,7 +341,7 @@ class App(Router, Template):
 
         The process exits with 1 if the app cannot start, and with 3 if the stop leaves records
         unfinished. If a handler calls `sys.exit`, the app stops and raises that SystemExit.
-        The options of the log apply unless the program has configured logging.
+        `log_level` and `log_format` apply unless the program has configured logging.
         """
         check_can_listen()
         self._check_stopped("run it")
@@ -354,35 +371,40 @@ class App(Router, Template):
         return Hosting(self, cluster, lambda: self._registry, real_delays)
 
     def pause(self, *handlers: Callable[..., Any] | str) -> None:
-        """Start no more calls of these handlers, or of any, until `resume`.
+        """Start no more calls of these handlers until `resume`.
+
+        Without arguments, pause all handlers.
 
         Pass a handler or its name. The listeners keep their partitions, and calls in progress
-        finish. Any thread may call it, also before the start.
+        finish. Any thread may call this method, even before the app starts.
         """
         self._pauses.set(listeners_of(handlers, self.listeners), True)
 
     def resume(self, *handlers: Callable[..., Any] | str) -> None:
-        """End the `pause` of these handlers, or of all."""
+        """Resume these handlers after `pause`. Without arguments, resume all handlers."""
         self._pauses.set(listeners_of(handlers, self.listeners), False)
 
     def alive(self) -> bool:
-        """For a liveness probe. False only if a restart of the process can help."""
+        """Return False only if a restart of the process can help. Use this for a liveness probe."""
         runners = self._runners
         if self._has_halted:
             return runners is not None and not runners.stopped.done()
         return not any(isinstance(problem, NeedsRestart) for problem in self.problems())
 
     def ready(self) -> bool:
-        """For a load balancer: whether the app has started, and does not stop."""
+        """Return whether the app has started and is not stopping. Use this for a load balancer."""
         runners = self._runners
         return runners is not None and runners.has_started and not runners.is_stopping
 
     def healthy(self) -> bool:
-        """For alerts: whether the app runs and makes progress. Dead letters are progress."""
+        """Return whether the app runs and makes progress.
+
+        Use this for alerts. Dead letters count as progress.
+        """
         return not self.problems()
 
     def problems(self) -> list[str]:
-        """Why the app is not healthy."""
+        """Return the reasons why the app is not healthy, or an empty list if it is healthy."""
         runners = self._runners
         if runners is None or not self.ready():
             exits = [host.exit.code for host in self._hosts if host.exit is not None]
@@ -395,12 +417,15 @@ class App(Router, Template):
         ]
 
     def connect(self, bootstrap: str | None, config: Mapping[str, Any] | None = None) -> None:
-        """Use another cluster from the next start or send on. `config` replaces the app's."""
+        """Use another cluster from the next start or send on.
+
+        If `config` is given, it replaces the app's `config`.
+        """
         self._check_stopped("change its cluster")
         self.bootstrap = bootstrap
         self.config = self.config if config is None else dict(config)
         self._unlink()
-        self._registry = self._destination.registry()  # another cluster has other ids
+        self._registry = self._destination.registry()  # another cluster has other schema ids
 
     def _add(self, listener: Listener) -> None:
         self._check_stopped("add a listener")
@@ -408,12 +433,14 @@ class App(Router, Template):
         self._metrics.declare(listener)
 
     def _add_runner(self, name: str, make: Callable[[Services], Runner]) -> None:
-        """Start and stop a runner that is no listener, such as the relay of an outbox."""
+        """Add a runner that starts and stops with the app but is not a listener, such as an outbox
+        relay.
+        """
         self._check_stopped("add an outbox")
         self._background[name] = make
 
     def _after_fork(self) -> None:
-        """The listeners belong to the parent."""
+        """Reset the app in a forked child. The running listeners belong to the parent."""
         super()._after_fork()
         self._pauses.lock = threading.RLock()
         self._reset()

@@ -20,7 +20,10 @@ from ottla.app.outputs import Output, Outputs, timestamp_of
 from ottla.core.errors import OttlaError
 
 TRANSACTION_TIMEOUT_MS: Final = 10_000
-"""How long the transaction of a killed process delays readers. No handler runs inside one."""
+"""The longest time for which a killed process's transaction delays readers.
+
+No handler runs inside a transaction.
+"""
 _TRANSACTION_LOG: Final = "__transaction_state"
 _WAIT_SECONDS: Final = 0.1
 _STEP_SECONDS: Final = 2.0
@@ -33,11 +36,17 @@ class Abandoned(OttlaError):
 
 
 class Stalled(OttlaError):
-    """The producer is unusable. Its transaction is not committed, and its successor aborts it."""
+    """The producer is unusable.
+
+    Its transaction is not committed, and the next producer aborts it.
+    """
 
 
 class Undelivered(OttlaError):
-    """Some records were not acknowledged. `outputs` has them, and the others of their keys."""
+    """Some records were not acknowledged.
+
+    `outputs` has these records, and the other records with the same keys.
+    """
 
     def __init__(
         self, topic: str | None, errors: list[KafkaError], outputs: Sequence[Output]
@@ -48,18 +57,18 @@ class Undelivered(OttlaError):
 
 
 class BatchProducer:
-    """Each wait ends with Abandoned once `abandoned` is set.
+    """Writes lists of records. Each wait raises Abandoned once `abandoned` is set.
 
-    Freeing librdkafka's producer waits for its threads, without a limit. No frame of a traceback
-    may therefore refer to it, even through a bound method: the event loop would free it with the
-    error.
+    Freeing librdkafka's producer waits for its threads, without a time limit. No frame of a
+    traceback may therefore refer to the producer, even through a bound method. Otherwise the event
+    loop would free the producer together with the error.
     """
 
     def __init__(
         self, settings: dict[str, Any], abandoned: threading.Event, transactional_id: str | None
     ) -> None:
         settings = {**settings, "delivery.report.only.error": True}
-        # A record that expires lets later ones of its key overtake it.
+        # If a record expired, later records with the same key would overtake it.
         for name in ("message.timeout.ms", "delivery.timeout.ms"):
             settings.pop(name, None)
         self._offsets_seconds = TRANSACTION_TIMEOUT_MS / 1000
@@ -78,7 +87,7 @@ class BatchProducer:
         self._is_in_transaction = False
 
     def write(self, outputs: Sequence[Output]) -> None:
-        """Return when all records are acknowledged. Raises Undelivered."""
+        """Write the records, and wait until all are acknowledged. Raises Undelivered."""
         self._failures.clear()
         try:
             self._queue(outputs)
@@ -93,11 +102,14 @@ class BatchProducer:
             )
 
     def init_transactions(self, seconds_max: float) -> None:
-        """Fence earlier producers with this id. After a time-out it may be called again."""
+        """Fence earlier producers with this transactional id.
+
+        After a time-out, the call may be repeated.
+        """
         self._repeat(lambda seconds: self._producer.init_transactions(seconds), seconds_max)
 
     def may_have_coordinator(self) -> bool:
-        """False if the cluster responds, and shows no log of transactions."""
+        """Return False if the cluster responds and lists no transaction log, and True otherwise."""
         try:
             found = self._producer.list_topics(_TRANSACTION_LOG, _STEP_SECONDS)
         except KafkaException:
@@ -109,7 +121,7 @@ class BatchProducer:
         self._is_in_transaction = True
 
     def commit(self, offsets: list[TopicPartition], group_metadata: object) -> None:
-        """Raises KafkaException or Stalled."""
+        """Add the offsets to the transaction, and commit it. Raises KafkaException or Stalled."""
         self._repeat(lambda _: self._send_offsets(offsets, group_metadata))
         self.commit_records()
 
@@ -123,15 +135,15 @@ class BatchProducer:
         self._is_in_transaction = False
 
     def serve_callbacks(self) -> None:
-        """Pass on the producer's log, and refresh its token."""
+        """Forward the producer's log entries, and refresh its token."""
         self._producer.poll(0)
 
     def close(self) -> None:
-        """Discard the records that are not sent."""
-        with contextlib.suppress(Exception):  # repeats a fatal error
+        """Close the producer, and discard the records that are not yet sent."""
+        with contextlib.suppress(Exception):  # these calls raise an earlier fatal error again
             self._producer.purge()
             self._producer.poll(0)
-            if self._is_in_transaction:  # else readers wait for its time-out
+            if self._is_in_transaction:  # otherwise readers wait for the transaction's time-out
                 self._producer.abort_transaction(_STEP_SECONDS)
         del self._producer  # disconnects here, and not in a thread that collects garbage
 
@@ -162,7 +174,10 @@ class BatchProducer:
                     raise Undelivered(topic, errors, outputs) from None
 
     def _queue_plain(self, outputs: Outputs) -> int:
-        """The fast path of `_queue`. It ends at the first error, and returns how far it came."""
+        """Queue outputs on the fast path of `_queue`.
+
+        Stops at the first error, and returns the number of queued outputs.
+        """
         if (topic := outputs.plain_topic()) is None:
             return 0
         produce, values = self._producer.produce, iter(outputs.values)
@@ -174,11 +189,11 @@ class BatchProducer:
         return len(outputs)
 
     def _send_offsets(self, offsets: list[TopicPartition], group_metadata: object) -> None:
-        """Call librdkafka on a thread that can be left behind.
+        """Add the offsets to the transaction, on a thread that can be abandoned.
 
         After brokers restart, librdkafka 2.16 can wait for a coordinator whose connection it has
         discarded, and ignores the time-out (its issues 5456 and 5511). Such a call returns when
-        another connection of the producer changes. Until then, the thread keeps the producer.
+        another connection of the producer changes. Until then, the thread keeps the producer alive.
         """
         result: Future[None] = Future()
         threading.Thread(
@@ -226,6 +241,6 @@ def _send(result: Future[None], producer: Producer, *arguments: Any) -> None:
     try:
         producer.send_offsets_to_transaction(*arguments)
     except Exception as error:
-        result.set_exception(error.with_traceback(None))  # this frame would keep the producer
+        result.set_exception(error.with_traceback(None))  # this frame would keep the producer alive
     else:
         result.set_result(None)

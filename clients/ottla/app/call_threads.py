@@ -1,8 +1,9 @@
-"""Threads for the plain functions of a call that the loop directs.
+"""Threads for the plain (`def`) functions of a call that runs on the event loop.
 
 A call borrows one thread for all its plain functions, since a database connection belongs to its
-thread. Python cannot end a thread, so a cancelled call abandons it. The thread then finishes its
-function and the call's clean-up, and ends. Until then, no call for the same key starts.
+thread. Python cannot kill a thread, so a cancelled call abandons its thread. The thread then
+finishes its function and the call's clean-up, and exits. Until then, no call for the same key
+starts.
 """
 
 from __future__ import annotations
@@ -27,18 +28,27 @@ _Steps: TypeAlias = "SimpleQueue[Callable[[], object] | None]"
 
 
 class CallThread:
-    """Runs functions in turn. It ends when it is dropped, and does not delay the program's exit."""
+    """A thread that runs functions one after another.
+
+    The thread exits when this object is dropped, and does not delay the program's exit.
+    """
 
     def __init__(self) -> None:
         self.is_abandoned = False
         self.context = Context()
-        """One for a whole call: a generator resets a variable in the context that has set it."""
+        """The context of all functions of one call.
+
+        A generator must reset a variable in the context in which it set the variable.
+        """
         self._steps: _Steps = SimpleQueue()
         self.end = weakref.finalize(self, self._steps.put, None)
         self.thread = Context().run(_started, self._steps)
 
     async def run(self, function: Callable[[], Any], *, is_clean_up: bool = False) -> Any:
-        """Context variables pass in both directions."""
+        """Run `function` on the thread, and return its result.
+
+        Context variables are copied to the thread and back.
+        """
         if self.is_abandoned and not is_clean_up:
             raise CallTimeoutError("the thread of the call is still busy")
         loop, callers, own = asyncio.get_running_loop(), copy_context(), self.context
@@ -76,7 +86,7 @@ class CallThreads:
     def __init__(self) -> None:
         self._idle: list[CallThread] = []
         self.abandoned: dict[threading.Thread, Set[Hashable]] = {}
-        """With the keys of their calls."""
+        """The abandoned threads, each with the keys of its call."""
 
     def borrow(self) -> CallThread:
         thread = self._idle.pop() if self._idle else CallThread()
@@ -91,7 +101,7 @@ class CallThreads:
             self._idle.append(thread)
 
     async def wait_for_abandoned(self, keys: Set[Hashable], seconds: float, name: str) -> None:
-        """Return when a call for these keys may start. TimeoutError: not within `seconds`."""
+        """Wait until a call for these keys may start. Raises TimeoutError after `seconds`."""
         loop = asyncio.get_running_loop()
         deadline = loop.time() + seconds
         while True:

@@ -42,34 +42,42 @@ _CALLS_PER_CLOCK_READING: Final = 32
 
 
 class Work:
-    """Records for one worker, and what became of them. The calls end at the first error."""
+    """The records for one worker, and the results of their calls.
+
+    The calls stop at the first error.
+    """
 
     def __init__(self, records: list[Message], attempt: int) -> None:
         self.todo = iter(records)
         self.attempt = attempt
         self.outputs = Outputs()
-        """Of the calls that succeeded."""
+        """The answers and sends of the calls that succeeded."""
         self.error: BaseException | None = None
-        """Of the last call."""
+        """The error of the last call, if that call failed."""
         self.started_at = monotonic()
         self.seconds = 0.0
         self.settled = 0
-        """How many records were reported as finished before the end."""
+        """How many records were reported as finished before the work ended."""
         self.succeeded: set[int] = set()
         """The indexes of the handlers that have had a success, if the listener `dispatches`."""
         self.awaits_schema = False
         self.is_revoked = False
-        """Ends a wait for the schema registry, with SchemaPending as the error."""
+        """Setting this flag ends a wait for the schema registry, with SchemaPending as the error.
+        """
 
     def withdraw(self) -> int:
-        """Remove the records that are not started, and count them. Atomic under the GIL."""
+        """Remove the records whose calls have not started, and return their number.
+
+        This is atomic under the GIL.
+        """
         return len(list(self.todo))
 
 
 class Caller:
-    """Serves all workers of a listener. ConfigError: an annotation is not supported.
+    """Calls the handlers for all workers of a listener.
 
-    Each call starts with the context variables of its worker, and cannot change them.
+    The constructor raises ConfigError if an annotation is not supported. Each call starts with the
+    context variables of its worker, and cannot change them.
     """
 
     def __init__(self, listener: Listener, services: Services) -> None:
@@ -90,13 +98,16 @@ class Caller:
         )
 
     def handler_of(self, message: Message) -> int | None:
-        """The index of the record's handler. None: no handler accepts it."""
+        """Return the index of the record's handler, or None if no handler accepts the record."""
         with suppress(UndecodableError):
             return self._choose(message)
         return None
 
     def hanging(self, work: Work, message: Message, now: float) -> str | None:
-        """The problem of a work in progress, if it has lasted too long."""
+        """Describe the problem if the work in progress has lasted too long.
+
+        Otherwise return None.
+        """
         if work.awaits_schema and now - work.started_at > STALL_SECONDS:
             return f"the call for {describe(message)} waits for the schema registry"
         if work.awaits_schema or now - work.started_at <= self._call_seconds_max:
@@ -117,7 +128,10 @@ class Caller:
         return dispatch.choose(headers, source.value())
 
     def call_blocking(self, work: Work) -> None:
-        """Do the work on this thread, unless `is_async`. No coroutine here then suspends."""
+        """Call the handlers on this thread.
+
+        Use this only if `is_async` is False, in which case no coroutine here suspends.
+        """
         began_at, base = monotonic(), copy_context()
         while length_hint(work.todo) and work.error is None:
             context = base.copy()
@@ -126,7 +140,11 @@ class Caller:
         work.seconds = monotonic() - began_at
 
     async def call_async(self, work: Work) -> None:
-        """Do the work, if `is_async`. Records that miss the time slice stay in `todo`."""
+        """Call the handlers on the event loop.
+
+        Use this only if `is_async` is True. Records that do not fit into the time slice stay in
+        `work.todo`.
+        """
         began_at, base = monotonic(), copy_context()
         ends_at = began_at + 2 * RUN_SECONDS
         while length_hint(work.todo) and work.error is None:
@@ -137,7 +155,10 @@ class Caller:
         work.seconds = monotonic() - began_at
 
     async def _call_some(self, work: Work, context: Context, base: Context, ends_at: float) -> None:
-        """Call until a call leaves a trace in `context`, which is the current one, or the task."""
+        """Call the handler until a call changes `context` or leaves a cancellation on the task.
+
+        `context` is the current context.
+        """
         task = asyncio.current_task() if self.is_async else None
         cancelling: Callable[[], int] = int if task is None else task.cancelling
         try:
@@ -166,7 +187,7 @@ class Caller:
         cancelling: Callable[[], int],
         ends_at: float,
     ) -> None:
-        """The fast path: `_call` for each record, with the usual case written out."""
+        """Call the handler for each record. This fast path inlines the usual case of `_call`."""
         listener, handler, is_async = self._listener, self._handlers[0], self.is_async
         function, exactly_once = listener.function, listener.exactly_once
         parse, wants_record = handler.parse, handler.chain.wants_record
@@ -291,7 +312,10 @@ class _Handler:
             raise
 
     def values(self, messages: list[Message], attempt: int) -> list[Any]:
-        """What a bare handler receives. For a chain, they are always records."""
+        """Decode the records into the arguments of a bare handler.
+
+        If the handler has a chain, the results are always `Record` objects.
+        """
         try:
             return self._values(messages, attempt)
         except UndecodableError:
@@ -351,7 +375,10 @@ class _Handler:
 
 
 def _differ(first: Context, second: Context) -> bool:
-    """Costs one comparison of pointers if no variable was set."""
+    """Return whether two contexts differ.
+
+    This costs one pointer comparison if no variable was set.
+    """
     try:
         return first != second
     except Exception:  # values such as arrays cannot be compared

@@ -1,4 +1,4 @@
-"""Whether an exception points to an outage or to its record, and whether a retry follows.
+"""Decides whether an outage or the record caused an exception, and whether a retry follows.
 
 Classes are matched by the names of their bases, so that no library has to be imported.
 """
@@ -33,7 +33,7 @@ _OF_A_CONNECTION: Final = {
     *("ConnectionFailure", "AMQPConnectionError"),  # pymongo, pika
 }
 _OF_A_REQUEST: Final = {"DataError", "InvalidURL", "UnsupportedProtocol", "LocalProtocolError"}
-"""Errors of data, although asyncpg and httpx derive them from those of a connection."""
+"""These are data errors, although asyncpg and httpx derive them from connection errors."""
 _OF_DATA: Final = {
     *("LookupError", "ValueError", "TypeError", "AttributeError", "ArithmeticError"),
     *("IntegrityError", "ValidationError", "ObjectDoesNotExist", "NoResultFound"),
@@ -49,7 +49,10 @@ _HTTP_STATUSES: Final = {Cause.OUTAGE: (429, 502, 503, 504), Cause.RECORD: (400,
 
 
 def is_final(listener: Listener, error: BaseException) -> bool:
-    """Whether the error makes a dead letter at once. A group does if all its members do."""
+    """Return whether the error makes the record a dead letter at once.
+
+    An exception group is final if all its members are.
+    """
     if isinstance(error, (Reject, UndecodableError, listener.give_up_on)):
         return True
     if isinstance(error, BaseExceptionGroup):
@@ -58,17 +61,21 @@ def is_final(listener: Listener, error: BaseException) -> bool:
 
 
 def retry_delay(listener: Listener, error: BaseException, attempt: int) -> float | None:
-    """The seconds until the next attempt. None: the record becomes a dead letter."""
+    """Return the seconds until the next attempt, or None if the record becomes a dead letter."""
     return None if is_final(listener, error) else delay_after(listener.retry, attempt)
 
 
 def cause_of(error: BaseException, outage_on: Errors | None) -> Cause:
-    """An outage anywhere among the causes or in a group decides. With `outage_on`, no UNKNOWN."""
+    """Classify an error.
+
+    The result is OUTAGE if any chained cause or member of an exception group indicates an outage.
+    If `outage_on` is set, the result is never UNKNOWN.
+    """
     known: dict[int, Cause] = {}
 
     def visit(one: BaseException | None, depth: int) -> Cause:
         if one is not None and id(one) not in known and depth < _DEPTH_MAX:
-            known[id(one)] = Cause.UNKNOWN  # causes can form a circle
+            known[id(one)] = Cause.UNKNOWN  # causes can form a cycle
             known[id(one)] = judge(one, depth + 1)
         return known.get(id(one), Cause.UNKNOWN)
 
@@ -95,7 +102,7 @@ def cause_of(error: BaseException, outage_on: Errors | None) -> Cause:
 
 
 def _by_code(error: BaseException) -> Cause | None:
-    with suppress(Exception):  # the attributes can be any properties
+    with suppress(Exception):  # the attributes can be properties that raise
         if state := getattr(error, "sqlstate", None) or getattr(error, "pgcode", None):
             return next(
                 (c for c, its in _SQLSTATES.items() if state.startswith(its)), Cause.UNKNOWN

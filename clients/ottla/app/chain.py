@@ -27,11 +27,14 @@ from ottla.app.records import Answer, Record
 from ottla.app.signatures import name_of
 
 _CLEAN_UP_SECONDS: Final = 5.0
-"""A call that outlasts its cancellation by this time is cancelled again."""
+"""A call that still runs this long after its cancellation is cancelled again."""
 
 
 class Chain:
-    """Serves one handler. `threads` is None if its calls run on the threads of the workers."""
+    """The layers around the calls of one handler.
+
+    `threads` is None if the calls run on the threads of the workers.
+    """
 
     def __init__(self, listener: Listener, threads: CallThreads | None) -> None:
         self.listener = listener
@@ -60,7 +63,10 @@ class Chain:
         """Whether `listener.function(value)` is the whole call."""
 
     async def call(self, record: Any) -> Any:
-        """Return the answer. `record` is a `Record`, or the list of a batch."""
+        """Call the handler through all layers, and return its answer.
+
+        `record` is a `Record`, or a list of them for a batch.
+        """
         return await _Call(self).run(record)
 
 
@@ -95,7 +101,10 @@ class _Call:
         self._timer = asyncio.get_running_loop().call_later(seconds, cancel)
 
     async def _in_time(self, step: Callable[..., Awaitable[Any]], *arguments: Any) -> Any:
-        """Clean-up and middleware must see an Exception, or they would not roll back."""
+        """Await `step`, and convert a cancellation by the time limit into CallTimeoutError.
+
+        Clean-up code and middleware must see an Exception, or they would not roll back.
+        """
         try:
             return await step(*arguments)
         except asyncio.CancelledError as error:
@@ -192,7 +201,10 @@ class _Call:
         return value
 
     async def _enter(self, made: Any, stack: AsyncExitStack) -> Any:
-        """A generator that swallows the handler's error does not make the attempt a success."""
+        """Enter a dependency that yields, and return its value.
+
+        If the generator swallows the handler's error, the attempt still fails.
+        """
         manager: Any = made
         if inspect.isasyncgen(made):
             manager = asynccontextmanager(lambda: made)()
@@ -216,7 +228,8 @@ class _Call:
             value = await manager.__aenter__()
             stack.push_async_exit(close)
             return value
-        stack.push_async_exit(close)  # first, since an abandoned thread may still open it
+        # registered first, since an abandoned thread may still enter the manager
+        stack.push_async_exit(close)
         return await self._blocking(open_plain)
 
     async def _blocking(self, function: Callable[[], Any], *, is_clean_up: bool = False) -> Any:
@@ -227,12 +240,17 @@ class _Call:
 
 
 def _offsets(record: Any) -> list[int]:
-    """Of a batch, whose records are from one partition."""
+    """Return the offsets of a batch, whose records are all from one partition.
+
+    Returns an empty list for a single record.
+    """
     return [one.offset for one in record] if isinstance(record, list) else []
 
 
 def _in_order(answers: Any, passed: list[int], received: list[int]) -> Any:
-    """The answers for the `received` offsets, if a middleware has sorted or filtered the batch."""
+    """Align the answers with the `received` offsets if a middleware has sorted or filtered the
+    batch.
+    """
     if passed == received or not isinstance(answers, list | tuple) or len(answers) != len(passed):
         return answers
     if all(type(one) is Answer and one.key is not None for one in answers):
@@ -244,7 +262,7 @@ def _in_order(answers: Any, passed: list[int], received: list[int]) -> Any:
 
 
 def _keys(listener: Listener, record: Any) -> set[Hashable]:
-    """Two calls must not overlap if they share one of these."""
+    """Return the ordering keys of a call. Two calls that share a key must not overlap."""
     records: list[Record[Any]] = record if isinstance(record, list) else [record]
     if listener.order == "partition":
         return {(one.topic, one.partition) for one in records}

@@ -23,7 +23,7 @@ from ottla.core.errors import ConfigError
 
 logger = logging.getLogger("ottla.app")
 _library_logger = logging.getLogger("ottla.app.librdkafka")
-# One `config` serves producers and consumers, and each kind warns of the other's settings.
+# One `config` serves producers and consumers, and each kind warns about the other's settings.
 _library_logger.addFilter(lambda entry: "will be ignored by this" not in entry.getMessage())
 _library_logger.addFilter(RepeatFilter())
 
@@ -34,18 +34,18 @@ _COMMON: Final = {
     "socket.connection.setup.timeout.ms": 10_000,
     "socket.nagle.disable": True,
     "reconnect.backoff.max.ms": 1_000,
-    "topic.metadata.refresh.interval.ms": 5_000,  # finds new topics, and leaves silent leaders
+    "topic.metadata.refresh.interval.ms": 5_000,  # finds new topics, and abandons silent leaders
     "metadata.max.age.ms": 900_000,
 }
 _PRODUCER: Final = {
-    "partitioner": "murmur2_random",  # Java's
+    "partitioner": "murmur2_random",  # the partitioner of the Java client
     "message.max.bytes": 64 * 2**20,  # the limit of the topic decides
 }
 _CONSUMER: Final = {
     "auto.offset.reset": "earliest",
     "isolation.level": "read_committed",
     "allow.auto.create.topics": True,  # only when a listener starts; the cluster decides
-    "fetch.queue.backoff.ms": 10,  # the default idles for a second whenever the queue was full
+    "fetch.queue.backoff.ms": 10,  # the default idles for a second whenever the queue is full
     "check.crcs": True,
     # A consumer of librdkafka 2.16 can deadlock when it returns to the bootstrap servers.
     # A listener replaces its consumer instead.
@@ -67,7 +67,8 @@ _RESERVED: Final = {
 class Connection:
     """The settings for one cluster. Each method returns a new dictionary.
 
-    ConfigError: a file or variable that describes the cluster is wrong, or `config` is.
+    The constructor raises ConfigError if `config` is wrong, or a file or variable that describes
+    the cluster is wrong.
     """
 
     def __init__(self, name: str, bootstrap: str | None, config: Mapping[str, Any]) -> None:
@@ -101,7 +102,9 @@ class Connection:
         }
 
     def common(self) -> dict[str, Any]:
-        """Address, identity and the user's `config`: enough for an admin client."""
+        """Return the address, the identity and the user's `config`, which suffice for an admin
+        client.
+        """
         return dict(self._settings)
 
     def producer(self) -> dict[str, Any]:

@@ -25,18 +25,21 @@ if TYPE_CHECKING:
     from ottla.app.listener import Listener
 
 _CHECK_SECONDS: Final = 1.0
-"""A connection is tested before a call if its latest test is older, or a call has failed."""
+"""A connection is tested before a call if its last test is older than this, or if a call has
+failed.
+"""
 _REUSE_SECONDS: Final = 10.0
-"""Added to CONN_MAX_AGE. Its default of 0 would cost a new connection for each record."""
+"""This time is added to CONN_MAX_AGE, whose default of 0 would cost a new connection per record."""
 _CLOSE_SECONDS_MAX: Final = 2.0
 
 
 def implicit_dependencies(
     listener: Listener, is_async: bool | None = None
 ) -> list[Callable[[], Any]]:
-    """Generator functions that surround each call, outermost first. Ask when the app starts.
+    """Return the generator functions that surround each call, outermost first.
 
-    They are async if the handler is. The others must run in the handler's thread and context.
+    Call this function when the app starts. The generators are async if the handler is async. Plain
+    generators must run in the handler's thread and context.
     """
     if is_async is None:
         function = listener.function
@@ -126,7 +129,10 @@ def _django() -> Iterator[None]:
 
 
 async def _django_async() -> AsyncIterator[None]:
-    """A visit to asgiref's thread costs as much as a query, so most calls make none."""
+    """Repair Django's connections around an async call.
+
+    A switch to asgiref's thread costs as much as a query, so most calls skip the repair.
+    """
     from asgiref.sync import sync_to_async
 
     _Shared.is_used = True
@@ -165,7 +171,10 @@ def _repair(*, test: bool, may_expire: bool = True) -> list[Any]:
 
 
 def _own_connections() -> list[Any]:
-    """An atomic block that is open between calls belongs to a test, and must stay open."""
+    """Return this thread's open connections, except those inside an atomic block.
+
+    An atomic block that is open between calls belongs to a test, and must stay open.
+    """
     from django.db import connections
 
     known = connections.all(initialized_only=True)
@@ -218,7 +227,7 @@ def _sqlalchemy() -> Iterator[None]:
         yield
     except Exception as error:
         for session in _failed_sessions(used, error):
-            with contextlib.suppress(Exception):  # the handler's error says more
+            with contextlib.suppress(Exception):  # the handler's error is more informative
                 session.rollback()
         raise
 
@@ -240,7 +249,10 @@ async def _sqlalchemy_async() -> AsyncIterator[None]:
 
 
 def _failed_sessions(used: set[Any], error: BaseException | None) -> list[Any]:
-    """After other errors a session works, and may have uncommitted work of earlier calls."""
+    """Return the sessions to roll back, which are all used sessions after a database error.
+
+    After any other error a session still works, and may have uncommitted work of earlier calls.
+    """
     from sqlalchemy.exc import DBAPIError, PendingRollbackError
 
     seen = set()

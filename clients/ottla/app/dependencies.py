@@ -1,4 +1,7 @@
-"""`Depends`, and what the parameters of handlers and dependencies ask for. It calls nothing."""
+"""Defines `Depends`, and analyses the parameters of handlers and dependencies.
+
+This module calls neither of them.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +19,7 @@ from ottla.core.errors import ConfigError
 
 Function: TypeAlias = Callable[..., Any]
 CallNext: TypeAlias = Callable[[Any], Awaitable[Any]]
-"""The second parameter of a middleware. It receives the record, and returns the answer."""
+"""The type of a middleware's second parameter, which receives the record and returns the answer."""
 
 _EMPTY: Final = inspect.Parameter.empty
 _VARIADIC: Final = (inspect.Parameter.VAR_POSITIONAL, inspect.Parameter.VAR_KEYWORD)
@@ -28,7 +31,10 @@ _ONE_PARAMETER: Final = (
 
 @dataclass(frozen=True, slots=True)
 class Dependency:
-    """It has the fields of FastAPI's marker, and either one is accepted."""
+    """The marker that `Depends` returns.
+
+    It has the same fields as FastAPI's marker, and both markers are accepted.
+    """
 
     dependency: Any
     use_cache: bool = True
@@ -59,14 +65,14 @@ class Needs:
     yields: bool
     dependencies: Mapping[str, Dependency]
     records: Mapping[str, bool]
-    """The parameters for the record, and whether each wants the list of a batch."""
+    """Maps each parameter that receives the record to whether it expects a list, as for a batch."""
     value: inspect.Parameter | None = None
-    """The parameter of a handler for the decoded value."""
+    """The parameter of a handler that receives the decoded value."""
     is_value_named: bool = False
 
 
 def checked_dependencies(marks: Sequence[Any]) -> tuple[Dependency, ...]:
-    """The option `dependencies`. Raises ConfigError."""
+    """Validate the option `dependencies`, and return it as a tuple. Raises ConfigError."""
     if not isinstance(marks, list | tuple) or not all(
         _is_mark(one) and callable(one.dependency) for one in marks
     ):
@@ -84,7 +90,10 @@ def overridden(function: Function, scopes: Sequence[Scope]) -> Function:
 def all_needs(
     marks: Sequence[Dependency], scopes: Sequence[Scope], path: tuple[Function, ...] = ()
 ) -> Iterator[Needs]:
-    """Of these dependencies, and of those that they use. Raises ConfigError."""
+    """Yield the `Needs` of these dependencies and of the dependencies that they use.
+
+    Raises ConfigError.
+    """
     for mark in marks:
         try:
             function = overridden(mark.dependency, scopes)
@@ -101,7 +110,7 @@ def all_needs(
 
 @lru_cache(maxsize=1024)
 def dependency_needs(function: Function) -> Needs:
-    """Raises ConfigError."""
+    """Analyse the parameters of a dependency. Raises ConfigError if a listener cannot fill them."""
     dependencies, records = {}, {}
     for one in signatures.signature(function).parameters.values():
         if one.kind in _VARIADIC:
@@ -119,7 +128,7 @@ def dependency_needs(function: Function) -> Needs:
 
 
 def handler_needs(function: Function) -> Needs:
-    """Raises ConfigError."""
+    """Analyse the parameters of a handler. Raises ConfigError if a listener cannot fill them."""
     parameters = signatures.signature(function).parameters
     dependencies, plain = {}, []
     for one in parameters.values():
@@ -159,7 +168,10 @@ def handler_needs(function: Function) -> Needs:
 def _value_parameter(
     function: Function, plain: list[inspect.Parameter], outer: inspect.Signature
 ) -> inspect.Parameter:
-    """A decorator may supply parameters, also before the value."""
+    """Return the parameter that receives the value.
+
+    A decorator may supply other parameters, even ones before the value.
+    """
     first_name = next(iter(outer.parameters), None)
     if named := [one for one in plain if one.name == first_name]:
         return named[0]
@@ -197,7 +209,7 @@ def _mark(function: Function, parameter: inspect.Parameter) -> Dependency | None
             if mark is None and (is_supplied or _is_decorated(function, parameter)):
                 return None
             raise
-        kind = getattr(kind, "__value__", kind)  # the statement `type`
+        kind = getattr(kind, "__value__", kind)  # an alias from the `type` statement
         if get_origin(kind) is Annotated:
             kind, *notes = get_args(kind)
             mark = next(filter(_is_mark, reversed(notes)), mark)
@@ -213,7 +225,10 @@ def _mark(function: Function, parameter: inspect.Parameter) -> Dependency | None
 
 
 def _reads_a_request(function: Function, parameter: inspect.Parameter) -> bool:
-    """Whether it has a marker such as `Header()`. Its default would hide that nothing fills it."""
+    """Return whether the parameter has a FastAPI marker such as `Header()`.
+
+    The parameter's default would hide the fact that nothing fills it.
+    """
     notes = [parameter.default]
     with suppress(UnresolvedError):
         kind = signatures.resolved(function, parameter.annotation)
@@ -222,12 +237,18 @@ def _reads_a_request(function: Function, parameter: inspect.Parameter) -> bool:
 
 
 def _is_decorated(function: Function, parameter: inspect.Parameter) -> bool:
-    """The type of what a decorator supplies may be imported for type checkers only."""
+    """Return whether a decorator may supply the parameter.
+
+    The type of such a parameter may be imported for type checkers only.
+    """
     return hasattr(function, "__wrapped__") and "Depends" not in str(parameter.annotation)
 
 
 def _wants_records(function: Function, parameter: inspect.Parameter) -> bool | None:
-    """False: one Record. True: a list of them. None: something else."""
+    """Return False if the parameter expects one `Record`, and True if it expects a list of them.
+
+    Returns None for any other annotation.
+    """
     try:
         annotation = signatures.resolved(function, parameter.annotation)
     except UnresolvedError:

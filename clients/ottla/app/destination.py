@@ -1,4 +1,4 @@
-"""Whether an app uses its regular cluster or that of a test, and with which registry."""
+"""Chooses between an app's regular cluster and a test's cluster, and selects the registry."""
 
 from __future__ import annotations
 
@@ -31,9 +31,12 @@ class Destination:
 
     def __init__(self, app: _App, registry: str | Mapping[str, Any] | None) -> None:
         self.followed = redirects.current()
-        """An app that runs keeps it beyond the end of its block."""
+        """The test redirect that the app follows.
+
+        A running app keeps the redirect after the test's block has ended.
+        """
         self.hosted: Redirect | None = None
-        """Of the app's own `on`, which also replaces an address in the code."""
+        """The redirect of the app's own `on` block, which overrides even an address in the code."""
         self.is_after_test = False
         """Whether a test has ended, and the app has not connected to its regular cluster since."""
         self._app = app
@@ -46,14 +49,14 @@ class Destination:
 
     @property
     def redirect(self) -> Redirect | None:
-        """None: the app uses its regular cluster."""
+        """The redirect to a test's cluster, or None if the app uses its regular cluster."""
         return self.hosted or (None if self.is_explicit else self.followed)
 
     def connection(self) -> Connection:
         return self._connection_to(self.redirect)
 
     def registry(self) -> SchemaRegistry:
-        """A new one, which remembers no ids."""
+        """Return a new schema registry client, which has no cached ids."""
         redirect, settings = self.redirect, self._registry
         if redirect is not None and not settings.get("url"):
             settings = {k: one for k, one in settings.items() if not k.startswith(_OF_A_REGISTRY)}
@@ -64,7 +67,7 @@ class Destination:
         )
 
     def check_caller(self) -> None:
-        """SendError: what a test has left behind would write to the regular cluster."""
+        """Raise SendError if the caller has outlived a test and would use the regular cluster."""
         if not (self.is_after_test or redirects.leftovers) or self.redirect or self.is_explicit:
             return
         task = asyncio.current_task() if asyncio._get_running_loop() else None

@@ -1,7 +1,7 @@
-"""Several handlers of one topic: how they become one listener, and which one receives a record.
+"""Merges several handlers of one topic into one listener, and chooses the handler of each record.
 
-The order of choice is: the first handler whose `when` matches the headers, the handler whose type
-has the tag of the value, the handler with ``when={}``.
+Precedence: the first handler whose `when` matches the headers, the handler whose type has the tag
+of the value, the handler with ``when={}``.
 """
 
 from __future__ import annotations
@@ -31,7 +31,10 @@ _fields_of: Final = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
 
 
 def merged(first: Listener, second: Listener) -> Listener:
-    """One listener with the handlers of both. An option that one of them sets applies to all."""
+    """Return one listener with the handlers of both.
+
+    An option that either listener sets applies to all handlers.
+    """
     names = f"the listeners {first.name} and {second.name}"
     try:
         Dispatch([*first.handlers, second])
@@ -64,7 +67,10 @@ def _is_default(value: object, default: object) -> bool:
 
 
 class Dispatch:
-    """Chooses among handlers. ConfigError: nothing distinguishes them."""
+    """Chooses the handler of each record.
+
+    The constructor raises ConfigError if nothing distinguishes the handlers.
+    """
 
     def __init__(self, handlers: Sequence[Listener]) -> None:
         if any(one.batch is not None for one in handlers):
@@ -88,7 +94,10 @@ class Dispatch:
             self._field, self._by_tag = _tag_table(typed)
 
     def choose(self, headers: dict[str, bytes | None], value: bytes | None) -> int | None:
-        """The index of the handler. None: skip the record. Raises UndecodableError."""
+        """Return the index of the record's handler, or None to skip the record.
+
+        Raises UndecodableError.
+        """
         for index, wanted in self._by_headers:
             if all(headers.get(name) == text for name, text in wanted):
                 return index
@@ -129,7 +138,7 @@ def _tag(field: str, value: bytes | None) -> object:
 
 
 def _tag_table(handlers: dict[int, Listener]) -> tuple[str, dict[object, int]]:
-    """The field that distinguishes the types, and the handler for each of its values."""
+    """Return the field that distinguishes the types, and the handler for each of its values."""
     members = [
         (index, tags) for index, one in handlers.items() for tags in _tags(one.parameter()[0])
     ]
@@ -142,9 +151,9 @@ def _tag_table(handlers: dict[int, Listener]) -> tuple[str, dict[object, int]]:
 
 
 def _tags(kind: Any) -> list[dict[str, list[object]]]:
-    """For each member of a union: its JSON fields with fixed values."""
+    """Return the JSON fields that have fixed values, for each member of a union."""
     origin, arguments = get_origin(kind), get_args(kind)
-    if origin is None and hasattr(kind, "__value__"):  # the statement `type`
+    if origin is None and hasattr(kind, "__value__"):  # an alias from the `type` statement
         return _tags(kind.__value__)
     if origin in (Union, UnionType):
         return [tags for one in arguments if one is not NoneType for tags in _tags(one)]

@@ -1,4 +1,4 @@
-"""What surrounds an app in its process: forks, green threads, other event loops, frozen clocks."""
+"""Adapts an app to its process: forks, green threads, other event loops and frozen clocks."""
 
 from __future__ import annotations
 
@@ -18,13 +18,16 @@ _RUN_SECONDS_MAX: Final = 60.0
 
 
 def check_can_import() -> None:
-    """SendError: the interpreter shuts down, and a first send or transaction needs imports."""
+    """Raise SendError if the interpreter is shutting down.
+
+    The first send or transaction needs imports, which fail then.
+    """
     if sys.is_finalizing():
         raise SendError(f"cannot send: {SHUTTING_DOWN}")
 
 
 def check_can_listen() -> None:
-    """Prepare the process for listeners. OttlaError: they cannot work here."""
+    """Prepare the process for listeners. Raises OttlaError if listeners cannot run in it."""
     if library := green_threads():
         raise OttlaError(
             f"listeners need real threads, and {library} has patched them; run the listeners in a "
@@ -39,7 +42,7 @@ def check_can_listen() -> None:
 
 
 def running_loop() -> asyncio.AbstractEventLoop:
-    """OttlaError: another library runs the calling coroutine."""
+    """Return the running loop. Raises OttlaError if another library runs the coroutine."""
     try:
         return asyncio.get_running_loop()
     except RuntimeError:
@@ -52,12 +55,12 @@ def running_loop() -> asyncio.AbstractEventLoop:
 def run_on(
     loop: asyncio.AbstractEventLoop, function: Callable[[], Coroutine[Any, Any, None]]
 ) -> bool:
-    """Run a coroutine on a loop, and wait for it. False: the loop is blocked."""
+    """Run a coroutine on a loop, and wait for it. Returns False if the loop is blocked."""
     own = asyncio._get_running_loop()
     try:
         if loop.is_running() and loop is not own:
             asyncio.run_coroutine_threadsafe(function(), loop).result(_RUN_SECONDS_MAX)
-        elif own is None:  # as the loop of an async fixture between two tests
+        elif own is None:  # for example, the loop of an async fixture between two tests
             loop.run_until_complete(asyncio.wait_for(function(), _RUN_SECONDS_MAX))
         else:
             return False
@@ -77,7 +80,10 @@ def _runs_trio() -> bool:
 
 
 def green_threads() -> str | None:
-    """The library that has replaced threads with greenlets. A wait in C blocks all of those."""
+    """Return the name of the library that has replaced threads with greenlets, or None.
+
+    A wait in C code blocks all greenlets.
+    """
     if (gevent := sys.modules.get("gevent.monkey")) and gevent.is_module_patched("threading"):
         return "gevent"
     if (eventlet := sys.modules.get("eventlet.patcher")) and eventlet.is_monkey_patched("thread"):
@@ -97,10 +103,10 @@ def call_blocking(function: Callable[[], object]) -> None:
 
 
 def keep_clocks_running() -> None:
-    """If freezegun is imported, exempt the monotonic clock of Ottla and asyncio from it.
+    """If freezegun is imported, exempt the monotonic clock of Ottla and asyncio from its freezes.
 
-    Its list of ignored modules does not fit. That list affects only later freezes, and it also
-    thaws `time.time()` in handlers, since it looks at five frames of the stack.
+    Freezegun's list of ignored modules is unsuitable. That list affects only later freezes. It also
+    unfreezes `time.time()` in handlers, since freezegun inspects five frames of the stack.
     """
     api: Any = sys.modules.get("freezegun.api")
     frozen = getattr(api, "_get_fake_monotonic", None)
@@ -119,14 +125,16 @@ def keep_clocks_running() -> None:
 
 class ForkAware(Protocol):
     def _after_fork(self) -> None:
-        """Runs in the child. Replace locks, and forget threads and clients without closing them."""
+        """Reset the object in the child: replace locks, and drop threads and clients without
+        closing them.
+        """
 
 
 _fork_aware: weakref.WeakSet[ForkAware] = weakref.WeakSet()
 
 
 def watch_forks(owner: ForkAware) -> None:
-    """In a forked child, keep the attributes of `owner` for ever, and call its `_after_fork`.
+    """In a forked child, keep the attributes of `owner` alive for ever, and call its `_after_fork`.
 
     Freeing a client of librdkafka waits for its threads, which the child does not have. That also
     applies when the child's interpreter exits, so a global list would not be enough.

@@ -33,7 +33,7 @@ class SendError(OttlaError):
 
 
 def describe(message: Message) -> str:
-    """Topic, partition, offset and key of a record, safe to print."""
+    """Return the topic, partition, offset and key of a record, as text that is safe to print."""
     return (
         f"topic {message.topic()}, partition {message.partition()}, offset {message.offset()}, "
         f"{describe_key(message.key())}"
@@ -41,7 +41,7 @@ def describe(message: Message) -> str:
 
 
 def describe_key(key: bytes | None) -> str:
-    """A key in quotes, shortened and with control characters escaped."""
+    """Return a key in quotes, shortened and with control characters escaped."""
     if key is None:
         return "no key"
     text = key[:_KEY_BYTES_MAX].decode("utf-8", "backslashreplace")
@@ -49,7 +49,7 @@ def describe_key(key: bytes | None) -> str:
 
 
 def describe_delivery(error: KafkaError) -> str:
-    """Why a record was not delivered. librdkafka drops the broker's own explanation."""
+    """Explain why a record was not delivered. librdkafka drops the broker's own explanation."""
     if error.code() != ErrorCode.INVALID_RECORD:
         return str(error.str())
     return (
@@ -67,7 +67,10 @@ class EncodeError(OttlaError, TypeError):
 
 
 def reason(error: BaseException) -> str:
-    """The text of a library's error as one short, printable line. The text may quote a record."""
+    """Return the text of a library's error as one short, printable line.
+
+    The text may quote a record.
+    """
     if isinstance(error, RecursionError):
         return "it is nested too deeply"
     text = " ".join(str(error)[:_REASON_CHARACTERS_MAX].split()) or type(error).__name__
@@ -75,5 +78,5 @@ def reason(error: BaseException) -> str:
 
 
 def type_name(kind: object) -> str:
-    """A type as it is written in an annotation."""
+    """Return the name of a type as it is written in an annotation."""
     return kind.__name__ if isinstance(kind, type) else repr(kind)

@@ -1,4 +1,4 @@
-"""What follows a failed attempt: an entry in the log, and perhaps a dead letter."""
+"""Logs failed attempts, and builds dead letters."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def report_failure(
     error: BaseException,
     delay: float | None,
 ) -> None:
-    """Log a failed attempt, and report it to the observers. An infinite delay is an outage."""
+    """Log a failed attempt, and report it to the observers. An infinite delay means an outage."""
     topic = listener.dead_letter_topic(str(message.topic()))
     has_trace = delay is None and not isinstance(error, Reject | UndecodableError | SendError)
     if delay is None:
@@ -55,7 +55,7 @@ def report_failure(
 
 
 def dead_letter(listener: Listener, message: Message, error: BaseException) -> Output:
-    """The record with Spring's headers, addressed to its dead letter topic."""
+    """Return the record with Spring's headers, addressed to its dead letter topic."""
     try:
         original = headers_of(message)
     except UndecodableError:
@@ -79,10 +79,11 @@ def dead_letter(listener: Listener, message: Message, error: BaseException) -> O
 
 
 def smaller(letter: Output) -> Output | None:
-    """A dead letter for a topic that refuses `letter` as too large. None: there is none.
+    """Return a smaller version of a dead letter that its topic rejects as too large.
 
-    First the texts of the error are cut. Then the value and long headers are left out, and
-    `ottla dlt retry` reads them from the original record.
+    The first call shortens the texts of the error. The next call omits the value and long headers,
+    which `ottla dlt retry` then reads from the original record. Returns None if the dead letter
+    cannot shrink further.
     """
     source, topic, value, key, headers, partition = letter
     if headers is None or _OMITTED in headers:
@@ -98,12 +99,12 @@ def smaller(letter: Output) -> Output | None:
 
 
 def _cut(name: str, text: bytes) -> bytes:
-    """A traceback names its cause at the end."""
+    """Shorten a header's text. A traceback keeps its end, which names the cause."""
     size = _SHORT_HEADER_BYTES_MAX
     part = text[-size:] if name.endswith("stacktrace") else text[:size]
     return part.decode("utf-8", "ignore").encode()
 
 
 def is_connection_error(error: BaseException) -> bool:
-    """Released in 0.3.0."""
+    """Return whether the error indicates an outage. This function is part of the API of 0.3.0."""
     return cause_of(error, None) is Cause.OUTAGE

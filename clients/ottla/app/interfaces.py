@@ -25,27 +25,35 @@ class Services:
     observers: Sequence[Observer] = ()
     tracer: Tracer | None = None
     admission: Admission | None = None
-    """Of the one listener that receives these services."""
+    """The admission of the listener that receives these services."""
     halt: Callable[[SystemExit], None] = lambda _: None
     """Stops the app because a handler called `sys.exit`. Any thread may call it."""
     start_offsets: StartOffsets | None = None
-    """None outside tests."""
+    """The offsets at which the current test began, or None outside tests."""
 
 
 class Runner(Protocol):
     """Runs one listener, once."""
 
     async def start(self) -> None:
-        """Begin to handle records in the background. OttlaError: the listener cannot run."""
+        """Begin to handle records in the background.
+
+        Raises OttlaError if the listener cannot run.
+        """
 
     async def stop(self, timeout: float) -> bool:
-        """Finish the calls in progress, commit and disconnect. Return whether all that succeeded.
+        """Finish the calls in progress, commit and disconnect.
 
-        It also follows a start that failed.
+        Return whether all that succeeded.
+
+        This method is also called after a failed start.
         """
 
     def problem(self) -> str | None:
-        """Why the listener makes no progress, perhaps as `NeedsRestart`. Any thread may ask."""
+        """Return why the listener makes no progress, or None.
+
+        The reason may be a `NeedsRestart`. Any thread may call this method.
+        """
 
 
 class Application(Protocol):

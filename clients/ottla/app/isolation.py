@@ -1,8 +1,9 @@
 """Runs the calls of async handlers in tasks of their own, apart from the workers.
 
-A handler may set context variables, cancel its task, or leave a cancellation counted, as a failing
-TaskGroup does before Python 3.13. None of that reaches the worker. A task for each record would
-cost more than the rest of the call, so calls share a task until one of them leaves such a trace.
+A handler may set context variables, cancel its task, or leave the task's cancellation count raised,
+as a failing TaskGroup does before Python 3.13. None of that affects the worker. A task for each
+record would cost more than the rest of the call, so calls share a task until a call makes such a
+change.
 """
 
 from __future__ import annotations
@@ -16,14 +17,21 @@ from typing import Any
 
 
 class Tasks:
-    """Serves all workers of a listener. Handlers may occupy the loop for `turn_seconds`."""
+    """Creates the tasks for all workers of a listener.
+
+    Handlers may occupy the loop for `turn_seconds` at a time.
+    """
 
     def __init__(self, turn_seconds: float) -> None:
         self._turn_seconds = turn_seconds
         self._turn_ends_at: float | None = None
 
     async def run(self, calls: Callable[[], Coroutine[Any, Any, None]], context: Context) -> None:
-        """CancelledError: the caller is cancelled. That cancels the calls, and waits for them."""
+        """Run `calls` in a new task with this context.
+
+        If the caller is cancelled, this method cancels the calls, waits for them, and raises
+        CancelledError.
+        """
         loop = asyncio.get_running_loop()
         if sys.version_info >= (3, 12):
             task = asyncio.Task(calls(), loop=loop, context=context, eager_start=True)
@@ -38,7 +46,10 @@ class Tasks:
             raise asyncio.CancelledError
 
     async def _in_turn(self, calls: Callable[[], Coroutine[Any, Any, None]]) -> None:
-        """Without an eager start, the tasks of all workers would occupy the loop in one turn."""
+        """Run `calls` in a loop iteration that has time left.
+
+        Without an eager start, the tasks of all workers would otherwise run in the same iteration.
+        """
         while self._turn_ends_at is not None and monotonic() > self._turn_ends_at:  # noqa: ASYNC110
             await asyncio.sleep(0)
         if self._turn_ends_at is None:

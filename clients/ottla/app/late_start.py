@@ -20,7 +20,11 @@ _RETRY_SECONDS: Final = 1.0
 
 
 async def reach_cluster(connection: Connection, timeout: float) -> None:
-    """OttlaError: no broker responds in time. ConfigError: the settings or the login are wrong."""
+    """Wait until a broker responds.
+
+    Raises OttlaError if no broker responds in time, and ConfigError if the settings or the login
+    are wrong.
+    """
     cancelled = threading.Event()
     try:
         await asyncio.to_thread(check_cluster, connection, timeout, cancelled)
@@ -29,9 +33,10 @@ async def reach_cluster(connection: Connection, timeout: float) -> None:
 
 
 class LateRunner:
-    """A `Runner` that repeats the start of another one until it succeeds.
+    """A `Runner` that retries the start of another runner until the start succeeds.
 
-    The listeners of an app share `checking`, so that they occupy only one thread of the loop.
+    The listeners of an app share the lock `checking`, so that they occupy only one thread of the
+    loop's executor.
     """
 
     def __init__(

@@ -20,13 +20,16 @@ from ottla.core.errors import ConfigError
 DEFAULT_RETRY: Final = (1.0, 10.0, 60.0)
 WORKERS_MAX: Final = 1_000
 BATCH_MAX: Final = 2_000
-"""The bookmark of a partition must be able to name all records of a batch."""
+"""The largest `batch`. The bookmark of a partition must be able to name all records of a batch."""
 _TOPIC: Final = re.compile(r"[A-Za-z0-9._-]{1,249}")
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Listener:
-    """`App.listener` describes the options. ConfigError: one of them is wrong."""
+    """A handler with its options, which `App.listener` describes.
+
+    The constructor raises ConfigError if an option is wrong.
+    """
 
     function: Callable[..., Any]
     topics: tuple[str, ...]
@@ -51,11 +54,11 @@ class Listener:
     ignore_unknown: bool = False
     dependencies: tuple[Dependency, ...] = ()
     scopes: tuple[Scope, ...] = ()
-    """The app, and the routers down to the one that has declared the listener."""
+    """The app, followed by the nested routers down to the router that declared the listener."""
     others: tuple[Listener, ...] = ()
     """Further handlers of the same topics. Each record goes to one handler."""
     warns_of_outage: bool = False
-    """A test has switched `pause_on_outage` off."""
+    """Whether a test has switched `pause_on_outage` off."""
 
     def __post_init__(self) -> None:
         if (fault := self._fault()) is not None:
@@ -67,7 +70,10 @@ class Listener:
 
     @property
     def handlers(self) -> tuple[Listener, ...]:
-        """Each has its own function, `to`, `when`, `timeout`, `outage_on` and dependencies."""
+        """All handlers of the listener.
+
+        Each has its own function, `to`, `when`, `timeout`, `outage_on` and dependencies.
+        """
         return (self, *self.others)
 
     @property
@@ -77,7 +83,10 @@ class Listener:
 
     @property
     def is_async(self) -> bool:
-        """Whether the loop directs its calls. A plain function runs on a thread in any case."""
+        """Whether the event loop runs the listener's calls.
+
+        A plain function runs on a thread in any case.
+        """
         return any(
             signatures.is_async(one.function)
             or one.timeout is not None
@@ -87,7 +96,11 @@ class Listener:
         )
 
     def reads(self, topic: str) -> bool:
-        """Patterns match whole names, but no internal topics, dead letters or own answers."""
+        """Return whether the listener reads this topic.
+
+        A pattern must match the whole name. Patterns never match internal topics, dead letter
+        topics or the topics of the listener's own answers.
+        """
         is_excluded = (
             topic.startswith("__")
             or topic.endswith(".dlt")
@@ -98,28 +111,33 @@ class Listener:
         )
 
     def dead_letter_topic(self, topic: str) -> str:
-        """Where the dead letters of one of the listener's topics go."""
+        """Return the topic that receives the dead letters of `topic`."""
         return self.dead_letters or f"{topic}.dlt"
 
     def needs(self) -> Needs:
-        """What the parameters of the handler ask for. Raises ConfigError."""
+        """Return what the parameters of the handler require. Raises ConfigError."""
         return handler_needs(self.function)
 
     def middlewares(self) -> list[Function]:
-        """The outermost is the first."""
+        """Return the middleware functions of all scopes, outermost first."""
         return [one for scope in self.scopes for one in scope.middlewares]
 
     def all_dependencies(self) -> list[Dependency]:
-        """Those of the option `dependencies` on all levels. Their results are not passed."""
+        """Return the dependencies from the option `dependencies` at all levels.
+
+        Their results are not passed to the handler.
+        """
         return [*(one for scope in self.scopes for one in scope.dependencies), *self.dependencies]
 
     def dependency_needs(self) -> list[Needs]:
-        """Of every dependency that a call uses. Raises ConfigError."""
+        """Return the `Needs` of every dependency that a call uses. Raises ConfigError."""
         marks = [*self.all_dependencies(), *self.needs().dependencies.values()]
         return list(all_needs(marks, self.scopes))
 
     def check_parameters(self) -> None:
-        """ConfigError: a handler, dependency or middleware asks for what no call can pass."""
+        """Raise ConfigError if a handler, dependency or middleware has a parameter that no call can
+        fill.
+        """
         wishes = [
             wish for one in (self.needs(), *self.dependency_needs()) for wish in one.records.items()
         ]
@@ -138,7 +156,7 @@ class Listener:
                 )
 
     def parameter(self) -> tuple[Any, bool]:
-        """The annotation of one value, and whether the handler wants it inside a `Record`."""
+        """Return the annotation of one value, and whether the handler expects a `Record`."""
         value = self.needs().value
         if value is None or value.annotation is value.empty:
             return bytes, False
@@ -150,12 +168,15 @@ class Listener:
         return annotation, False
 
     def answer(self) -> Any:
-        """The annotation of one answer if it names a format. Else Any: the value decides."""
+        """Return the annotation of one answer if the annotation names a format.
+
+        Otherwise return Any, so that the value decides the encoding.
+        """
         annotation = self.returned()
         return annotation if _is_annotated(annotation) else Any
 
     def returned(self) -> Any:
-        """The annotation of one answer. Any: there is none."""
+        """Return the annotation of one answer, or Any if there is no annotation."""
         annotation = signatures.signature(self.function).return_annotation
         if self.to is None or annotation is inspect.Signature.empty:
             return Any
@@ -233,12 +254,12 @@ class Listener:
 
 
 def is_topic_name(name: object) -> bool:
-    """Whether Kafka allows the name."""
+    """Return whether Kafka allows this topic name."""
     return isinstance(name, str) and name not in (".", "..") and bool(_TOPIC.fullmatch(name))
 
 
 def _inside(annotation: Any, wrappers: tuple[type, ...]) -> Any:
-    """The annotation with T in the place of each Wrapper[T]."""
+    """Return the annotation with each Wrapper[T] replaced by T."""
     origin, arguments = get_origin(annotation), get_args(annotation)
     if origin in (Union, UnionType):
         return Union[tuple(_inside(one, wrappers) for one in arguments)]  # noqa: UP007
@@ -249,7 +270,7 @@ def _is_annotated(annotation: Any) -> bool:
     origin = get_origin(annotation)
     if origin in (Union, UnionType):
         return any(map(_is_annotated, get_args(annotation)))
-    return origin is Annotated or hasattr(annotation, "__value__")  # the statement `type`
+    return origin is Annotated or hasattr(annotation, "__value__")  # a `type` alias
 
 
 def _is_count(value: object, maximum: int) -> bool:

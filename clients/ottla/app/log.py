@@ -70,7 +70,7 @@ class ReadableFormatter(_BoundedFormatter):
 
 
 def printable(text: str) -> str:
-    """The text with Python's escapes for the characters that are not printable."""
+    """Return the text with Python's escapes for the characters that are not printable."""
     if text.isprintable():
         return text
     return "".join(one if one.isprintable() else repr(one)[1:-1] for one in text)

@@ -16,23 +16,23 @@ class Observer:
     """Receives counts. Any thread may call a method, which must neither block nor raise."""
 
     def handled(self, listener: Listener, records: int, seconds: float) -> None:
-        """The handler succeeded for `records` records, and needed `seconds` for all of them."""
+        """Report that the handler succeeded for `records` records, in `seconds` altogether."""
 
     def failed(self, listener: Listener, error: BaseException, will_retry: bool) -> None:
-        """One attempt at one record failed."""
+        """Report that one attempt at one record failed."""
 
     def dead_lettered(self, listener: Listener, records: int) -> None:
-        """The cluster acknowledged dead letters."""
+        """Report that the cluster acknowledged dead letters."""
 
     def sent(self, topic: str, records: int) -> None:
-        """The cluster acknowledged answers, or records of `App.send`."""
+        """Report that the cluster acknowledged answers, or records of `App.send`."""
 
 
 class PauseObserver(Observer):
     """The observer of a test."""
 
     def would_pause(self, handler: Listener, error: BaseException) -> None:
-        """Outside the test, this error would have begun an outage."""
+        """Report an error that would have begun an outage outside the test."""
 
 
 class Tracer(Protocol):
@@ -41,7 +41,10 @@ class Tracer(Protocol):
     def handling(
         self, listener: Listener, messages: Sequence[Message], attempt: int
     ) -> AbstractContextManager[object]:
-        """Surrounds one call of the handler, in the handler's task or thread."""
+        """Return a context manager that surrounds one call, in the handler's task or thread."""
 
     def sending(self, topic: str, headers: HeaderList) -> AbstractContextManager[object]:
-        """Surrounds a send or the encoding of an answer. It may add headers when it is entered."""
+        """Return a context manager that surrounds a send or the encoding of an answer.
+
+        Entering the context manager may add to `headers`.
+        """

@@ -1,14 +1,19 @@
-"""The circuit breaker of one handler. No I/O, no clock; times are monotonic seconds.
+"""The circuit breaker of one handler.
 
-An error of a connection begins an outage. So do unknown errors of two keys with no success between
-them. Failures then do not count, and single calls probe until one succeeds.
+It does no I/O and reads no clock; times are monotonic seconds.
 
-A record that fails again after a success fails alone. It begins no outage, and its failures count.
-Calls overlap, so a success says something only about the failures before its start.
+A connection error begins an outage. So do unknown errors for two different keys with no success
+between them. During an outage, failures do not count as attempts, and single calls probe until one
+succeeds.
 
-Unknown errors may also come from bad records, so a few records are *expendable*: they use up their
-retries despite the outage. These are the two that began it. Further bad records can block the keys
-of all good ones, so single records that block others follow, at growing intervals.
+If a record fails again after another call has succeeded, the record *fails alone*. Such a record
+begins no outage, and its failures count. Calls overlap, so a success is evidence only about the
+failures before its start.
+
+Bad records can also cause unknown errors, so a few records are *expendable*: they use up their
+retries despite the outage. The two records that began the outage are expendable. Further bad
+records can block the keys of all good records. So records that block others also become expendable,
+one at a time and at growing intervals.
 """
 
 from __future__ import annotations
@@ -23,19 +28,24 @@ from ottla.core.backoff import Backoff
 PROBE_SECONDS_MAX: Final = 10
 _QUICK_PROBES_MIN: Final = 10
 _QUEUE_QUICK_PROBES_MIN: Final = 25
-"""A queue probes in the order of delivery, and cannot jump to its newest record."""
+"""A queue needs more probes, since it probes in delivery order and cannot jump to its newest
+record.
+"""
 _QUICK_PROBES_MAX: Final = 1_000
 _HANGING_PROBE_SECONDS: Final = 60.0
-"""After this time, the next probe starts beside the one in progress."""
+"""If a probe lasts this long, the next probe starts beside it."""
 _STUCK_SECONDS: Final = (1.0, 10.0, 40.0, 160.0, 300.0)
-"""The wait until a blocking record is expendable, by the number that were given up in vain."""
+"""The wait until a blocking record is expendable.
+
+The index is the number of records that were given up without ending the outage.
+"""
 _RELAPSE_SECONDS: Final = 300.0
-"""An outage that ended without a success continues at a failure within this time."""
+"""If an outage ended without a success, a failure within this time resumes the outage."""
 
 
 @dataclass(slots=True, eq=False)
 class Case:
-    """The failures of one record. The times are of those that an outage may have caused."""
+    """The failures of one record. The times cover only failures that an outage may have caused."""
 
     counted: int = 0
     """The failures that count against `retry`."""
@@ -46,7 +56,7 @@ class Case:
 
 
 class Breaker:
-    """It is open during an outage."""
+    """A circuit breaker, which is open during an outage."""
 
     def __init__(self, *, is_queue: bool = False) -> None:
         self._quick_probes_min = _QUEUE_QUICK_PROBES_MIN if is_queue else _QUICK_PROBES_MIN
@@ -54,7 +64,7 @@ class Breaker:
         self.opened_at = self._closed_at = self.probe_at = -math.inf
         self.probes = 0
         self.quick_probes = 0
-        """This many new records probe without a delay, to pass a run of poison records."""
+        """This many new records probe without a delay, to get past a series of poison records."""
         self.unblocked = 0
         """How many records that blocked others were given up in this outage."""
         self._first_cases: tuple[Case, ...] = ()
@@ -63,7 +73,7 @@ class Breaker:
         self._backoff = Backoff(first_ms=100, max_ms=1000 * PROBE_SECONDS_MAX)
         self._stuck_at = math.inf
         self._succeeded_at = -math.inf
-        """The latest start of a call that succeeded."""
+        """The latest start time of a call that succeeded."""
         self._suspect: tuple[Hashable, Case] | None = None
         """The latest record that began to fail, with its key."""
 
@@ -71,7 +81,11 @@ class Breaker:
         return not self.is_open or now >= self.probe_at
 
     def is_at_fault(self, case: Case) -> bool | None:
-        """Whether a success or an outage has followed the latest failure. None: neither has."""
+        """Return whether the record itself is to blame for its latest failure.
+
+        The result is False if an outage has begun since then, True if a call has succeeded since
+        then, and None if neither has happened.
+        """
         if self.opened_at >= case.failed_at:
             return False
         return True if self._succeeded_at > case.failed_at else None
@@ -82,7 +96,11 @@ class Breaker:
             self._probe_started_at, self.probe_at = now, now + _HANGING_PROBE_SECONDS
 
     def on_end(self, started_at: float, now: float, *, is_success: bool) -> None:
-        """Precedes `on_failure`. After a probe with an error of data, the next starts at once."""
+        """Note the end of a call.
+
+        Call this method before `on_failure`. If a probe ends with a data error, the next probe
+        starts at once.
+        """
         if started_at == self._probe_started_at:
             self.probe_at = now
         if is_success and started_at > self.opened_at:
@@ -92,7 +110,10 @@ class Breaker:
     def on_failure(
         self, case: Case, key: Hashable, started_at: float, now: float, *, is_outage_error: bool
     ) -> bool:
-        """A record has had an error of an outage, or an unknown one. Return whether it counts."""
+        """Note an outage error or an unknown error of a record.
+
+        Returns whether the failure counts as an attempt.
+        """
         is_new = case.first_failed_at == math.inf or is_outage_error > case.had_outage_error
         if is_new:
             case.first_failed_at, case.had_outage_error = now, is_outage_error
@@ -106,7 +127,8 @@ class Breaker:
                 other_key, other = key, case
             self._suspect = key, case
             if self._succeeded_at < self.opened_at and now < self._closed_at + _RELAPSE_SECONDS:
-                self._open(now)  # or an outage would cost every record of a quiet topic
+                # otherwise an outage would turn every record of a quiet topic into a dead letter
+                self._open(now)
             elif is_outage_error or other_key != key:
                 other.counted = self.unblocked = 0
                 self._first_cases, self._stuck_at = (other, case), now + _STUCK_SECONDS[0]
@@ -120,7 +142,10 @@ class Breaker:
         return not (self.is_open or is_late)
 
     def expendable_since(self, case: Case | None, *, blocks_others: bool) -> float:
-        """When the time of a record's retries began to run, or infinity. None: it is untried."""
+        """Return when a record's retry time began, or infinity if the record is not expendable.
+
+        `case` is None if the record has had no attempt.
+        """
         if case is not None and case in self._first_cases:
             return case.first_failed_at
         if not blocks_others:
@@ -128,12 +153,18 @@ class Breaker:
         return self._stuck_at if case is None else max(self._stuck_at, case.first_failed_at)
 
     def on_overdue(self, started_at: float, now: float) -> None:
-        """An expendable record has failed after the time of its retries. No delay follows."""
+        """Note that an expendable record failed after its retry time.
+
+        The next probe starts at once.
+        """
         if started_at == self._probe_started_at:
             self.probe_at = now
 
     def on_unblocked(self, case: Case, now: float) -> None:
-        """A record that blocked others is given up. The first two count as one."""
+        """Note that a record that blocked others is given up.
+
+        The two records that began the outage count as one.
+        """
         self.unblocked = max(self.unblocked, 1) if case in self._first_cases else self.unblocked + 1
         self._stuck_at = now + _STUCK_SECONDS[min(self.unblocked, len(_STUCK_SECONDS) - 1)]
 
@@ -149,6 +180,6 @@ class Breaker:
             self.is_open, self._closed_at, self._probe_started_at = False, now, None
 
 
-# The names of 0.3.0.
+# These names are part of the API of 0.3.0.
 Detector = Breaker
 PLAUSIBLE_KEYS = THRESHOLD_KEYS_MIN = 2

@@ -12,17 +12,22 @@ from ottla.app.records import HeaderList
 
 Source: TypeAlias = "Message | list[Message]"
 Output: TypeAlias = tuple[Source, str, bytes | None, bytes | None, HeaderList | None, int]
-"""Source, topic, value, key, headers, partition."""
+"""A record to write: its source, topic, value, key, headers and partition."""
 Envelope: TypeAlias = tuple[str, HeaderList | None, int]
-"""Topic, headers, partition. The usual answers of a listener share one."""
+"""The topic, headers and partition of an output.
+
+The usual answers of a listener share one envelope.
+"""
 
 ANY_PARTITION: Final = -1
 
 
 class TimedHeaders(list[tuple[str, str | bytes | None]]):
-    """The headers of an output with its own timestamp. Other outputs pay nothing for that field.
+    """The headers of an output that has its own timestamp.
 
-    The list is true even if it is empty, and equals only itself, so no fast path drops it.
+    Other outputs thus need no such field.
+
+    The list is truthy even if it is empty, and equals only itself, so that no fast path drops it.
     """
 
     def __init__(self, headers: HeaderList, timestamp_ms: int) -> None:
@@ -37,14 +42,15 @@ class TimedHeaders(list[tuple[str, str | bytes | None]]):
 
 
 def timestamp_of(headers: HeaderList | None) -> int:
-    """The timestamp for librdkafka, which replaces 0 with the present time."""
+    """Return the timestamp to pass to librdkafka, which replaces 0 with the current time."""
     return headers.timestamp_ms if isinstance(headers, TimedHeaders) else 0
 
 
 class Outputs(Sequence[Output]):
     """Outputs in their order, as four columns, so that a usual answer needs no object of its own.
 
-    Reading an item makes the rows, once: each row then keeps its identity. Add nothing after that.
+    The first read of an item builds the rows, and each row then keeps its identity. Add nothing
+    after that read.
     """
 
     def __init__(self) -> None:
@@ -67,7 +73,10 @@ class Outputs(Sequence[Output]):
         self.keys += other.keys
 
     def take_before(self, last: Message) -> Outputs:
-        """Remove the outputs of the records before `last`, while a thread may add its outputs."""
+        """Remove and return the outputs of the records before `last`.
+
+        Another thread may add the outputs of `last` meanwhile.
+        """
         count = sum(source is not last for source in self.sources[:])
         taken = Outputs()
         taken.sources, taken.envelopes = self.sources[:count], self.envelopes[:count]
@@ -82,7 +91,10 @@ class Outputs(Sequence[Output]):
         self.add(self._rows)
 
     def plain_topic(self) -> str | None:
-        """The topic, if all outputs have the same one, and none has headers or a partition."""
+        """Return the common topic of all outputs.
+
+        Returns None if the topics differ, or if an output has headers or a partition.
+        """
         if not self.envelopes or self.envelopes.count(self.envelopes[0]) < len(self.envelopes):
             return None
         topic, headers, partition = self.envelopes[0]
@@ -111,6 +123,6 @@ class Outputs(Sequence[Output]):
 
 
 def sources_of(output: Output) -> Sequence[Message]:
-    """The records whose call produced the output."""
+    """Return the records whose call produced the output."""
     source = output[0]
     return source if isinstance(source, list) else [source]

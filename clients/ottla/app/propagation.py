@@ -39,7 +39,7 @@ class _Job:
 
 
 class _ChildMark:
-    """Travels with a spawned process, and takes effect when the child unpickles it."""
+    """Is pickled with a spawned process, and sets the child's stage when the child unpickles it."""
 
     def __reduce__(self) -> tuple[Any, ...]:
         return _mark_child, ()
@@ -60,7 +60,7 @@ def install() -> None:
     _wrap(threading.Thread, "start", _start_thread)
     _wrap(BaseProcess, "start", _start_process)
     _wrap(ThreadPoolExecutor, "submit", _passing(fn=0))
-    with suppress(RuntimeError):  # once the main thread has ended, no code can import it
+    with suppress(RuntimeError):  # this import fails once the main thread has ended
         from concurrent.futures import ProcessPoolExecutor
 
         _wrap(ProcessPoolExecutor, "submit", _passing(fn=0))
@@ -85,7 +85,10 @@ def _wrap(owner: type, name: str, inside_stage: Callable[..., Any]) -> None:
 
 
 def _passing(**positions: int) -> Callable[..., Any]:
-    """For a method whose parameters with these names and positions are functions to run."""
+    """Return a wrapper that passes the stage to the functions among a method's arguments.
+
+    `positions` maps the name of each such parameter to its position.
+    """
 
     def call(stage: Stage, method: Any, _: object, arguments: Any, options: Any) -> Any:
         arguments = list(arguments)
@@ -102,7 +105,7 @@ def _start_thread(stage: Stage, start: Any, thread: Any, arguments: Any, options
     job = _Job(thread.run, stage)
 
     def run() -> None:
-        vars(thread).pop("run", None)  # a cycle of references
+        vars(thread).pop("run", None)  # breaks a reference cycle
         job()
 
     thread.run = run

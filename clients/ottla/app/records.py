@@ -26,13 +26,16 @@ class Record(Generic[T]):
     key: str | None = None
     """The key as UTF-8 text. Other bytes are escaped, and `send` restores them."""
     headers: Mapping[str, bytes | None] = field(default_factory=dict)
-    """If a name is repeated, its last value."""
+    """The record's headers. If a name is repeated, the mapping has its last value."""
     topic: str = ""
     partition: int = 0
     offset: int = 0
     timestamp_ms: int | None = None
     attempt: int = 1
-    """Counts from 1, and starts again if another process takes over the partition."""
+    """The number of this attempt.
+
+    It counts from 1, and starts again if another process takes over the partition.
+    """
 
     @property
     def key_bytes(self) -> bytes | None:
@@ -47,7 +50,7 @@ class Answer(Generic[T]):
     value: T
     _: KW_ONLY
     key: Key = None
-    """None: the key of the record that is answered."""
+    """The answer's key. If it is None, the answer has the key of the record that it answers."""
     headers: Headers | None = None
 
 
@@ -65,13 +68,13 @@ class Sent:
 
 
 def header_list(headers: Headers | None) -> HeaderList:
-    """A new list of the headers. TypeError: a name or a value has a wrong type."""
+    """Return the headers as a new list. Raises TypeError if a name or a value has a wrong type."""
     pairs = headers.items() if isinstance(headers, Mapping) else headers or ()
     return [(name, header_bytes(name, value)) for name, value in pairs]
 
 
 def headers_of(message: Any) -> list[tuple[str, bytes | None]]:
-    """The headers of a fetched record. Raises UndecodableError."""
+    """Return the headers of a fetched record. Raises UndecodableError if a name is not UTF-8."""
     try:
         headers = message.headers()
     except (UnicodeDecodeError, SystemError):

@@ -14,7 +14,7 @@ from ottla.core.errors import ConfigError
 Errors: TypeAlias = type[BaseException] | tuple[type[BaseException], ...]
 
 _UNSIZED_DELAYS_MAX: Final = 10_000
-"""An iterator of unknown length that has more delays counts as endless."""
+"""An iterator of unknown length counts as endless if it yields more delays than this."""
 _DELAYS_MAX: Final = 1_000_000
 _FOREVER_SECONDS: Final = 1e9
 _SHORT_SECONDS: Final = 0.01
@@ -25,13 +25,16 @@ _ADVICE: Final = (
 
 
 class Endless(tuple[float, ...]):
-    """Delays whose last one repeats for ever."""
+    """A tuple of delays in which the last delay repeats for ever."""
 
     __slots__ = ()
 
 
 def checked_delays(retry: Iterable[float | EllipsisType]) -> tuple[float, ...]:
-    """The option `retry` as a tuple, which may be `Endless`. Raises ConfigError."""
+    """Validate the option `retry`, and return it as a tuple, which may be `Endless`.
+
+    Raises ConfigError.
+    """
     if isinstance(retry, Endless):
         return retry
     if not isinstance(retry, Iterable):
@@ -41,7 +44,8 @@ def checked_delays(retry: Iterable[float | EllipsisType]) -> tuple[float, ...]:
     try:
         for delay in islice(retry, count_max + 1):
             delays.append(delay)
-            if _is_delay(delay) and delays[-1] > _FOREVER_SECONDS:  # further powers fill the memory
+            # higher powers would fill the memory
+            if _is_delay(delay) and delays[-1] > _FOREVER_SECONDS:
                 break
     except OverflowError:  # as in min(60, 0.5 * 2**n)
         delays.append(...)
@@ -56,14 +60,20 @@ def checked_delays(retry: Iterable[float | EllipsisType]) -> tuple[float, ...]:
 
 
 def delay_after(retry: tuple[float, ...], failures: int) -> float | None:
-    """The seconds between this many failures, at least one, and the next attempt. None: no more."""
+    """Return the seconds until the next attempt, or None if no attempt is left.
+
+    `failures` is at least 1.
+    """
     if failures <= len(retry):
         return retry[failures - 1]
     return retry[-1] if isinstance(retry, Endless) else None
 
 
 def without_delays(retry: tuple[float, ...]) -> tuple[float, ...]:
-    """As many attempts, at once. Endless ones keep a short delay, which spares the CPU."""
+    """Return the same number of retries without delays.
+
+    Endless retries keep a short delay, which spares the CPU.
+    """
     return Endless([_SHORT_SECONDS]) if isinstance(retry, Endless) else (0.0,) * len(retry)
 
 

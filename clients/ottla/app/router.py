@@ -34,11 +34,11 @@ class Router:
         self.dependency_overrides: dict[Function, Function] = {}
         """Replaces dependencies, as in a test: ``app.dependency_overrides[get_db] = fake_db``."""
         self._declared: list[Listener] = []
-        """One for each handler, with the options that it has declared."""
+        """One listener for each handler, with the options that were declared for that handler."""
         self._parents: list[Router] = []
 
     def include_router(self, router: Router, *, dependencies: Sequence[Any] = ()) -> None:
-        """Add the listeners of a router, also those that it declares later."""
+        """Add the listeners of a router, including those that the router declares later."""
         if not _is_router(router) or router._contains(self):
             raise ConfigError("include_router needs another Router of ottla.app")
         if dependencies:
@@ -50,10 +50,11 @@ class Router:
         router._parents.append(self)
 
     def middleware(self, function: Handler) -> Handler:
-        """Run ``async def around(record, call_next)`` around each call. The first is outermost.
+        """Run ``async def around(record, call_next)`` around each call.
 
-        It returns ``await call_next(record)``, which is the handler's answer. For a listener with
-        `batch`, `record` is a list.
+        The middleware that is added first is the outermost. A middleware returns ``await
+        call_next(record)``, which is the handler's answer. For a listener with `batch`, `record` is
+        a list.
         """
         self._check_stopped("add middleware")
         if not _is_middleware(function):
@@ -163,7 +164,7 @@ class Router:
             parent._declare(listener)
 
     def _add(self, listener: Listener) -> None:
-        """A listener with a further handler replaces its earlier form."""
+        """Add a listener. A listener that has gained a handler replaces its earlier version."""
         kept = [one for one in self.listeners if not _read_the_same(one, listener)]
         for other in kept:
             if other.group != listener.group:
@@ -197,7 +198,10 @@ def _read_the_same(first: Listener, second: Listener) -> bool:
 
 
 def _shared_topics(first: Listener, second: Listener) -> set[str]:
-    """Two different patterns may overlap unnoticed."""
+    """Return the topics and patterns that both listeners read.
+
+    An overlap between two different patterns is not detected.
+    """
     names = {
         name for name in (*first.topics, *second.topics) if first.reads(name) and second.reads(name)
     }
@@ -226,5 +230,6 @@ def _check_types(listener: Listener) -> None:
     except signatures.UnresolvedError:
         pass  # the module may define the name further down, and the start checks it again
     except ConfigError as error:
-        if not isinstance(error.__cause__, NameError):  # the same, for a name inside a type
+        # an undefined name inside a type is also checked again at the start
+        if not isinstance(error.__cause__, NameError):
             raise ConfigError(f"listener {listener.name}: {error}") from None

@@ -32,7 +32,10 @@ _DEFAULTS: Final = {
 
 
 def delivery_seconds(settings: Mapping[str, Any]) -> float | None:
-    """How long a producer with these settings tries to deliver a record. None: without a limit."""
+    """Return how long a producer with these settings tries to deliver a record.
+
+    Returns None if there is no limit.
+    """
     merged = {**_DEFAULTS, **settings}
     try:
         return int(merged.get("delivery.timeout.ms", merged["message.timeout.ms"])) / 1000 or None
@@ -41,9 +44,11 @@ def delivery_seconds(settings: Mapping[str, Any]) -> float | None:
 
 
 class Sender:
-    """Connects at the first send, and again after `close`, a fork or a producer's fatal error.
+    """Sends single records through a producer that it creates on demand.
 
-    Once `owner` is garbage collected, it delivers the queued records and disconnects.
+    The sender connects at the first send, and again after `close`, a fork or a producer's fatal
+    error. Once `owner` is garbage collected, the sender delivers the queued records and
+    disconnects.
     """
 
     def __init__(
@@ -56,7 +61,10 @@ class Sender:
         self._producer: Producer | None = None
         self._thread: threading.Thread | None = None
         self._wake: threading.Event | None = None
-        """Set at each send if the reporting thread is green: it cannot wait inside librdkafka."""
+        """This event is set at each send if the reporting thread is green.
+
+        A green thread cannot wait inside librdkafka.
+        """
         seconds = delivery_seconds(self._settings)
         self.wait_seconds_max = seconds and seconds + _GRACE_SECONDS
         """How long to wait for the future of a send."""
@@ -78,7 +86,7 @@ class Sender:
         needs too, so a signal handler that sends at that moment would get no report.
         """
         future: Future[Sent] = Future()
-        future.set_running_or_notify_cancel()  # a queued record cannot be taken back
+        future.set_running_or_notify_cancel()  # a queued record cannot be cancelled
         if on_done is not None:
             future.add_done_callback(on_done)
 
@@ -134,7 +142,9 @@ class Sender:
         return sent.result()
 
     def check_can_wait(self) -> None:
-        """SendError: the caller would wait for a report that only its own thread can deliver."""
+        """Raise SendError if the caller would wait for a report that only its own thread can
+        deliver.
+        """
         if threading.current_thread() is self._thread:
             raise SendError(
                 "send_sync cannot wait inside a callback or a log handler of the producer; pass "
@@ -160,7 +170,8 @@ class Sender:
 
     def _connected(self) -> Producer:
         if self._producer is not None and self._wake is None and green_threads():
-            # Threads were patched after the first send, and a real one cannot wake a green one.
+            # Threads were patched after the first send, and a real thread cannot wake a green
+            # thread.
             self._producer.flush(_GRACE_SECONDS)
             self._retire(self._producer)
         if self._producer is None:
@@ -190,7 +201,7 @@ class Sender:
 
     def _retire_if_unused(self, producer: Producer) -> None:
         is_dropped = self._owner is not None and self._owner() is None
-        # A `__del__` can still send, and whoever holds the lock may wait for this thread.
+        # A `__del__` can still send, and the thread that holds the lock may wait for this thread.
         if is_dropped and self._lock.acquire(blocking=False):
             try:
                 if len(producer) == 0:

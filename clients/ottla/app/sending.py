@@ -95,7 +95,10 @@ class Template:
         timestamp_ms: int | None = None,
         format: Format | None = None,
     ) -> Sent:
-        """`send` for plain functions. It blocks the calling thread."""
+        """Send a record as `send` does, but block the calling thread.
+
+        Use this in plain functions.
+        """
         began_at = time.monotonic()
         while isinstance(data := self._encode(value, topic, format, began_at), SchemaPending):
             data.wait_sync()
@@ -115,8 +118,8 @@ class Template:
         """Commit the sends of a ``with`` or ``async with`` block together, when the block ends.
 
         If the block raises, nothing is sent. Inside another block, or a handler with
-        `exactly_once=True`, the sends join that transaction. SendError: nothing is committed,
-        unless the error is a CommitUnknown.
+        `exactly_once=True`, the sends join that transaction. If the commit raises SendError,
+        nothing is committed, unless the error is a CommitUnknown.
         """
         return Transaction(self)
 
@@ -143,7 +146,7 @@ class Template:
             return self._committer
 
     def _unlink(self) -> None:
-        """Disconnect. The next connection follows the present redirect of tests, if any."""
+        """Disconnect. The next connection follows the current test's redirect, if there is one."""
         with self._lock:
             link, self._link = self._link, None
             committer, self._committer = self._committer, None
@@ -167,7 +170,7 @@ class Template:
     ) -> bytes | SchemaPending | None:
         if not is_topic_name(topic):
             raise SendError(f"{topic!r} is not a topic name: use up to 249 of a-z A-Z 0-9 . _ -")
-        if format is not None:  # it may register a schema
+        if format is not None:  # encoding may register a schema
             self._check_caller()
         try:
             return encode(value, topic, format, self._registry)
@@ -186,7 +189,7 @@ class Template:
         partition: int | None,
         timestamp_ms: int | None,
     ) -> Iterator[Send | None]:
-        """Surround a send, and yield the record to write. None: it has joined a transaction."""
+        """Surround a send, and yield the record to write, or None if it joined a transaction."""
         if partition is not None and not (type(partition) is int and 0 <= partition < 2**31):
             raise SendError(f"the topic {topic} has no partition {partition!r}")
         raw_key, pairs = key_bytes(key), header_list(headers)

@@ -16,7 +16,7 @@ _LAYERS_MAX: Final = 100
 
 
 class UnresolvedError(ConfigError):
-    """An annotation has a name that its module does not define, or not yet."""
+    """An annotation uses a name that its module does not define, or has not defined yet."""
 
 
 def name_of(function: object) -> str:
@@ -24,7 +24,7 @@ def name_of(function: object) -> str:
 
 
 def signature(function: Callable[..., Any], *, follow_wrapped: bool = True) -> inspect.Signature:
-    """The annotations may be unresolved."""
+    """Return the signature of a function. Its annotations may be unresolved."""
     options: dict[str, Any] = {"follow_wrapped": follow_wrapped}
     if sys.version_info >= (3, 14):
         from annotationlib import Format
@@ -37,7 +37,7 @@ def signature(function: Callable[..., Any], *, follow_wrapped: bool = True) -> i
 
 
 def resolved(function: Callable[..., Any], annotation: object) -> Any:
-    """One annotation of the function as a type. Raises UnresolvedError."""
+    """Resolve one annotation of the function to a type. Raises UnresolvedError."""
     *_, inner = _layers(function)
     module = getattr(sys.modules.get(getattr(inner, "__module__", "")), "__dict__", {})
     names = getattr(inner, "__globals__", module)
@@ -52,7 +52,10 @@ def resolved(function: Callable[..., Any], annotation: object) -> Any:
 
 
 def is_async(function: Callable[..., Any]) -> bool:
-    """Whether to call it on the loop. A plain wrapper passes the coroutine on, or runs a loop."""
+    """Return whether the function must be called on the event loop.
+
+    A plain wrapper of an async function counts as async, unless the wrapper runs a loop itself.
+    """
     for layer in _layers(function):
         if inspect.iscoroutinefunction(layer) or inspect.isasyncgenfunction(layer):
             return True
@@ -74,14 +77,14 @@ def is_record(annotation: object) -> bool:
 
 
 def item_of(annotation: object) -> Any:
-    """T of list[T]. None: it is no list."""
+    """Return the T of list[T], or None if the annotation is not a list."""
     if (get_origin(annotation) or annotation) not in (list, Sequence):
         return None
     return (get_args(annotation) or (bytes,))[0]
 
 
 def _layers(function: Any) -> Iterator[Any]:
-    """From the outermost wrapper to the function that does the work."""
+    """Yield each layer, from the outermost wrapper to the function that does the work."""
     for _ in range(_LAYERS_MAX):
         yield function
         if isinstance(function, partial):

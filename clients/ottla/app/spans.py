@@ -97,7 +97,10 @@ class Spans:
 
 
 def _origin(listener: Listener, message: Message) -> context.Context:
-    """The sender's context. It is empty if the headers have none, or a damaged one."""
+    """Return the sender's trace context.
+
+    The context is empty if the headers lack it or it is damaged.
+    """
     try:
         carrier = {
             name: value.decode("utf-8", "replace")
@@ -107,7 +110,7 @@ def _origin(listener: Listener, message: Message) -> context.Context:
         return propagate.extract(carrier, context.Context())
     except UndecodableError:
         _, wants_record = listener.parameter()
-        if wants_record:  # as without tracing
+        if wants_record:  # the record would also fail without tracing
             raise
         return context.Context()
     except Exception:  # any producer writes headers, and tracing must not fail a record

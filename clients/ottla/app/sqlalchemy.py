@@ -48,7 +48,7 @@ class Outbox:
         if not isinstance(getattr(engine, "sync_engine", engine), sql.Engine):
             raise TypeError(f"an outbox needs an Engine or AsyncEngine, not {engine!r}")
         self.engine = engine
-        """What the relay uses from the next start on. A test may replace it."""
+        """The engine that the relay uses from the next start on. A test may replace it."""
         self._app = app
         self._table = _define_tables(metadata)
         place = filter(None, (engine.url.host, engine.url.port, engine.url.database))
@@ -127,7 +127,7 @@ class Outbox:
         engine = self.engine
         if isinstance(engine, sql.Engine):
             return functools.partial(_execute_sync, engine)
-        loop = asyncio.get_running_loop()  # the connections of the pool belong to it
+        loop = asyncio.get_running_loop()  # the pool's connections belong to this loop
 
         async def execute(statement: str, parameters: dict[str, Any]) -> Sequence[Any]:
             async with asyncio.timeout(_STATEMENT_SECONDS_MAX), engine.connect() as connection:
@@ -154,7 +154,10 @@ def _execute(
 
 
 def _define_tables(metadata: sql.MetaData) -> sql.Table:
-    """The tables are in the default schema, where the relay's statements find them."""
+    """Define the outbox tables, and return the table of events.
+
+    The tables are in the default schema, where the relay's statements find them.
+    """
     sql.Table(
         LEASE,
         metadata,

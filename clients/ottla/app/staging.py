@@ -1,4 +1,4 @@
-"""Keeps the sends of a transaction in memory: of a call with `exactly_once`, or of a block."""
+"""Keeps the sends of a call with `exactly_once`, or of a transaction block, in memory."""
 
 from __future__ import annotations
 
@@ -16,7 +16,10 @@ from ottla.core.system.operating_system import after_fork_in_child
 
 BLOCK_RECORDS_MAX: Final = 50_000
 BLOCK_BYTES_MAX: Final = 32 * 2**20
-"""Of keys, values and headers. Both limits are inclusive."""
+"""The most bytes of keys, values and headers in one block.
+
+This limit and the limit on records are inclusive.
+"""
 
 Send = tuple[str, bytes | None, bytes | None, HeaderList | None, int]
 """An output without its source."""
@@ -28,7 +31,10 @@ class Stage:
 
     listener: Listener | None
     source: Source | None = None
-    """None: the call has ended. A task or thread that outlives it cannot send."""
+    """The records of the call, or None once the call has ended.
+
+    A task or thread that outlives the call cannot send.
+    """
     outputs: list[Output] = field(default_factory=list)
 
     def add(self, sends: Sequence[Send]) -> None:
@@ -94,7 +100,7 @@ _lock = threading.RLock()  # a signal handler may send
 
 
 def stage_of(app: object, listeners: Sequence[Listener]) -> Stage | None:
-    """The innermost stage of the caller that belongs to this app."""
+    """Return the caller's innermost stage that belongs to this app, or None."""
     stage = current_stage.get()
     while isinstance(stage, Block):
         if stage.app is app:

@@ -14,16 +14,17 @@ from typing import Any, Final
 import msgspec
 
 STALL_SECONDS: Final = 30.0
-"""A shorter stall can be a rebalance or a failover."""
+"""A stall is reported after this time. A shorter stall can be a rebalance or a failover."""
 FROZEN_SECONDS: Final = 300.0
 """A loop or a consumer that is blocked for this long needs a restart of the process."""
 STATISTICS_SECONDS: Final = 3.0
 _FORGET_SECONDS: Final = 15.0
-"""A stall has ended if it is not seen again within this time, which exceeds a request's limit."""
+"""A stall has ended if it is not seen again within this time, which exceeds a request's time-out.
+"""
 
 
 class NeedsRestart(str):
-    """A problem inside this process, which a restart ends."""
+    """The description of a problem inside this process, which a restart solves."""
 
     __slots__ = ()
 
@@ -52,21 +53,24 @@ class _Statistics(msgspec.Struct):
 
 
 class Stalls:
-    """The consumer's thread changes it. Any thread may call `problem`."""
+    """Tracks the stalls of one consumer.
+
+    Only the consumer's thread changes this object, but any thread may call `problem`.
+    """
 
     def __init__(self, settings: dict[str, Any]) -> None:
-        """Add the statistics to a consumer's settings. The user's `stats_cb` keeps its interval."""
+        """Enable statistics in a consumer's settings. The user's `stats_cb` keeps its interval."""
         self.expects_assignment = False
         self.paused: set[tuple[str, int]] = set()
         self.active_at = time.monotonic()
-        """The latest sign of life from the consumer."""
+        """The monotonic time of the consumer's latest activity."""
         self.positions: dict[tuple[str, int], int] = {}
         """The next offset to fetch, or -1, of each assigned partition whose broker is connected."""
         self.addresses: set[str] = set()
         """The `host:port` of each broker that the consumer has learned from the cluster."""
         self._group = settings["group.id"]
         self._stalls: dict[Hashable, tuple[float, float, str]] = {}
-        """When each was seen first and last, and its description."""
+        """For each stall, when it was first and last seen, and its description."""
         self._users_callback = settings.get("stats_cb")
         users_ms = int(settings.get("statistics.interval.ms", 0))
         self._every = math.ceil(users_ms / (1000 * STATISTICS_SECONDS))
@@ -75,7 +79,10 @@ class Stalls:
         settings.update({"statistics.interval.ms": int(interval_ms), "stats_cb": self._read})
 
     def note(self, subject: Hashable, text: str | None) -> None:
-        """`text` completes "for over 30 s, …". None: the subject has made progress."""
+        """Note that `subject` has stalled, or that it has made progress if `text` is None.
+
+        `text` completes the sentence "for over 30 s, …".
+        """
         now = time.monotonic()
         if text is None:
             self._stalls.pop(subject, None)

@@ -1,7 +1,7 @@
-"""Where the present test began in each partition. Listeners skip the records of earlier tests.
+"""The offsets at which the current test began. Listeners skip the records of earlier tests.
 
-They skip in the process, and do not reset their groups: a reset needs a group without members, and
-another app or a parallel test may use the same group.
+Listeners skip these records in the process, and do not reset their groups. A reset needs a group
+without members, and another app or a parallel test may use the same group.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ class StartOffsets:
         }
 
     def clamp(self, topic: str, partition: int, offset: int) -> int:
-        """`offset`, or the test's first offset if that is higher."""
+        """Return `offset`, or the test's first offset if that is higher."""
         return max(offset, self.by_partition.get((topic, partition), offset))
 
     def is_earlier(self, topic: str, partition: int, offset: int) -> bool:

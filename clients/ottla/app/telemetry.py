@@ -18,7 +18,11 @@ if TYPE_CHECKING:
     from ottla.app.listener import Listener
 
 TOPICS_MAX: Final = 1_000
-"""Further topics share the label `OTHER_TOPICS`, since records can decide where an app sends."""
+"""The most topics that have a label of their own.
+
+Further topics share the label `OTHER_TOPICS`, since the content of records can decide where an app
+sends.
+"""
 OTHER_TOPICS: Final = "(other)"
 
 _LABELS: Final = ("app", "listener")
@@ -32,7 +36,7 @@ _PAUSED = Gauge("ottla_app_paused", "1 while the program has paused the listener
 
 
 class _Updates(threading.local):
-    """Defers an update of a metric that interrupts another one on the same thread.
+    """Defers a metric update that interrupts another update on the same thread.
 
     A signal handler may send, and the locks of prometheus-client are not reentrant.
     """
@@ -46,7 +50,7 @@ class _Updates(threading.local):
         while self._waiting and not self._is_running:
             try:
                 self._is_running = True
-                if self._waiting:  # a handler may just have run them all
+                if self._waiting:  # a signal handler may just have run all updates
                     next_update = self._waiting.pop()
                     next_update()
             finally:
@@ -57,14 +61,17 @@ _updates: Final = _Updates()
 
 
 class Metrics(Observer):
-    """Counts for the application with the name `app`."""
+    """Updates the metrics of the application with the name `app`."""
 
     def __init__(self, app: str) -> None:
         self._app = app
         self._sent: dict[str, Counter] = {}
 
     def declare(self, listener: Listener) -> None:
-        """Export zeros: Prometheus cannot see the increase with which a series begins."""
+        """Export the listener's metrics as zeros.
+
+        Otherwise Prometheus would miss the first increase of each series.
+        """
         for metric in (_HANDLED, _SECONDS, _FAILED, _DEAD, _OUTAGE, _PAUSED):
             metric.labels(self._app, listener.name)
 
@@ -94,7 +101,7 @@ class Metrics(Observer):
 
 
 def configured_tracer(app: str) -> Tracer | None:
-    """None unless the program has set a tracer provider.
+    """Return a tracer if the program has set a tracer provider, and None otherwise.
 
     Many libraries install OpenTelemetry's API. Its spans cost time even if nothing records them.
     """

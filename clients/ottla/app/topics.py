@@ -20,14 +20,17 @@ logger = logging.getLogger("ottla.app")
 
 _REQUEST_SECONDS: Final = 5.0
 _CREATION_SECONDS: Final = 0.5
-"""A consumer that subscribes before its topic exists finds it only seconds later."""
+"""How long to wait for new topics.
+
+A consumer that subscribes before its topic exists finds the topic only seconds later.
+"""
 _HEADER_BYTES: Final = 128 * 1024
 """Space for the headers that make a dead letter larger than its record."""
 _SIZE: Final = "max.message.bytes"
 
 
 def check_cluster(connection: Connection, timeout: float, cancelled: threading.Event) -> None:
-    """OttlaError: no broker responds within `timeout` seconds, or the login fails."""
+    """Raise OttlaError if no broker responds within `timeout` seconds, or if the login fails."""
     errors: list[KafkaError] = []
     settings = {**connection.common(), "error_cb": errors.append, "log_level": 0}
     try:
@@ -50,9 +53,11 @@ def check_cluster(connection: Connection, timeout: float, cancelled: threading.E
 
 
 def create_missing_topics(connection: Connection, topics: Sequence[str]) -> None:
-    """Ask for each topic as a producer does, so the cluster decides whether to create it.
+    """Request each topic's metadata as a producer does, so the cluster decides whether to create
+    it.
 
-    The client is a separate one, since it would ask again, and create a topic that was deleted.
+    This uses a separate client. A long-lived client would repeat the request, and so recreate a
+    topic that was deleted.
     """
     admin = AdminClient({**connection.common(), "allow.auto.create.topics": True})
     deadline = time.monotonic() + _CREATION_SECONDS
@@ -69,7 +74,7 @@ def create_dead_letter_topic(connection: Connection, topic: str, source: str) ->
 
     A failure is only logged: the topic may exist although this user cannot create topics.
     """
-    # Asking for a source that was deleted must not create it again.
+    # A metadata request for a deleted source topic must not recreate the topic.
     admin = AdminClient({**connection.common(), "allow.auto.create.topics": False})
     try:
         known = admin.list_topics(source, timeout=_REQUEST_SECONDS).topics[source]

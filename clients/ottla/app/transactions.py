@@ -32,13 +32,16 @@ from ottla.core.errors import OttlaError
 
 _PRODUCERS_MAX: Final = 4
 _COMMIT_SECONDS: Final = 30.0
-"""Applies if `message.timeout.ms` is unlimited."""
+"""The time limit of a commit if `message.timeout.ms` is unlimited."""
 
 _Idle = tuple[BatchProducer, "_Deadline"]
 
 
 class CommitUnknown(SendError):
-    """The cluster did not confirm a commit. It has all records of the transaction, or none."""
+    """The cluster did not confirm a commit.
+
+    The cluster has either all records of the transaction or none.
+    """
 
 
 class _App(Protocol):
@@ -112,7 +115,10 @@ class Committer:
 
     def __init__(self, name: str, connection: Connection) -> None:
         self.threads = ThreadPoolExecutor(_PRODUCERS_MAX, "ottla-commit")
-        """For callers on a loop. During an outage they would fill the loop's own executor."""
+        """The threads for callers on an event loop.
+
+        During an outage, commits would otherwise fill the loop's own executor.
+        """
         self._name = name
         self._connection = connection
         self._seconds = delivery_seconds(connection.producer()) or _COMMIT_SECONDS
@@ -123,7 +129,10 @@ class Committer:
         self._finalizer = weakref.finalize(self, _close_idle, self._idle)  # also runs at exit
 
     def commit(self, outputs: Sequence[Output], began_at: float) -> None:
-        """SendError: nothing is committed, unless the error is a CommitUnknown."""
+        """Write the records in one transaction.
+
+        If this raises SendError, nothing is committed, unless the error is a CommitUnknown.
+        """
         ends_at = began_at + self._seconds
         left = ends_at - time.monotonic()
         if left <= 0 or not self._slots.acquire(timeout=left):
@@ -148,7 +157,7 @@ class Committer:
         self._idle = []
 
     def _write(self, outputs: Sequence[Output], ends_at: float) -> SendError | None:
-        # The cluster may have expired the id of an idle producer, so a new one tries again.
+        # The cluster may have expired the id of an idle producer, so a new producer tries again.
         if (idle := _take_idle(self._idle)) is not None:
             error = self._attempt(*idle, outputs, ends_at, is_new=False)
             if error is None or isinstance(error, CommitUnknown) or time.monotonic() > ends_at:

@@ -34,8 +34,8 @@ class AvroSerde:
 
     def read(self, data: bytes, schema_id: int) -> Any:
         if (schema := self._recursive_schema(schema_id)) is not None:
-            # A deep value overflows the stack of the compiled reader, which ends the process.
-            # The reader in Python raises RecursionError.
+            # A deeply nested value overflows the stack of the compiled reader, which kills the
+            # process. The pure Python reader raises RecursionError instead.
             _read_py.schemaless_reader(io.BytesIO(data[5:]), schema)
         return self._convert(self._deserializer(data))
 
@@ -47,7 +47,10 @@ class AvroSerde:
         )
 
     def _inspect_writer(self, schema_id: int) -> Any:
-        """The writer's schema if it is recursive, else None. ValueError: it cannot be used."""
+        """Return the writer's schema if it is recursive, and None otherwise.
+
+        Raises ValueError if the schema cannot be used.
+        """
         schema = self._registry.get_schema(schema_id, None, None)
         if schema.schema_type not in (None, "AVRO"):
             raise ValueError(f"its schema has the format {schema.schema_type}")

@@ -1,4 +1,4 @@
-"""Derives an Avro schema from a Python type. Pure.
+"""Derives an Avro schema from a Python type. This module does no I/O.
 
 A record has the name of its class and no namespace, so moving the class keeps the schema.
 """
@@ -43,7 +43,10 @@ _ADVICE: Final = "pass the schema, as in Avro(schema_text)"
 
 
 def derive_schema(kind: Any) -> Any:
-    """The schema as a JSON value. TypeError: a part of the type has no Avro form."""
+    """Return the Avro schema of a type as a JSON value.
+
+    Raises TypeError if a part of the type has no Avro form.
+    """
     return _schema(nodes.type_info(kind), {}, "the value")
 
 
@@ -85,7 +88,10 @@ def _record(cls: Any, fields: tuple[nodes.Field, ...], named: dict[str, Any]) ->
 
 
 def _field(field: nodes.Field, named: dict[str, Any], owner: str) -> dict[str, Any]:
-    """A default makes a new field compatible with earlier versions of the schema."""
+    """Return the schema of a field, with its default if Avro can express the default.
+
+    A default makes a new field compatible with earlier versions of the schema.
+    """
     schema = _schema(field.type, named, f"{owner}.{field.name}")
     result = {"name": field.encode_name, "type": schema}
     default = field.default.value if isinstance(field.default, Enum) else field.default
@@ -123,7 +129,10 @@ def _name(cls: Any) -> str:
 
 
 def _is_new(cls: Any, named: dict[str, Any]) -> bool:
-    """Avro defines a name once, and refers to it afterwards."""
+    """Register the name of a class, and return whether the name is new.
+
+    An Avro schema defines a name once, and refers to it afterwards.
+    """
     name = _name(cls)
     is_new = name not in named
     if named.setdefault(name, cls) != cls:

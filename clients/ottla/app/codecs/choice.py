@@ -17,19 +17,28 @@ from ottla.core.errors import ConfigError
 
 @dataclass(frozen=True, slots=True)
 class Codec:
-    """Any thread may call the functions. With a `format`, both may raise `SchemaPending`."""
+    """The functions that decode and encode the values of one annotation.
+
+    Any thread may call them. If `format` is set, `decode` and `encode` may raise `SchemaPending`.
+    """
 
     decode: Callable[[bytes | None], Any]
-    """UndecodableError: the record is at fault."""
+    """Decodes the value of a record. Raises UndecodableError if the record is invalid."""
     encode: Callable[[Any, str], bytes | None]
-    """Receives the value and the topic. EncodeError: the value is at fault."""
+    """Encodes a value for a topic. Raises EncodeError if the value cannot be encoded."""
     format: Format | None = None
     parse: Callable[[Any], Any] | None = None
-    """The library's function inside `decode`, for hot loops. If it raises, `decode` decides."""
+    """The library function that `decode` wraps, for hot loops.
+
+    If it raises, the caller must fall back to `decode`.
+    """
 
 
 def codec_for(annotation: Any, registry: SchemaRegistry | None = None) -> Codec:
-    """The codec for a resolved annotation. ConfigError: the annotation is not supported."""
+    """Return the codec for a resolved annotation.
+
+    Raises ConfigError if the annotation is not supported.
+    """
     registry = registry or SchemaRegistry()
     codec = _codec(annotation, registry)
     if codec.format is not None:
@@ -38,7 +47,7 @@ def codec_for(annotation: Any, registry: SchemaRegistry | None = None) -> Codec:
 
 
 def check_annotation(annotation: Any, *, is_written: bool = False) -> None:
-    """ConfigError: the annotation is not supported. This needs no settings of a registry."""
+    """Raise ConfigError if the annotation is not supported. This needs no registry settings."""
     _codec(annotation, SchemaRegistry(), is_written)
 
 
@@ -67,7 +76,10 @@ def encode(
     format: Format | None = None,
     registry: SchemaRegistry | None = None,
 ) -> bytes | None:
-    """The bytes of a value. EncodeError; with a format also ConfigError and SchemaPending."""
+    """Encode a value as bytes.
+
+    Raises EncodeError. With a format, it can also raise ConfigError or SchemaPending.
+    """
     if format is None or value is None:
         return plain.encode(value, topic)
     kind: Any = type(value)
@@ -83,7 +95,7 @@ def _codec_of_values(kind: Any, format: Format, registry: SchemaRegistry | None)
 
 
 def _split(annotation: Any) -> tuple[Any, bool, Format | None]:
-    """The type, whether it allows None, and its format."""
+    """Split an annotation into its type, whether it allows None, and its format."""
     origin, arguments = get_origin(annotation), get_args(annotation)
     if origin is Annotated:
         kind, is_optional, format = _split(arguments[0])
@@ -102,7 +114,7 @@ def _split(annotation: Any) -> tuple[Any, bool, Format | None]:
         if len(set(formats)) > 1:
             raise ConfigError(f"the members of {annotation} have different formats; choose one")
         return Union[kinds], NoneType in arguments or any(optional), formats[0]  # noqa: UP007
-    for link in ("__supertype__", "__value__"):  # NewType, and the statement `type`
+    for link in ("__supertype__", "__value__"):  # NewType, and aliases from `type`
         if origin is None and hasattr(annotation, link):
             return _split(getattr(annotation, link))
     if annotation in (Any, object, None, NoneType):

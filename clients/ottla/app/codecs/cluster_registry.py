@@ -17,9 +17,9 @@ _SECONDS_MAX: Final = 5.0
 
 
 def connect(connection: Mapping[str, Any], settings: Mapping[str, Any]) -> tuple[str, Any]:
-    """The URL of one broker's registry, and confluent-kafka's client for it. This blocks.
+    """Return the URL of one broker's registry, and confluent-kafka's client for it. This blocks.
 
-    `connection` has librdkafka's settings. A login or TLS files in `settings` come before them.
+    `connection` has librdkafka's settings. A login or TLS files in `settings` take precedence.
     """
     from confluent_kafka.schema_registry import SchemaRegistryClient
 
@@ -42,7 +42,7 @@ def connect(connection: Mapping[str, Any], settings: Mapping[str, Any]) -> tuple
     rest = client._rest_client
     has_own_tls = any(name.startswith("ssl.") for name in settings)
     rest.session.close()
-    rest.session = type(rest.session)(  # of httpx or httpx2
+    rest.session = type(rest.session)(  # a client of httpx or httpx2
         verify=rest.verify if has_own_tls else security.ssl_context() or rest.verify,
         auth=rest.auth or log_in,
         proxy=rest.proxy,
@@ -53,7 +53,10 @@ def connect(connection: Mapping[str, Any], settings: Mapping[str, Any]) -> tuple
 
 
 def address_of(connection: Mapping[str, Any], security: Security) -> RegistryAddress:
-    """This blocks. NoRegistryError: the brokers report that they have no registry."""
+    """Find the address of the cluster's schema registry.
+
+    This blocks. Raises NoRegistryError if the brokers report that they have no registry.
+    """
     bootstrap = ",".join(
         one.strip().rpartition("://")[2] for one in connection["bootstrap.servers"].split(",")
     )
@@ -62,7 +65,10 @@ def address_of(connection: Mapping[str, Any], security: Security) -> RegistryAdd
 
 
 def security_of(connection: Mapping[str, Any]) -> Security:
-    """Translate librdkafka's settings. ConfigError: only librdkafka can log in with them."""
+    """Translate librdkafka's security settings.
+
+    Raises ConfigError if only librdkafka can log in with them.
+    """
     protocol = str(connection.get("security.protocol", "PLAINTEXT")).upper()
     tls = protocol.endswith("SSL") and _tls_context(connection)
     if not protocol.startswith("SASL"):

@@ -15,7 +15,10 @@ from ottla.app.codecs.choice import codec_for
 from ottla.app.codecs.registry import Format, SchemaRegistry
 
 Requests: TypeAlias = list[dict[str, Any]]
-"""Each has `action`, `subject` and `schema`. The imports of a schema come before the schema."""
+"""The recorded registry requests, each with `action`, `subject` and `schema`.
+
+The imports of a schema come before the schema.
+"""
 _METHODS: Final = {"register": "register_schema_full_response", "look_up": "lookup_schema"}
 
 
@@ -38,14 +41,20 @@ class _Recorder(SchemaRegistry):
 
 
 def encode_deferred(value: object, topic: str, format: Format) -> tuple[bytes | None, Requests]:
-    """The value with the schema id 0. EncodeError: the value does not fit its schema."""
+    """Encode a value with the schema id 0, and return it with the requests that find the real id.
+
+    Raises EncodeError if the value does not fit its schema.
+    """
     kind: Any = type(value)
     encode, requests = _encoder(kind, topic, format)
     return encode(value, topic), requests
 
 
 def complete(data: bytes, requests: Requests, registry: SchemaRegistry) -> bytes:
-    """The value with its schema id. SchemaPending; LookupError: the registry refuses the schema."""
+    """Send the recorded requests, and return the value with its real schema id.
+
+    Raises SchemaPending, or LookupError if the registry rejects the schema.
+    """
     from confluent_kafka.schema_registry import Schema
 
     registry.open()
@@ -66,6 +75,10 @@ def complete(data: bytes, requests: Requests, registry: SchemaRegistry) -> bytes
 def _encoder(
     kind: Any, topic: str, format: Format
 ) -> tuple[Callable[[Any, str], bytes | None], Requests]:
-    """A serializer makes its requests only for the first value of a topic."""
+    """Return an encoder, and the list in which its requests are recorded.
+
+    The two are cached together, since a serializer makes its requests only for the first value of a
+    topic.
+    """
     recorder = _Recorder()
     return codec_for(Annotated[kind, format], recorder).encode, recorder.requests

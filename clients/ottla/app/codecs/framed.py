@@ -24,17 +24,20 @@ _TOPICS_MAX: Final = 10_000
 
 
 class Serde(Protocol):
-    """One type in one format. The methods raise the errors of their libraries."""
+    """Reads and writes one type in one format. The methods raise the errors of their libraries."""
 
     def read(self, data: bytes, schema_id: int) -> Any:
-        """`data` includes the prefix."""
+        """Decode a value. `data` includes the prefix."""
 
     def serializer(self, settings: dict[str, Any]) -> Callable[[Any, Any], bytes | None]:
-        """A new serializer of confluent-kafka."""
+        """Return a new confluent-kafka serializer."""
 
 
 class Framed:
-    """ConfigError: an extra is missing, or the schema is wrong."""
+    """Encodes and decodes the values of one type in Confluent's framing.
+
+    The constructor raises ConfigError if an extra is missing or the schema is wrong.
+    """
 
     def __init__(
         self, kind: Any, is_optional: bool, format: Format, registry: SchemaRegistry
@@ -47,7 +50,7 @@ class Framed:
         self._writer = lru_cache(_TOPICS_MAX)(self._new_writer)
 
     def check_writing(self) -> None:
-        """ConfigError: there is no schema to write with."""
+        """Raise ConfigError if there is no schema to write with."""
         try:
             self._new_writer("")
         except Exception as error:

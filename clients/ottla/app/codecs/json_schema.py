@@ -24,7 +24,7 @@ _DEFAULT_DRAFT: Final = {"$schema": "https://json-schema.org/draft/2020-12/schem
 
 
 class _PythonPatterns(Patterns):
-    r"""The application's own patterns mean what they mean in its models: `\w` matches "ü"."""
+    r"""Matches the application's own patterns as its models do, so `\w` matches "ü"."""
 
     def add(self, pattern: str) -> None:
         re.compile(pattern)
@@ -56,12 +56,15 @@ class JsonSerde:
         return JSONSerializer(self._schema, self._registry, to_dict, settings | {"validate": False})
 
     def _validate(self, payload: bytes) -> None:
-        """No time limit applies, since it would turn a valid record into a dead letter."""
+        """Validate a payload against the schema.
+
+        There is no time limit, since a limit could turn a valid record into a dead letter.
+        """
         self._validator.validate(value_of(payload), len(payload), seconds=math.inf)
 
 
 def _with_root(schema: dict[str, Any]) -> dict[str, Any]:
-    """Replace a reference at the top by its target: draft 7 ignores the siblings of `$ref`."""
+    """Replace a top-level reference with its target: draft 7 ignores the siblings of `$ref`."""
     if "$ref" not in schema:
         return schema
     definitions, reference = schema["$defs"], schema["$ref"]
@@ -72,7 +75,10 @@ def _with_root(schema: dict[str, Any]) -> dict[str, Any]:
 
 
 def _refuse_remote_reference(node: dict[str, Any]) -> dict[str, Any]:
-    """Nothing is fetched, and a codec registers its schema without references."""
+    """Raise ValueError if the node refers to another schema.
+
+    A codec fetches no schemas, and registers its schema without references.
+    """
     for target in (node.get("$ref"), node.get("$dynamicRef")):
         if isinstance(target, str) and not target.startswith("#"):
             raise ValueError(f"the schema refers to {target}; copy that schema into '$defs'")

@@ -1,6 +1,7 @@
-"""Validates and writes typed values: with pydantic if a type has its models, else with msgspec.
+"""Validates and writes typed values, with pydantic for pydantic models and otherwise with msgspec.
 
-pydantic is never imported first here. An application that has its models has imported it.
+This module is never the first to import pydantic. An application that has pydantic models has
+already imported it.
 """
 
 from __future__ import annotations
@@ -29,7 +30,10 @@ class Model:
 
 
 def model_of(kind: Any) -> Model:
-    """TypeError or NameError: the type, or a type inside it, is not supported."""
+    """Return the operations for a type.
+
+    Raises TypeError or NameError if the type, or a type inside it, is not supported.
+    """
     if _has_pydantic_part(kind):
         from pydantic import TypeAdapter
 
@@ -53,7 +57,7 @@ def is_protobuf(kind: object) -> bool:
 
 
 def json_writer(kind: Any) -> Callable[[Any], bytes]:
-    """`to_json` for values of exactly this type."""
+    """Return a function like `to_json` for values of exactly this type."""
     if hasattr(kind, "__pydantic_serializer__"):
         write = kind.__pydantic_serializer__.to_json
         return lambda value: write(value, by_alias=True)
@@ -61,12 +65,12 @@ def json_writer(kind: Any) -> Callable[[Any], bytes]:
 
 
 def to_builtins(value: Any, kept: tuple[type, ...]) -> Any:
-    """A value as dicts, lists and scalars. Values of the `kept` types stay as they are."""
+    """Convert a value to dicts, lists and scalars. Values of the `kept` types stay as they are."""
     return msgspec.to_builtins(value, builtin_types=kept, str_keys=True, enc_hook=_pydantic_fields)
 
 
 def _has_pydantic_part(kind: Any) -> bool:
-    if hasattr(kind, "__value__"):  # the statement `type`, which may be recursive
+    if hasattr(kind, "__value__"):  # an alias from `type`, which may be recursive
         return is_pydantic(kind.__value__)
     if type(kind).__module__.startswith("pydantic."):  # a model, or a constraint in Annotated
         return True

@@ -14,7 +14,10 @@ from ottla.record.encoding import value_bytes
 def decoders(
     kind: Any, is_optional: bool
 ) -> tuple[Callable[[bytes | None], Any], Callable[[Any], Any]]:
-    """`Codec.decode` and `Codec.parse`. TypeError or NameError: the type is not supported."""
+    """Return the functions `Codec.decode` and `Codec.parse` for a type.
+
+    Raises TypeError or NameError if the type is not supported.
+    """
     parse: Callable[[bytes], Any]
     is_json = False
     base = get_args(kind)[0] if get_origin(kind) is Annotated else kind
@@ -56,14 +59,14 @@ def _is_choice_of_texts(kind: Any) -> bool:
 
 
 def unexpected_tombstone(kind: object) -> UndecodableError:
-    """The error for a record without a value."""
+    """Return the error for a record without a value."""
     return UndecodableError(
         f"the record is a tombstone; annotate it as '{type_name(kind)} | None' to receive those"
     )
 
 
 def encode(value: Any, topic: str = "") -> bytes | None:
-    """The bytes of a value, in the format that its type implies. None is a tombstone."""
+    """Encode a value in the format that its type implies. None is a tombstone."""
     if value is None or type(value) is bytes:
         return value
     try:
@@ -73,7 +76,10 @@ def encode(value: Any, topic: str = "") -> bytes | None:
 
 
 def bare_encoder(kind: type) -> Callable[[Any], bytes | None]:
-    """`encode` for values of exactly this type, with the errors of the library."""
+    """Return a function like `encode` for values of exactly this type.
+
+    The function raises the library's own errors.
+    """
     if kind is str:
         return str.encode
     if issubclass(kind, (bytes, bytearray, memoryview)):
@@ -84,6 +90,6 @@ def bare_encoder(kind: type) -> Callable[[Any], bytes | None]:
 
 
 def unencodable(value: object, topic: str, error: Exception) -> EncodeError:
-    """The error for a value that a library refuses to write."""
+    """Return the error for a value that a library refuses to write."""
     place = f" for topic {topic}" if topic else ""
     return EncodeError(f"cannot encode the {type_name(type(value))}{place}: {reason(error)}")

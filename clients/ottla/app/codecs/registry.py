@@ -1,4 +1,4 @@
-"""Asks the schema registry in the background, so that no codec blocks.
+"""Sends requests to the schema registry in the background, so that no codec blocks.
 
 confluent-kafka's serializers receive a `SchemaRegistry` in place of their blocking client. A call
 returns a response that has arrived earlier, or starts the request and raises `SchemaPending`.
@@ -32,7 +32,10 @@ _MISSING: Final = (
 )
 _CLIENT_DEFAULTS: Final = {"timeout": 5, "max.retries": 0}
 _CLUSTER_SECONDS: Final = 15
-"""The first request makes a broker load its registry, which is slow on a busy machine."""
+"""The time-out for the cluster's own registry.
+
+The first request makes a broker load its registry, which is slow on a busy machine.
+"""
 _WAIT_SECONDS: Final = 0.5
 _PATIENCE_SECONDS: Final = 3.0
 _RETRY_MS: Final = 500
@@ -42,7 +45,10 @@ _WARNING_SECONDS: Final = 30.0
 _REQUESTS_MAX: Final = 8
 _RESPONSES_MAX: Final = 10_000
 _NOT_FOUND: Final = (40401, 40402, 40403)
-"""Subject, version and schema. A bare 404 comes from a proxy or from a wrong URL."""
+"""The error codes for a missing subject, version and schema.
+
+A bare 404 comes from a proxy or from a wrong URL.
+"""
 _INCOMPATIBLE_OR_INVALID: Final = (409, 422)
 _NO_LOGIN_OR_RIGHT: Final = (401, 403)
 _THREAD_NAME: Final = "ottla-schema-registry"
@@ -53,9 +59,9 @@ class Format:
     """The options that all formats have. They affect only writing."""
 
     subject: str | None = None
-    """None: the name of the topic, followed by ``-value``."""
+    """The subject in the registry. The default is the name of the topic, followed by ``-value``."""
     register: bool = True
-    """False: the registry must already have the schema under the subject."""
+    """Whether to register the schema. If False, the subject must already have the schema."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +69,7 @@ class Avro(Format):
     """Avro in Confluent's framing. It needs the extra ``avro``."""
 
     schema: str | None = None
-    """The schema as JSON text. None: the schema is derived from the type."""
+    """The schema as JSON text. By default, the schema is derived from the type."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,7 +77,7 @@ class JsonSchema(Format):
     """JSON in Confluent's framing. It needs the extra ``json-schema``."""
 
     schema: str | None = None
-    """The schema as JSON text. None: the schema is derived from the type."""
+    """The schema as JSON text. By default, the schema is derived from the type."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,11 +93,11 @@ class SchemaPending(OttlaError):
         self._done = done
 
     async def wait(self) -> None:
-        """Return when a retry may succeed, or after half a second."""
+        """Wait until a retry may succeed, but at most half a second."""
         await asyncio.wait([asyncio.wrap_future(self._done)], timeout=_WAIT_SECONDS)
 
     def wait_sync(self) -> None:
-        """As `wait`, for a thread."""
+        """Block the thread until a retry may succeed, but at most half a second."""
         concurrent.futures.wait([self._done], _WAIT_SECONDS)
 
 
@@ -101,16 +107,20 @@ class _Response:
     refusal: str | None = None
     expiry: float = math.inf
     denial: str | None = None
-    """The app lacks a login or a right. Its records wait, since an operator can change that."""
+    """The error text if the app lacks a login or a right.
+
+    The app's records then wait, since an operator can fix the cause.
+    """
     backoff: Backoff | None = None
-    """Between a denial and the next request."""
+    """The delay between a denial and the next request."""
 
 
 class SchemaRegistry:
-    """`settings` is a URL, or the settings of confluent-kafka's `SchemaRegistryClient`.
+    """A schema registry client whose calls raise `SchemaPending` instead of blocking.
 
-    Without a URL there or from `default_url`, the registry is that of the cluster. `connection`
-    returns librdkafka's settings for the cluster.
+    `settings` is a URL, or the settings of confluent-kafka's `SchemaRegistryClient`. If neither
+    `settings` nor `default_url` has a URL, the cluster's own registry is used. `connection` returns
+    librdkafka's settings for the cluster.
     """
 
     def __init__(
@@ -134,7 +144,10 @@ class SchemaRegistry:
         self._silent_since = math.inf
 
     def open(self) -> None:
-        """Create the client without connecting. ConfigError: the settings are missing or wrong."""
+        """Create the client without connecting.
+
+        Raises ConfigError if the settings are missing or wrong.
+        """
         if self._is_open:
             return
         from confluent_kafka.schema_registry import SchemaRegistryClient
@@ -155,7 +168,10 @@ class SchemaRegistry:
             logging.getLogger(library).addFilter(_is_worth_logging)
 
     def check_offered(self) -> None:
-        """ConfigError: a codec needs the cluster's registry, and there is none. This blocks."""
+        """Raise ConfigError if a codec needs the cluster's registry and there is none.
+
+        This blocks.
+        """
         if self._connection is None or not (self._is_open and self.is_of_cluster):
             return
         from ottla.app.codecs.cluster_registry import address_of, security_of
@@ -172,23 +188,29 @@ class SchemaRegistry:
 
     @property
     def is_of_cluster(self) -> bool:
-        """Whether nobody has chosen a URL so far."""
+        """Whether the cluster's own registry is used, because no URL has been chosen so far."""
         return self._connection is not None and not self._settings.get("url")
 
     def is_worth_waiting(self, began_at: float) -> bool:
-        """For a caller that can do without a response. All such callers wait once in an outage."""
+        """Return whether a caller that can do without a response should keep waiting.
+
+        During an outage, all such callers share one waiting period.
+        """
         return time.monotonic() - min(began_at, self._silent_since) < _PATIENCE_SECONDS
 
     def renewed(self) -> SchemaRegistry:
-        """A registry with the same settings, and without connections or remembered responses."""
+        """Return a registry with the same settings, but without connections or cached responses."""
         return SchemaRegistry(self._settings, self._connection, self._default_url)
 
     def config(self) -> dict[str, Any]:
-        """The settings, which the serializers pass to their rules."""
+        """Return the settings, which the serializers pass to their rules."""
         return self._settings
 
     def _call(self, method: str, *arguments: Hashable, **options: Hashable) -> Any:
-        """LookupError: the registry refuses the request."""
+        """Return a cached response, or start the request and raise SchemaPending.
+
+        Raises LookupError if the registry rejects the request.
+        """
         key = (method, arguments, *options.items())
         with self._lock:
             response = self._responses.get(key)
@@ -238,7 +260,7 @@ class SchemaRegistry:
         done.set_result(None)
 
     def _response(self, send: Callable[[Any], Any]) -> _Response | None:
-        """None: the registry is unavailable."""
+        """Send a request and return the response, or None if the registry is unavailable."""
         client = None
         try:
             client = self._client or self._found_client()
@@ -283,7 +305,10 @@ class SchemaRegistry:
 
 
 def _is_worth_logging(record: logging.LogRecord) -> bool:
-    """httpx logs each request at INFO. That remains so for the requests of handlers."""
+    """Hide the INFO entry that httpx logs for each registry request, unless DEBUG is enabled.
+
+    The requests of handlers are still logged.
+    """
     return (
         record.threadName != _THREAD_NAME
         or record.levelno > logging.INFO
@@ -299,7 +324,10 @@ def _is_refusal(error: Exception) -> bool:
 
 
 def _complete(value: Any) -> Any:
-    """The client accepts any JSON object as a response, also that of another service."""
+    """Return the response, or raise ValueError if it has no schema.
+
+    The client accepts any JSON object as a response, even one from another service.
+    """
     if value is None or None in (getattr(value, "schema_str", ""), getattr(value, "schema_id", 0)):
         raise ValueError("the response has no schema; check the URL")
     return value

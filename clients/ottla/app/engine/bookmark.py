@@ -21,7 +21,11 @@ from itertools import pairwise
 from typing import Final
 
 STEP_CHARACTERS_MAX: Final = 4_000
-"""With the rest of the text, below Kafka's default `offset.metadata.max.bytes` of 4096."""
+"""The most characters of STEPS.
+
+Together with the rest of the metadata, this stays below Kafka's default `offset.metadata.max.bytes`
+of 4096.
+"""
 _LAST: Final = "0123456789abcdefghijklmnopqrstuv"
 _MORE: Final = "ABCDEFGHIJKLMNOPQRSTUVWXYZwxyz-_"
 _STEP: Final = re.compile(f"([{re.escape(_MORE)}]{{0,12}})([{_LAST}])")
@@ -31,7 +35,10 @@ _TEXT: Final = re.compile(f"ottla1:([0-9]{{1,19}}):([0-9]{{1,19}}):((?:{_STEP.pa
 
 @dataclass(frozen=True, slots=True)
 class Bookmark:
-    """All records below `end_offset` are finished, except the `unfinished` ones (ascending)."""
+    """The progress in one partition.
+
+    All records below `end_offset` are finished, except those in `unfinished`, which is ascending.
+    """
 
     end_offset: int = 0
     unfinished: tuple[int, ...] = ()
@@ -43,7 +50,7 @@ class Bookmark:
         return self.unfinished[0] if self.unfinished else self.end_offset
 
     def metadata(self) -> str:
-        """The metadata to commit. Empty if the offset says everything."""
+        """Return the metadata to commit, which is empty if the offset alone is sufficient."""
         held = f"held:{self.holder}:" if self.holder else ""
         if not self.unfinished:
             return held
@@ -52,7 +59,7 @@ class Bookmark:
 
     @staticmethod
     def parse(offset: int, metadata: str | None) -> Bookmark:
-        """The bookmark of a commit. Metadata of other programs is ignored."""
+        """Return the bookmark of a commit. Metadata of other programs is ignored."""
         if held := _HELD.fullmatch(metadata or ""):
             return replace(Bookmark.parse(offset, held[2]), holder=held[1])
         match = _TEXT.fullmatch(metadata or "")

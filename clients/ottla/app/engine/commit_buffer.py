@@ -28,22 +28,31 @@ from ottla.app.outputs import Output, Outputs
 COMMIT_SECONDS: Final = 0.2
 BATCH_RECORDS_MAX: Final = 16_000
 TRANSACTION_RECORDS_MAX: Final = 20_000
-"""The limit with `exactly_once`, where each commit batch costs several round trips."""
+"""The most records in a commit batch with `exactly_once`, where each commit batch costs several
+round trips.
+"""
 BATCH_BYTES_MAX: Final = 8 * 2**20
 BATCH_SOURCE_BYTES_MAX: Final = 64 * 2**20
-"""An answer keeps its record in memory: if a broker refuses it, the record is a dead letter."""
+"""The most bytes of the records that a commit batch answers.
+
+These records stay in memory, since a record becomes a dead letter if a broker rejects its answer.
+"""
 AHEAD_SECONDS_MAX: Final = 1.0
-"""How long handlers continue while one commit batch is being written. A crash repeats their
-work."""
+"""How long handlers may continue while one commit batch is being written.
+
+A crash repeats their work.
+"""
 _NOTICE_SECONDS: Final = 0.5
 
 
 class CommitBuffer:
-    """One commit batch is being written while the next one fills."""
+    """Fills one commit batch while the previous batch is being written."""
 
     def __init__(self, writer: Writer, scheduler: Scheduler[Message], exactly_once: bool) -> None:
         self.held: dict[PartitionQueue[Message], float] = {}
-        """Since when revoked partitions have been held for a call in progress (handover.py)."""
+        """The revoked partitions that are held for a call in progress, each with the time at which
+        its hold began (handover.py).
+        """
         self._hold_changed: set[PartitionQueue[Message]] = set()
         self._records_max = TRANSACTION_RECORDS_MAX if exactly_once else BATCH_RECORDS_MAX
         self._writer = writer
@@ -70,7 +79,10 @@ class CommitBuffer:
         )
 
     def add_answers(self, outputs: Outputs, sources: list[Message]) -> None:
-        """`sources` includes the records whose calls produced the outputs."""
+        """Add outputs to the commit batch.
+
+        `sources` includes the records whose calls produced the outputs.
+        """
         if outputs:
             self._batch.source_bytes += sum(map(len, sources))
             self._batch.answers.extend(outputs)
@@ -84,7 +96,10 @@ class CommitBuffer:
         self._is_due.set()
 
     def hold(self, queue: PartitionQueue[Message]) -> None:
-        """From the next commit on, the next owner of the partition waits."""
+        """Hold a partition, so that its next owner waits.
+
+        The hold applies from the next commit on.
+        """
         self.held.setdefault(queue, time.monotonic())
         self._hold_changed.add(queue)
 
@@ -110,7 +125,7 @@ class CommitBuffer:
                     await self._is_due.wait()
             if self.writing_seconds > member.session_seconds / 2:
                 # The process may have been frozen. Let the member notice an expired membership,
-                # before outdated answers land behind those of the next owner.
+                # before outdated answers are written after those of the next owner.
                 await asyncio.sleep(_NOTICE_SECONDS)
             self._is_due.clear()
             batch, self._batch = self._batch, CommitBatch()

@@ -1,4 +1,4 @@
-"""Distinguishes an idle partition from one whose fetches fail, by asking where it ends."""
+"""Distinguishes an idle partition from one whose fetches fail, by requesting its end offset."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _REQUEST_SECONDS: Final = 5.0
 
 
 class FetchWatch:
-    """Belongs to the member's thread, and never blocks it."""
+    """Reports partitions whose fetches fail. It runs on the member's thread, and never blocks."""
 
     def __init__(self, admin: AdminClient, stalls: Stalls, isolation: str) -> None:
         self._admin = admin
@@ -25,7 +25,11 @@ class FetchWatch:
         self._ends: dict[TopicPartition, Future[Any]] = {}
 
     def on_empty_poll(self) -> None:
-        """A consumer with records in its queue may leave a partition unfetched for long."""
+        """Compare the unchanged positions with the ends of their partitions.
+
+        Only an empty poll is evidence, since a consumer with queued records may not fetch a
+        partition for a long time.
+        """
         stalls, before = self._stalls, self._positions
         if stalls.positions is before or not all(one.done() for one in self._ends.values()):
             return

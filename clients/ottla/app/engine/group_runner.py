@@ -28,7 +28,10 @@ _PREPARE_SECONDS: Final = 10.0
 """How long a start waits to learn where the topics end, so that `latest` skips no later record."""
 _BACKOFF_MS_MAX: Final = 10_000
 _RECURRING_SECONDS: Final = 30.0
-"""A damaged batch, or a second instance with the same id, can end each new session too."""
+"""How long an error that tends to recur stays a problem.
+
+A damaged batch, or a second instance with the same id, can end each new session too.
+"""
 _SAME_INSTANCE: Final = (
     "another running process has the same group.instance.id; set a different one in each process, "
     "such as the name of its host or pod, or remove the setting"
@@ -44,7 +47,10 @@ _ADVICE: Final = {
     "inconsistent group protocol": _OTHER_PROTOCOL,
     "group id does not exist": _OTHER_PROTOCOL,
 }
-"""By a part of the error's text, since all fatal errors of librdkafka have one code."""
+"""The advice for an error, keyed by a part of its text.
+
+All fatal errors of librdkafka have the same code.
+"""
 
 
 class GroupRunner:
@@ -54,7 +60,7 @@ class GroupRunner:
         self._listener = listener
         self._services = services
         self._caller = Caller(listener, services)
-        # All sessions share the id, so that each one ends the open transaction of the one before.
+        # All sessions share the id, so that each session ends its predecessor's open transaction.
         self._transactional_id = f"{listener.group}-{uuid.uuid4().hex}"
         self._origin = Origin(
             services.connection.consumer(listener.group), listener.topics, services.start_offsets

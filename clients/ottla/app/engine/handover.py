@@ -32,7 +32,10 @@ _REQUEST_SECONDS: Final = 1.0
 
 
 def holder_name(member_id: str) -> str:
-    """A member id can be too long for the metadata of an offset."""
+    """Return a short hash of a member id.
+
+    The id itself can be too long for the metadata of an offset.
+    """
     return hashlib.sha256(member_id.encode()).hexdigest()[:16]
 
 
@@ -44,7 +47,10 @@ def bookmark_of(committed: TopicPartition) -> Bookmark:
 
 
 class HeldPartitions:
-    """The assigned partitions that wait for their previous owner. The member's thread calls it."""
+    """The assigned partitions that wait for their previous owner.
+
+    The member's thread calls the methods.
+    """
 
     def __init__(
         self, admin: AdminClient, consumer: Consumer, group: str, wait_seconds_max: float
@@ -60,17 +66,17 @@ class HeldPartitions:
 
     def add(self, partition: Partition) -> None:
         self.since[partition] = time.monotonic()
-        self._description = None  # it may be older than the holder's membership
+        self._description = None  # the description may predate the holder's membership
 
     def remove(self, partition: Partition) -> None:
         self.since.pop(partition, None)
         self._finished_below.pop(partition, None)
 
     def take_free(self) -> dict[Partition, Bookmark]:
-        """The partitions whose wait has ended."""
+        """Remove the partitions whose wait has ended, and return them with their bookmarks."""
         if not self.since or time.monotonic() - self._checked_at < _CHECK_SECONDS:
             return {}
-        members = self._members()  # first: the last commit of a holder precedes its leaving
+        members = self._members()  # read first, since a holder commits before it leaves
         free = {}
         with contextlib.suppress(KafkaException):
             wanted = [TopicPartition(*one) for one in self.since]
@@ -86,7 +92,10 @@ class HeldPartitions:
         return free
 
     def unfinished(self, partition: Partition, records: list[Message]) -> list[Message]:
-        """Drop what the holder has finished: the consumer starts at the holder's first bookmark."""
+        """Return the records that the holder has not finished.
+
+        The consumer starts at the holder's first bookmark, so it also fetches finished records.
+        """
         if (offset := self._finished_below.get(partition)) is not None:
             records = [record for record in records if (record.offset() or 0) >= offset]
             if records:
@@ -97,7 +106,7 @@ class HeldPartitions:
         del self._admin
 
     def _members(self) -> set[str] | None:
-        """The holder names of the group's members. None: they are not known yet."""
+        """Return the holder names of the group's members, or None if they are not known yet."""
         if self._description is None:
             responses = self._admin.describe_consumer_groups([self._group], request_timeout=5)
             self._description = responses[self._group]

@@ -37,11 +37,14 @@ logger = logging.getLogger("ottla.app")
 T = TypeVar("T")
 
 FETCH_RECORDS_MAX: Final = 8_000
-"""Each fetch costs several switches between threads."""
+"""The most records in one fetch. Each fetch costs several switches between threads."""
 _POLL_SECONDS: Final = 0.01
-"""Also the longest wait of a job."""
+"""The time-out of one poll, which is also the longest wait of a job."""
 _UNPOLLED_SECONDS_MAX: Final = 1.0
-"""Pausing discards prefetched records, so a short lack of capacity only suspends the polls."""
+"""How long polls are suspended for lack of capacity before all partitions are paused.
+
+Pausing discards prefetched records.
+"""
 _REQUEST_SECONDS: Final = 5.0
 _POSITIONS_SECONDS: Final = 0.5
 _PROBE_SECONDS: Final = 4.0
@@ -51,7 +54,7 @@ _CLOSING_SECONDS: Final = 0.5
 """How long a caller may still wait for its job after `close`."""
 _IDLE_VERIFY_SECONDS: Final = 2.0
 _FETCH_VERIFY_SECONDS: Final = 0.1
-"""Fetched records wait for a check of their topics' ids, unless the last one is this recent."""
+"""Fetched records wait for a check of their topics' ids, unless the last check is this recent."""
 _AUTO_CREATE: Final = "allow.auto.create.topics"
 _REFUSALS: Final = (
     KafkaError.GROUP_AUTHORIZATION_FAILED,
@@ -70,9 +73,11 @@ _FINAL: Final = (
     KafkaError.ILLEGAL_GENERATION,
     KafkaError.UNKNOWN_MEMBER_ID,
 )
-"""Repeating a request cannot help."""
+"""The errors after which repeating a request cannot help."""
 _UNREADABLE: Final = (KafkaError._BAD_MSG, KafkaError._BAD_COMPRESSION)
-"""librdkafka may skip such a batch, so the session must end before it commits a later offset."""
+"""The errors of an unreadable batch. librdkafka may skip such a batch, so the session must end
+before it commits a later offset.
+"""
 
 
 class DamagedBatch(OttlaError):
@@ -80,14 +85,17 @@ class DamagedBatch(OttlaError):
 
 
 class MembershipLost(OttlaError):
-    """Another member may own the partitions."""
+    """The membership in the group has expired, so another member may own the partitions."""
 
     def __init__(self) -> None:
         super().__init__("the membership in the group has expired")
 
 
 class BrokersMoved(OttlaError):
-    """Only a new consumer returns to the bootstrap servers."""
+    """The consumer cannot reach the brokers at their known addresses.
+
+    Only a new consumer returns to the bootstrap servers.
+    """
 
     def __init__(self) -> None:
         super().__init__("its consumer receives no response, although a broker is reachable")
@@ -104,7 +112,10 @@ class Owner(Protocol):
 
 
 class Member:
-    """Starts its thread at once. Create it on the owner's loop."""
+    """A member of a consumer group, which starts its thread at once.
+
+    Create the member on the owner's loop.
+    """
 
     def __init__(
         self, connection: Connection, listener: Listener, origin: Origin, owner: Owner
@@ -114,15 +125,20 @@ class Member:
         self.closed.set_running_or_notify_cancel()
         self.is_preparing = True
         self.has_joined = False
-        """Whether the group has responded, or there is no topic to join for."""
+        """Whether the group has responded, or the listener has no topic to subscribe to."""
         self.session_seconds = float(settings.get("session.timeout.ms", 6_000)) / 1000
-        """With group.protocol=consumer only the broker knows it, so a short one is assumed."""
+        """The session time-out.
+
+        With group.protocol=consumer only the broker knows the value, so a short time-out is
+        assumed.
+        """
         self.failed_probes = 0
-        """How often in a row no broker responded while no records arrived."""
+        """The number of consecutive probes to which no broker responded while no records arrived.
+        """
         self.hold_seconds_max = float(settings.get("max.poll.interval.ms", 300_000)) / 1000
-        if instance := settings.get("group.instance.id"):  # each listener is a member of its own
+        if instance := settings.get("group.instance.id"):  # each listener is a separate member
             settings["group.instance.id"] = f"{instance}-{(*listener.topics, listener.name)[0]}"
-        if origin.is_latest:  # an offset that retention has passed must not skip the whole log
+        if origin.is_latest:  # an offset that retention has deleted must not skip the whole log
             settings["auto.offset.reset"] = "earliest"
         strategy = settings.get("partition.assignment.strategy", "cooperative-sticky")
         self._is_classic = settings.get("group.protocol") != "consumer"
@@ -151,7 +167,7 @@ class Member:
         self._paused: set[Partition] = set()
         self._revoked_in_poll: set[Partition] = set()
         self._left_out: frozenset[Partition] | None = None
-        """The order for the next fetch. None: there is no order."""
+        """The partitions to leave out of the requested fetch, or None if no fetch is requested."""
         self._member_id: str | None = None
         self._probed_at = time.monotonic()
         self._may_hold = False
@@ -161,12 +177,15 @@ class Member:
 
     @property
     def holder_name(self) -> str:
-        """How a bookmark names this member. A member that has used it cannot change its id."""
+        """The name of this member in a bookmark.
+
+        Once this property has been read, the member must keep its id.
+        """
         self._may_hold = True
         return holder_name(self._member_id or "")
 
     def problem(self) -> str | None:
-        """Why the member cannot join or fetch. Any thread may ask."""
+        """Return why the member cannot join or fetch, or None. Any thread may call this method."""
         silent_seconds = time.monotonic() - self._stalls.active_at
         silent = f"its consumer has not responded for {silent_seconds:.0f} s"
         if silent_seconds > FROZEN_SECONDS:
@@ -192,12 +211,15 @@ class Member:
                     raise BrokersMoved
 
     def held_over(self, seconds: float) -> list[Partition]:
-        """The assigned partitions that have waited this long for their previous owner."""
+        """Return the assigned partitions that have waited this long for their previous owner."""
         limit = time.monotonic() - seconds
         return [partition for partition, since in self._held.since.copy().items() if since < limit]
 
     def fetch(self, left_out: frozenset[Partition]) -> None:
-        """Order one call of `on_records`, or change the open order."""
+        """Request one call of `on_records`, or change the pending request.
+
+        The fetch omits the partitions in `left_out`.
+        """
 
         def order() -> None:
             self._left_out = left_out
@@ -214,7 +236,10 @@ class Member:
         self._call(commit)
 
     def group_metadata(self) -> object:
-        """What the coordinator needs to fence a transaction (KIP-447). Raises MembershipLost."""
+        """Return what the coordinator needs to fence a transaction (KIP-447).
+
+        Raises MembershipLost.
+        """
 
         def read() -> object:
             self._verify_topics()
@@ -243,7 +268,7 @@ class Member:
 
     def _is_same_member(self) -> bool:
         # librdkafka clears the id before it reports the partitions as lost. Coordinators fence
-        # neither a commit without a member id, nor one under the id of a new membership.
+        # neither a commit without a member id, nor a commit with the id of a new membership.
         return bool(self._member_id) and self._consumer.memberid() == self._member_id
 
     def _call(self, function: Callable[[], T]) -> T:
@@ -287,7 +312,7 @@ class Member:
                 self._report(self._owner.on_failure, error)
         finally:
             self._is_closing = True
-            with contextlib.suppress(Exception):  # repeats a fatal error
+            with contextlib.suppress(Exception):  # this call raises an earlier fatal error again
                 self._consumer.close()
             # Disconnects here, not in a thread that collects garbage.
             del self._admin, self._watch, self._fetches
@@ -327,7 +352,7 @@ class Member:
         self.has_joined = not names
 
     def _subscribe(self, names: list[str]) -> None:
-        # A topic that a lagging broker omits stays. A deleted one ends the session.
+        # A topic that a lagging broker omits stays subscribed. A deleted topic ends the session.
         if not set(names) <= set(self._topics):
             self._topics = sorted({*names, *self._topics})
             self._consumer.subscribe(self._topics, self._on_assign, self._on_revoke, self._on_lost)
@@ -359,7 +384,10 @@ class Member:
                 self._poll()
 
     def _is_standby(self) -> bool:
-        """With KIP-848, only the member epoch shows that a member without partitions has joined."""
+        """Return whether the member has joined but has no partitions.
+
+        With KIP-848, only the member epoch shows this.
+        """
         if self._assigned or self._is_classic:
             return False
         metadata: Any = self._consumer.consumer_group_metadata()  # b"CGMDv2:", the epoch, …
@@ -421,7 +449,12 @@ class Member:
             self._probed_at = time.monotonic()
 
     def _check_addresses(self) -> None:
-        """Only the admin client returns to the bootstrap servers, so it finds moved brokers."""
+        """Raise BrokersMoved if the consumer's probes keep failing but the admin client reaches a
+        broker.
+
+        Only the admin client returns to the bootstrap servers, so only that client finds moved
+        brokers.
+        """
         if self.failed_probes >= _FAILED_PROBES_MAX:
             with contextlib.suppress(KafkaException):
                 self._admin.list_topics(next(iter(self._topics), None), _PROBE_SECONDS / 2)
@@ -451,8 +484,8 @@ class Member:
             self.has_joined = True
         elif error.code() != KafkaError._PARTITION_EOF:
             logger.warning("reading %s: %s", ", ".join(self._topics), error.str())
-            # librdkafka asks again for offsets that the group lacks. If that fails, it may never
-            # start their partitions, so a new member has to.
+            # librdkafka requests the offsets that the group lacks again. If that fails, it may
+            # never start their partitions, so a new member has to start them.
             self._is_lost |= error.str().startswith("Failed to fetch committed offsets")
         return False
 
@@ -466,7 +499,7 @@ class Member:
         except Exception as error:
             self._lose(error)
             return
-        # With these offsets, librdkafka does not read later ones than the bookmarks have.
+        # Explicit offsets keep librdkafka from reading newer commits than those of the bookmarks.
         starts = [TopicPartition(one.topic, one.partition, one.offset) for one in found]
         if self._is_incremental:
             self._consumer.incremental_assign(starts)
@@ -482,7 +515,9 @@ class Member:
         self.has_joined, self.failed_probes = True, 0
 
     def _starts(self, partitions: list[TopicPartition]) -> list[TopicPartition]:
-        """The committed offsets. Also waits for an open transaction of the previous owner."""
+        """Return the offsets at which the partitions start, which are usually the committed
+        offsets. This also waits for an open transaction of the previous owner.
+        """
         if not partitions:
             return []
         self._verify_topics()
@@ -496,7 +531,7 @@ class Member:
             for one in new:
                 partition = (one.topic, one.partition)
                 one.offset = self._origin.offset(partition, self._watch.ids.get(one.topic))
-            self._commit(new)  # else the next owner would begin at a later end
+            self._commit(new)  # otherwise the next owner would begin at a later end offset
         if (starts := self._origin.start_offsets) is not None:
             for one in found:
                 one.offset = starts.clamp(one.topic, one.partition, one.offset)

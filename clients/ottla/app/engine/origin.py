@@ -1,8 +1,8 @@
-"""Where a listener begins in partitions for which its group has no offset.
+"""Decides where a listener begins in partitions for which its group has no offset.
 
 `auto.offset.reset=latest` means the end of the topics when the listener first starts. librdkafka
-would take the end at each assignment, and skip what arrived in between. Topics and partitions that
-appear later have no past to skip, so they are read from their beginning.
+would use the end at each assignment, and skip the records that arrived in between. Topics and
+partitions that appear later have no old records to skip, so they are read from their beginning.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _REQUEST_SECONDS: Final = 5.0
 
 
 class Origin:
-    """All sessions of a listener share it, one after the other."""
+    """The start positions of a listener. Its sessions share this object, one after the other."""
 
     def __init__(
         self,
@@ -45,7 +45,10 @@ class Origin:
         self._ends: dict[Partition, int] = {}
 
     def note_ends(self, admin: AdminClient, consumer: Consumer, topics: list[str]) -> None:
-        """Remember where the topics end. It blocks, and may be repeated after a KafkaException."""
+        """Remember the end offsets of the topics.
+
+        This method blocks, and may be repeated after a KafkaException.
+        """
         if not (self.is_latest and topics):
             return
         responses = admin.describe_topics(TopicCollection(topics), request_timeout=_REQUEST_SECONDS)
@@ -66,8 +69,8 @@ class Origin:
                 raise KafkaException(one.error)
             if one.offset >= 0:
                 last_read[one.topic] = max(one.partition, last_read.get(one.topic, 0))
-        # These were added while the group did not run: partitions behind the last one with an
-        # offset, and further topics of a pattern that has offsets.
+        # Some partitions were added while the group did not run: those after the last partition
+        # with an offset, and those of further topics of a pattern that has offsets.
         if last_read.keys() - self._named_topics:
             last_read = dict.fromkeys(set(topics).difference(self._named_topics), -1) | last_read
         wanted = {
@@ -82,6 +85,9 @@ class Origin:
             self._ends = {(p.topic, p.partition): end.result().offset for p, end in ends.items()}
 
     def offset(self, partition: Partition, topic_id: str | None) -> int:
-        """The first offset to read with `latest`. `topic_id` is None if no broker has named it."""
+        """Return the first offset to read with `latest`.
+
+        `topic_id` is None if no broker has reported the id.
+        """
         is_same_topic = topic_id in (None, self._ids.get(partition[0]))
         return self._ends.get(partition, 0) if is_same_topic else 0

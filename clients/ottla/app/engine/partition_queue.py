@@ -54,9 +54,10 @@ class Run(Generic[R]):
 
 
 class PartitionQueue(Generic[R]):
-    """Continues at `bookmark`. Records must be added in ascending order.
+    """The unfinished records of one partition, starting at `bookmark`.
 
-    With `is_serial`, all records are ordered as if they had one key.
+    Records must be added in ascending order. With `is_serial`, all records are ordered as if they
+    had one key.
     """
 
     def __init__(
@@ -66,12 +67,15 @@ class PartitionQueue(Generic[R]):
         self.order_key = _same_key if is_serial else _order_key
         self.held_records = 0
         self.last_offset: int | None = None
-        """Of the records that were added."""
+        """The offset of the last record that was added."""
         self._held_bytes: int | None = 0
-        """None: not counted. Then all held records are fresh or in the lone run."""
+        """The size of the held values, or None if they are not counted.
+
+        If it is None, all held records are fresh or in the lone run.
+        """
         self._end_offset = bookmark.end_offset
         self._expected = deque(bookmark.unfinished)
-        """What the previous owner left unfinished, and has not arrived yet."""
+        """The offsets that the previous owner left unfinished, and that have not arrived yet."""
         self._open = set(bookmark.unfinished)
         """The offsets that are expected, parked or in a run with locked keys."""
         self._fresh: list[R] = []
@@ -83,7 +87,10 @@ class PartitionQueue(Generic[R]):
         self._run_sizes: dict[int, int] = {}
         """For each offset of a failed batch, the largest run that may begin with it."""
         self._arrivals: deque[tuple[float, int]] = deque()
-        """When the records up to an offset, inclusive, have waited long enough for a batch."""
+        """Pairs of a time and an offset.
+
+        At that time, the records up to the offset (inclusive) have waited long enough for a batch.
+        """
         self._due_offset = -1
 
     @property
@@ -91,7 +98,7 @@ class PartitionQueue(Generic[R]):
         return len(self._fresh)
 
     def held_bytes(self) -> int:
-        """The size of the values of all held records."""
+        """Return the size of the values of all held records."""
         if self._held_bytes is None:
             running = self._lone.records if self._lone else ()
             self._held_bytes = sum(map(len, self._fresh)) + sum(map(len, running))
@@ -125,7 +132,10 @@ class PartitionQueue(Generic[R]):
         return True
 
     def take(self, size: int) -> Run[R] | None:
-        """Start a run of up to `size` records, oldest first. None: no record may start."""
+        """Start a run of up to `size` records, oldest first.
+
+        Returns None if no record may start.
+        """
         if not (self._fresh or self._oldest):
             return None
         if self._lone is None and not self._open and self._fresh:
@@ -140,12 +150,12 @@ class PartitionQueue(Generic[R]):
         return run if run.records else None
 
     def set_due(self, due_ms: float) -> None:
-        """The records added since the last call wait for a full batch until `due_ms` at most."""
+        """Let the records added since the last call wait for a full batch until `due_ms`."""
         if self.last_offset is not None:
             self._arrivals.append((due_ms, self.last_offset))
 
     def is_filling(self, size: int, now_ms: float) -> bool:
-        """Whether the records that may start should wait for more."""
+        """Return whether the records that may start should wait for a fuller batch."""
         while self._arrivals and self._arrivals[0][0] <= now_ms:
             self._due_offset = self._arrivals.popleft()[1]
         if self._run_sizes or len(self._fresh) >= size or not (self._oldest or self._fresh):
@@ -155,7 +165,10 @@ class PartitionQueue(Generic[R]):
         return oldest > self._due_offset and waiting < size
 
     def settle(self, run: Run[R], finished: int, kept: int) -> None:
-        """The first `finished` records are finished, `kept` more stay in the run, the rest wait."""
+        """Finish the first `finished` records of the run, and keep the next `kept` records in it.
+
+        The remaining records return to the queue.
+        """
         done, rest = run.records[:finished], run.records[finished + kept :]
         run.records = run.records[finished : finished + kept]
         if done:
@@ -236,7 +249,7 @@ class PartitionQueue(Generic[R]):
             del self._fresh[:examined]
 
     def _fitting(self, wanted: int) -> int:
-        """How many of `wanted` fresh records the bookmark can name."""
+        """Return how many of `wanted` fresh records the bookmark can name."""
         count = min(wanted, len(self._fresh))
         if not count or len(self._open) + count <= _ALWAYS_FITTING:
             return count
@@ -262,7 +275,10 @@ class PartitionQueue(Generic[R]):
 
 
 def _order_key(record: Stored) -> OrderKey:
-    """Records without a key have no order among each other."""
+    """Return the key that orders a record.
+
+    A record without a key uses its offset, so such records have no order among each other.
+    """
     key = record.key()
     return record.offset() if key is None else key
 

@@ -14,7 +14,10 @@ from ottla.core.errors import OttlaError
 
 # A fetch starts only below these limits, so one fetch can exceed them. Bytes are those of values.
 AHEAD_RECORDS_MAX: Final = 1_000
-"""More is slower: waiting records leave the CPU's cache."""
+"""The most records that are fetched ahead.
+
+A higher limit is slower, since waiting records leave the CPU's cache.
+"""
 AHEAD_BYTES_MAX: Final = 32 * 2**20
 BLOCKED_PARTITION_BYTES_MAX: Final = 16 * 2**20
 HELD_RECORDS_MAX: Final = 200_000
@@ -22,7 +25,7 @@ HELD_BYTES_MAX: Final = 256 * 2**20
 
 
 class Scheduler(Generic[R]):
-    """The partitions of one listener. They take turns, and retries that are due come first."""
+    """Schedules the partitions of one listener in turn. Retries that are due come first."""
 
     def __init__(self) -> None:
         self._queues: dict[Partition, PartitionQueue[R]] = {}
@@ -34,12 +37,16 @@ class Scheduler(Generic[R]):
         self._sequence = count()
         self._is_serial = False
         self._batch = 0
-        """The size that batches wait for. 0: they do not wait."""
+        """The size that batches wait for, or 0 if batches do not wait."""
         self._batch_wait_ms = 0.0
         self._arrived: set[PartitionQueue[R]] = set()
 
     def configure(self, *, is_serial: bool, batch: int | None, batch_wait_ms: float) -> None:
-        """Call it before `assign`. `is_serial`: a partition has one run at a time, in order."""
+        """Set the listener's options.
+
+        Call this method before `assign`. With `is_serial`, a partition has one run at a time, in
+        offset order.
+        """
         self._is_serial = is_serial
         self._batch = batch if batch and batch_wait_ms else 0
         self._batch_wait_ms = batch_wait_ms
@@ -69,7 +76,10 @@ class Scheduler(Generic[R]):
         return self._queues.get(run.queue.partition) is run.queue
 
     def add(self, partition: Partition, records: list[R]) -> None:
-        """Accept fetched records. OttlaError: the offsets of the partition went backwards."""
+        """Accept fetched records.
+
+        Raises OttlaError if the offsets of the partition went backwards.
+        """
         if (queue := self._queues.get(partition)) is None:
             return
         first, last = records[0].offset(), records[-1].offset()
@@ -85,12 +95,15 @@ class Scheduler(Generic[R]):
         self._turns[queue] = None
 
     def skip_to(self, partition: Partition, offset: int) -> None:
-        """All records below `offset` were added. The marker of a transaction is then no lag."""
+        """Note that all records below `offset` were added.
+
+        The bookmark can then pass a transaction marker, so that the marker does not count as lag.
+        """
         if (queue := self._queues.get(partition)) is not None and queue.skip_to(offset):
             self._changed.add(queue)
 
     def take(self, size: int, now_ms: float) -> Run[R] | None:
-        """Start a run of up to `size` records. None: no record may start."""
+        """Start a run of up to `size` records. Returns None if no record may start."""
         if self._retries and self._retries[0][0] <= now_ms:
             return heappop(self._retries)[2]
         self.note_arrivals(now_ms)
@@ -116,7 +129,10 @@ class Scheduler(Generic[R]):
             heappush(self._retries, (0.0, next(self._sequence), run))
 
     def settle(self, run: Run[R], finished: int, kept: int = 0) -> None:
-        """The first `finished` records are finished, `kept` more stay in the run, the rest wait."""
+        """Finish the first `finished` records of the run, and keep the next `kept` records in it.
+
+        The remaining records return to their queue.
+        """
         run.queue.settle(run, finished, kept)
         if finished:
             self._changed.add(run.queue)
@@ -137,12 +153,12 @@ class Scheduler(Generic[R]):
             self._turns.move_to_end(run.queue, last=False)  # only single records reveal an outage
 
     def take_bookmarks(self) -> dict[Partition, Bookmark]:
-        """The bookmarks that changed since the last call."""
+        """Return the bookmarks that changed since the last call."""
         changed, self._changed = self._changed, set()
         return {queue.partition: queue.bookmark() for queue in changed}
 
     def plan_fetch(self) -> frozenset[Partition] | None:
-        """The partitions to leave out of the next fetch. None: a limit forbids a fetch."""
+        """Return the partitions to leave out of the next fetch, or None if a limit forbids it."""
         holding = [queue for queue in self._queues.values() if queue.held_records]
         self._paused = {queue.partition for queue in holding if self._must_pause(queue)}
         ahead = [one for one in holding if one in self._turns and one.partition not in self._paused]
@@ -156,7 +172,10 @@ class Scheduler(Generic[R]):
         return frozenset(self._paused) if has_capacity else None
 
     def _must_pause(self, queue: PartitionQueue[R]) -> bool:
-        """A pause begins when no record may start, and lasts until the queue has capacity again."""
+        """Return whether to pause the fetches of a partition.
+
+        A pause begins when no record may start, and lasts until the queue has capacity again.
+        """
         if queue in self._turns and queue.partition not in self._paused:
             return False
         return queue.fresh_records > 0 or queue.held_bytes() >= BLOCKED_PARTITION_BYTES_MAX

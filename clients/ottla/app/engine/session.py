@@ -31,9 +31,9 @@ from ottla.core.errors import OttlaError
 logger = logging.getLogger("ottla.app")
 
 STUCK_SECONDS: Final = 30.0
-"""A write that lasts longer makes the listener unhealthy, and ends a rebalance."""
+"""A write that lasts longer than this makes the listener unhealthy, and ends a rebalance."""
 HANDOVER_SECONDS: Final = 10.0
-"""A longer wait for the previous owner of a partition makes the listener unhealthy."""
+"""The listener is unhealthy if it waits longer than this for a partition's previous owner."""
 _REVOKE_SECONDS: Final = 0.5
 """How long a rebalance waits for calls. Partitions with slower calls are held (handover.py)."""
 _TICK_SECONDS: Final = 0.025
@@ -43,7 +43,10 @@ _PLAN_RECORDS: Final = 500
 
 
 class Session:
-    """Lives on the loop. Call `close` in every case."""
+    """One membership of a listener in its group.
+
+    Use a session only on the event loop, and always call `close`.
+    """
 
     def __init__(
         self, listener: Listener, services: Services, caller: Caller, transactional_id: str
@@ -96,7 +99,10 @@ class Session:
             self._spawn(self._workers.work())
 
     async def finish(self, timeout: float) -> bool:
-        """Start no more calls, wait for those in progress, and commit. True: that succeeded."""
+        """Start no more calls, wait for those in progress, and commit.
+
+        Returns whether all of that succeeded.
+        """
         self._start_nothing()
         deadline = asyncio.get_running_loop().time() + timeout
         name = self._listener.name
@@ -142,7 +148,7 @@ class Session:
         try:
             for partition, records in fetched:
                 self._scheduler.add(partition, records)
-        except Exception as error:  # later records must not pass those that were not added
+        except Exception as error:  # later records must not overtake those that were not added
             self.on_failure(error)
         self._plan_fetch()
         self._workers.wake()

@@ -1,4 +1,4 @@
-"""Which topics a listener reads, and whether they are still the same topics.
+"""Finds the topics that a listener reads, and detects a topic that was deleted or replaced.
 
 librdkafka keeps its position when a topic is deleted and created again, and commits by name. Only
 the topic's id (KIP-516) shows that the position belongs to another log.
@@ -20,7 +20,10 @@ from ottla.core.errors import OttlaError
 
 _REQUEST_SECONDS: Final = 2.0
 _WAIT_SECONDS: Final = 0.5
-"""A broker that does not respond must not stop the partitions of the other brokers."""
+"""How long `verify` waits for responses.
+
+A broker that does not respond must not stop the partitions of the other brokers.
+"""
 
 
 class TopicReplaced(OttlaError):
@@ -31,18 +34,21 @@ class TopicReplaced(OttlaError):
 
 
 class TopicWatch:
-    """One thread calls the methods, which block."""
+    """Watches the names and ids of a listener's topics.
+
+    One thread calls the methods, which block.
+    """
 
     def __init__(self, admin: AdminClient, listener: Listener) -> None:
         self.ids: dict[str, str] = {}
-        """Of the topics that `verify` has seen."""
+        """The ids of the topics that `verify` has seen."""
         self._admin = admin
         self._listener = listener
         self._responses: dict[str, Future[Any]] = {}
         self._asked_at = -math.inf
 
     def names(self) -> list[str]:
-        """The topics to subscribe to. Python matches the patterns. Raises KafkaException."""
+        """Return the topics to subscribe to. Python matches the patterns. Raises KafkaException."""
         names = set(self._listener.topics)
         if self._listener.patterns:
             existing = self._admin.list_topics(timeout=_REQUEST_SECONDS).topics
@@ -50,10 +56,10 @@ class TopicWatch:
         return sorted(names)
 
     def verify(self, topics: Collection[str], age_seconds_max: float = 0.0) -> None:
-        """Raise TopicReplaced if a topic is gone, or has another id than at the last call."""
+        """Raise TopicReplaced if a topic is deleted, or its id has changed since the last call."""
         if time.monotonic() - self._asked_at < age_seconds_max:
             return
-        self._admin.poll(0)  # passes on the log, and refreshes the token
+        self._admin.poll(0)  # forwards the log, and refreshes the token
         self._read_responses()
         if topics and not self._responses:
             self._asked_at = time.monotonic()

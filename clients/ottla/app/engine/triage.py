@@ -1,9 +1,11 @@
 """Decides what follows a failed call, and which record probes an outage. No I/O, no clock.
 
-After its last attempt a record is *held*, with its key locked, while other calls show whether
-downstream works. A success makes it a dead letter, and an outage lets it wait.
+After its last attempt a record is *held*, with its key locked, while other calls show whether the
+downstream service works. If another call succeeds, the record becomes a dead letter. If an outage
+begins, the record waits.
 
-The records of a handler with an outage wait here with their keys locked, so others can pass them.
+The records of a handler with an outage wait here with their keys locked, so that other records can
+overtake them.
 """
 
 from __future__ import annotations
@@ -20,20 +22,25 @@ from ottla.app.engine.scheduler import Scheduler
 from ottla.app.outages import Breaker, Case
 
 _FETCH_SECONDS: Final = 0.5
-"""How long a record is held if there are no others. A fetch often returns the first one alone."""
+"""How long a record is held if there are no other records.
+
+A fetch often returns the first record alone.
+"""
 _BUSY_SECONDS: Final = 2.0
 """How long a record is held for the calls in progress, if no other call can start."""
 _HELD_SECONDS_MAX: Final = 60.0
 _EXAMINED_MAX: Final = 50
 """How many records one `take` may set aside, since it occupies the loop."""
 _SEARCHED_MAX: Final = 500
-"""Among how many failed records, and untried ones, a probe looks for an overdue one."""
+"""How many failed records, and how many untried records, a probe searches for an overdue record."""
 
 
 class Triage(Generic[R]):
-    """Times are seconds. `report` receives each failure once, with the delay that follows it.
+    """Starts the runs of one listener, and handles their failures. Times are seconds.
 
-    With None it must write the dead letter. With infinity the record waits for an outage.
+    `report` receives each failure once, with the delay that follows it. If the delay is None,
+    `report` must write the dead letter. If the delay is infinite, the record waits for the end of
+    an outage.
     """
 
     def __init__(
@@ -51,10 +58,13 @@ class Triage(Generic[R]):
         self._waiting = [(deque[Run[R]](), deque[Run[R]]()) for _ in admission.breakers]
         """For each handler, the runs that have never failed, and those that have."""
         self._freed_key: Hashable = None
-        """Of the latest dead letter that blocked others. Its next record probes first."""
+        """The key of the latest dead letter that blocked other records.
+
+        The next record with this key probes first.
+        """
 
     def take(self, size: int, now: float, *, is_busy: bool) -> Run[R] | None:
-        """Start a run, if one is admitted. `is_busy`: other calls are in progress."""
+        """Start a run if one is admitted. `is_busy` is whether other calls are in progress."""
         while self._admission.admits(now):
             if self._admission.has_outage:
                 handler, run = self._take_in_outage(now)
@@ -77,7 +87,10 @@ class Triage(Generic[R]):
         self._follow_breakers(now)
 
     def on_failure(self, run: Run[R], error: BaseException, now: float) -> None:
-        """Follows `on_end`. The run has only the record that failed."""
+        """Handle the failure of a run, which has only the record that failed.
+
+        Call this method after `on_end`.
+        """
         case = run.case = run.case or Case()
         key = _key_of(run)
         handler = self._handler_of(run.records[0]) or 0
@@ -101,7 +114,10 @@ class Triage(Generic[R]):
         self._follow_breakers(now)
 
     def on_revoked(self, now: float) -> None:
-        """Decide the held records of revoked partitions. Waiting ones go to the next owner."""
+        """Decide the held records of revoked partitions.
+
+        Waiting records are left to the next owner.
+        """
         for _ in range(len(self._held)):
             if self._scheduler.owns(self._held[0][0]):
                 self._held.rotate(-1)
@@ -149,7 +165,7 @@ class Triage(Generic[R]):
         return None, None
 
     def _take_overdue(self, handler: int, now: float) -> Run[R] | None:
-        """A record that must have its last attempts, and cannot wait for its turn."""
+        """Remove and return a run that is due for its last attempts and cannot wait its turn."""
         for runs in reversed(self._waiting[handler]):
             for run in islice(runs, _SEARCHED_MAX):
                 blocks = self._blocks_probes(handler, run)
@@ -159,7 +175,11 @@ class Triage(Generic[R]):
         return None
 
     def _blocks_probes(self, handler: int, run: Run[R]) -> bool:
-        """Once a record was given up in vain, the next follows only if all keys have failed."""
+        """Return whether the run blocks records that could probe.
+
+        Once a record has been given up without ending the outage, this is True only if all keys
+        have failed.
+        """
         untried, _ = self._waiting[handler]
         if untried and self._admission.breakers[handler].unblocked:
             return False

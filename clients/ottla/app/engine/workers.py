@@ -33,18 +33,33 @@ logger = logging.getLogger("ottla.app")
 
 RUN_RECORDS_MAX: Final = 4_000
 _COMPUTING_RUN_SECONDS: Final = 0.012
-"""A run on a thread does not occupy the loop, and its start and end cost more."""
+"""The target length of a run that only computes.
+
+A run on a thread does not occupy the loop, and its start and end cost more.
+"""
 _OVERDUE_SECONDS: Final = 0.05
 _WAITING_SECONDS: Final = 0.000_2
-"""A slower handler probably waits. Long runs would lock keys that other workers could serve."""
+"""A handler that needs longer than this per record probably waits.
+
+Long runs would then lock keys that other workers could serve.
+"""
 _COMPUTING_SECONDS: Final = 0.000_04
-"""A faster handler only computes. More threads would only compete for the interpreter."""
+"""A handler that needs less than this per record only computes.
+
+More threads would then only compete for the interpreter.
+"""
 _COMPUTING_RECORDS_MIN: Final = 100
-"""A few fast calls prove nothing: the handler may wait for every tenth record."""
+"""The smallest run that can show that a handler only computes.
+
+A few fast calls prove nothing, since the handler may wait for every tenth record.
+"""
 
 
 class Workers:
-    """Lives on the loop. `on_progress` receives the number of records that a run finished."""
+    """The workers of one listener, which run on the event loop.
+
+    `on_progress` receives the number of records that a run finished.
+    """
 
     def __init__(
         self,
@@ -56,7 +71,7 @@ class Workers:
         on_progress: Callable[[int], None],
     ) -> None:
         self.hanging: str | None = None
-        """Names a call that has lasted too long."""
+        """The description of a call that has lasted too long, or None."""
         self._listener = listener
         self._services = services
         self._caller = caller
@@ -72,9 +87,12 @@ class Workers:
         self._size = listener.batch or 1
         self._is_computing = False
         self._turn_ends_at: float | None = None
-        """Handlers need not suspend. After this time, no run starts in this turn of the loop."""
+        """After this time, no run starts in the current loop iteration.
+
+        The limit is needed because a handler may never suspend.
+        """
         self._withdrawn: dict[Work, int] = {}
-        """How many records `_interrupt` has taken from a work."""
+        """How many records `_interrupt` has withdrawn from each `Work`."""
         self._withdrawing = threading.RLock()
         self._admission = services.admission or Admission(listener, services.observers)
         self._admission.interrupt = self._interrupt
@@ -86,7 +104,7 @@ class Workers:
         )
 
     async def work(self) -> None:
-        """Be one worker until the task is cancelled."""
+        """Run one worker until the task is cancelled."""
         loop = asyncio.get_running_loop()
         woken = asyncio.Event()
         while True:
@@ -96,7 +114,7 @@ class Workers:
                 await woken.wait()
                 continue
             work = self._active[run] = Work(run.records, run.attempt)
-            if self._admission.is_paused:  # by another thread, since `_take`
+            if self._admission.is_paused:  # another thread has paused it since `_take`
                 self._interrupt()
             self.wake()
             if self._threads is None:
@@ -110,7 +128,7 @@ class Workers:
             self._run_ended.set()
 
     def wake(self) -> None:
-        """Let one idle worker look for a run. If it finds one, it wakes the next."""
+        """Let one idle worker look for a run. A worker that finds a run wakes the next worker."""
         if self._idle:
             self._idle.pop().set()
 
@@ -130,7 +148,7 @@ class Workers:
         self.wake()
 
     def busy_queues(self) -> set[PartitionQueue[Message]]:
-        """The partitions that have a call in progress."""
+        """Return the queues of the partitions that have a call in progress."""
         return {run.queue for run in self._active}
 
     async def finish_revoked(self) -> None:
@@ -176,7 +194,7 @@ class Workers:
         self._turn_ends_at = None
 
     def _interrupt(self) -> None:
-        """End each run after its current call. Any thread may call this, also a handler's."""
+        """End each run after its current call. Any thread may call this, including a handler's."""
         if self._listener.batch is None:
             with self._withdrawing:
                 for work in self._active.copy().values():
@@ -189,7 +207,7 @@ class Workers:
             return len(run.records) - work.withdraw() - self._withdrawn.pop(work, 0)
 
     def _shorten(self, run: Run[Message], work: Work) -> None:
-        """Leave the run only the record whose call may be in progress."""
+        """Shorten the run to the one record whose call may be in progress."""
         if self._listener.batch is not None or len(run.records) < 2:
             return
         self._size, self._is_computing = 1, False

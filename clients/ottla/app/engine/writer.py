@@ -57,7 +57,10 @@ class CommitBatch:
 
 
 class Writer:
-    """All methods block, and one thread calls them. Any thread may set `abandoned`."""
+    """Writes the commit batches of one session.
+
+    All methods block, and one thread calls them. Any thread may set `abandoned`.
+    """
 
     def __init__(self, listener: Listener, services: Services, transactional_id: str) -> None:
         self.abandoned = threading.Event()
@@ -75,7 +78,10 @@ class Writer:
         self._failures = 0
 
     def open(self) -> None:
-        """Connect. ConfigError: the listener needs transactions, and the cluster has none."""
+        """Connect.
+
+        Raises ConfigError if the listener needs transactions and the cluster has none.
+        """
         if not self._listener.exactly_once:
             if self._listener.to is not None:
                 self._producer(transactional=False)
@@ -183,7 +189,11 @@ class Writer:
     def _after_refusal(
         self, parts: list[Sequence[Output]], index: int, error: Undelivered, batch: CommitBatch
     ) -> list[Sequence[Output]]:
-        """The parts to write next. A broker refuses whole batches, so halving finds the record."""
+        """Return the parts to write after a failed write.
+
+        A broker rejects whole batches, so the failed part is halved until the faulty record is
+        found.
+        """
         part = parts[index]
         is_record_fault = not error.codes.isdisjoint(_RECORD_FAULTS)
         if is_record_fault and (half := len(part) // 2):
@@ -229,7 +239,10 @@ class Writer:
             raise Abandoned(reason)
 
     def _can_transact(self) -> bool:
-        """Whether dead letters can have a transaction. A refusal is checked again each minute."""
+        """Return whether dead letters can be written in a transaction.
+
+        After a refusal, the cluster is checked again each minute.
+        """
         is_first = self._next_init_at is None
         if self._has_transactions or time.monotonic() < (self._next_init_at or 0.0):
             return self._has_transactions
@@ -249,7 +262,11 @@ class Writer:
         return self._has_transactions
 
     def _await_coordinator(self, seconds: float) -> None:
-        """Wait through an outage. A cluster with too few brokers never has a coordinator."""
+        """Initialize transactions, and keep trying during an outage.
+
+        This raises if the cluster has no transaction log, since a cluster with too few brokers
+        never has a coordinator.
+        """
         producer = self._producer(transactional=True)
         while True:
             try:
@@ -282,4 +299,4 @@ class Writer:
         return self._producers[transactional]
 
 
-Wave = CommitBatch  # its name in 0.2.0
+Wave = CommitBatch  # the name of the class in 0.2.0

@@ -31,7 +31,7 @@ _WRITES_MAX: Final = 100
 _UNCONFIRMED_MAX: Final = 50_000
 _CASES_MAX: Final = 50_000
 ADMISSION_SECONDS: Final = 0.02
-"""How often a wait looks at the admission, which other threads change."""
+"""How often a waiting task checks the admission, which other threads change."""
 
 
 class DeliveryLimitError(OttlaError):
@@ -39,7 +39,7 @@ class DeliveryLimitError(OttlaError):
 
 
 class Workplace:
-    """What all deliveries of a listener share."""
+    """The state that all deliveries of a listener share."""
 
     def __init__(self, listener: Listener, services: Services) -> None:
         self.listener = listener
@@ -49,12 +49,12 @@ class Workplace:
         self.workers = asyncio.Semaphore(listener.workers)
         self.threads = ThreadPoolExecutor(listener.workers, "ottla-worker")
         self.trial = asyncio.Lock()
-        """Locked while records run that may end the process."""
+        """This lock is held during the calls for records that may crash the process."""
         self.unconfirmed: OrderedDict[object, None] = OrderedDict()
         """Finished records that the broker may deliver again."""
         self.admission = services.admission or Admission(listener, services.observers)
         self.calls = 0
-        """In progress."""
+        """The number of calls in progress."""
         self._cases: OrderedDict[object, tuple[int, Case]] = OrderedDict()
 
     def admits(self, now: float) -> bool:
@@ -63,7 +63,10 @@ class Workplace:
         return admission.admits(now) and any(one.admits(now) for one in admission.breakers)
 
     def case_of(self, job: Job) -> Case:
-        """The failures of a record. Other processes may have made some of its attempts."""
+        """Return the failure history of a record.
+
+        Other processes may have made some of the record's attempts.
+        """
         progress = job.progress
         key = job.original.topic(), progress.partition, progress.offset
         attempt, case = self._cases.pop(key, (0, Case()))
@@ -76,7 +79,7 @@ class Workplace:
 
 
 class Delivery:
-    """Lives on the loop."""
+    """Handles the records of one poll. Use this object only on the event loop."""
 
     def __init__(self, place: Workplace, member: Member, jobs: list[Job]) -> None:
         self._place = place
@@ -98,13 +101,13 @@ class Delivery:
         return self._loop.time() > self._arrived_at + 0.8 * self._limits.lock_seconds
 
     def hanging(self) -> str | None:
-        """Names the oldest call if it has lasted too long. Any thread may ask."""
+        """Describe the oldest call if it has lasted too long. Any thread may call this method."""
         for work, job in self._works.copy().items():
             return self._place.caller.hanging(work, job.original, time.monotonic())
         return None
 
     def close(self) -> None:
-        """Start no further call, and postpone the records that wait, also for a schema."""
+        """Start no further call, and postpone all waiting records, even those awaiting a schema."""
         self._is_closing = True
         for work in self._works:
             work.is_revoked = True
@@ -113,7 +116,7 @@ class Delivery:
                 wait.reschedule(0)
 
     async def run(self) -> None:
-        """Return when all records are accepted."""
+        """Handle the records, and return when all are accepted."""
         timer = self._loop.call_later(self._limits.lock_seconds / 4, self.close)
         try:
             jobs = await self._sort_out()
@@ -144,10 +147,11 @@ class Delivery:
         return others
 
     async def _try_suspects(self, jobs: list[Job]) -> None:
-        """Keep a record that ends the process from using up the deliveries of other records.
+        """Keep a record that crashes the process from using up the deliveries of other records.
 
-        Suspects run one at a time, so that record is the first of its next delivery. Before the
-        last try the others are postponed, since a copy has a new delivery count.
+        Suspect records run one at a time, so the crashing record is the first of its next delivery.
+        Before the last attempt, the other records are postponed, since a copy has a new delivery
+        count.
         """
         if self._place.trial.locked():
             await self._postpone(jobs)
@@ -160,7 +164,7 @@ class Delivery:
                 await self._dispatch([job])
 
     async def _dispatch(self, jobs: list[Job]) -> None:
-        # A record that always fails must not be every probe.
+        # A record that always fails must not be chosen for every probe.
         waiting = deque(sorted(jobs, key=lambda job: (self._ready_at(job), job.progress.attempt)))
         async with asyncio.TaskGroup() as tasks:
             while waiting and await self._wait_until_ready(waiting[0]):
@@ -178,7 +182,7 @@ class Delivery:
         handler = place.caller.handler_of(jobs[0].original) if place.admission.has_outage else None
         if handler is not None and not (breaker := place.admission.breakers[handler]).admits(now):
             place.workers.release()
-            # With equal delays, the same record would be every probe.
+            # With equal delays, the same record would be chosen for every probe.
             delay = min(1 + now - breaker.opened_at, PROBE_SECONDS_MAX) * random.uniform(0.5, 1)
             jobs[0].progress.due_timestamp_ms = int(1000 * (time.time() + delay))
             tasks.create_task(self._postpone(jobs))
@@ -190,7 +194,10 @@ class Delivery:
         tasks.create_task(self._conclude(jobs, call, now))
 
     def _ready_at(self, job: Job) -> float:
-        """The clock of the process that wrote a copy may differ, so the wait has its own bound."""
+        """Return the loop time at which a job is ready.
+
+        The wait has its own bound, since the clock of the process that wrote a copy may differ.
+        """
         if not job.progress.due_timestamp_ms:
             return self._arrived_at
         wait_ms = job.ready_timestamp_ms(self._limits) - self._arrived_timestamp_ms
@@ -307,7 +314,10 @@ class Delivery:
         await self._accept([job])
 
     async def _is_at_fault(self, case: Case, breaker: Breaker) -> bool:
-        """After a record's last attempt, let other calls show whether downstream works."""
+        """Return whether the record is to blame for the failure of its last attempt.
+
+        This waits for other calls to show whether the downstream service works.
+        """
         async with self._until(self._loop.time() + self._limits.start_seconds):
             while breaker.is_at_fault(case) is None:
                 await asyncio.sleep(ADMISSION_SECONDS)
@@ -332,7 +342,10 @@ class Delivery:
             await self._accept(part)
 
     async def _accept(self, jobs: Sequence[Job]) -> None:
-        """Jobs that finish during one request to the broker share the next request."""
+        """Accept the jobs' records.
+
+        Jobs that finish during one request to the broker share the next request.
+        """
         unconfirmed = self._place.unconfirmed
         self._finished += jobs
         async with self._accepting:

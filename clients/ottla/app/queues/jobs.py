@@ -1,4 +1,4 @@
-"""A delivered record, its copy in the retry topic, and the limits that its group implies. Pure.
+"""A delivered record, its copy in the retry topic, and the limits of its group. No I/O.
 
 A copy has the key, value and headers of the record. Its last header, `ottla_retry`, is the
 `Progress` as JSON.
@@ -32,17 +32,23 @@ class Limits:
 
     @property
     def hold_seconds(self) -> float:
-        """How long a copy may wait for its time. It delays the copies behind it."""
+        """How long a member may keep a copy that is not due yet.
+
+        Such a copy delays the copies behind it.
+        """
         return min(10.0, self.lock_seconds / 6)
 
     @property
     def start_seconds(self) -> float:
-        """How much longer a record may wait for a worker."""
+        """How long a record that is ready may wait for a worker."""
         return min(2.0, self.lock_seconds / 12)
 
     @property
     def spent_count(self) -> int:
-        """The delivery that makes a dead letter. One more remains, in case that write fails."""
+        """The delivery count at which a record becomes a dead letter.
+
+        One more delivery remains, in case that write fails.
+        """
         return max(2, self.deliveries_max - 1)
 
 
@@ -54,7 +60,8 @@ class Progress(msgspec.Struct):
     timestamp: tuple[Literal[0, 1, 2], _Long]
     attempt: Annotated[int, msgspec.Meta(ge=1)] = 1
     is_alone: bool = False
-    """Its batch has failed, so it is passed without other records."""
+    """Whether the record's batch has failed, so that its handler receives it without other records.
+    """
     copied_timestamp_ms: _Long = 0
     due_timestamp_ms: _Long = 0
     excused: Annotated[int, msgspec.Meta(ge=0)] = 0
@@ -77,12 +84,15 @@ class Job:
 
     @property
     def identity(self) -> tuple[object, ...]:
-        """The timestamp distinguishes a topic from an earlier one of the same name."""
+        """The topic, partition, offset and timestamp of the delivered record.
+
+        The timestamp distinguishes a topic from an earlier topic of the same name.
+        """
         one = self.delivered
         return one.topic(), one.partition(), one.offset(), one.timestamp()
 
     def ready_timestamp_ms(self, limits: Limits) -> float:
-        """When the job starts, or is copied again because its time has not come."""
+        """Return when the job starts, or when it is copied again because it is not due yet."""
         held_until = self.progress.copied_timestamp_ms + 1000 * limits.hold_seconds
         return min(self.progress.due_timestamp_ms, held_until)
 
@@ -105,7 +115,7 @@ class Job:
 
 
 def read_job(message: Any, topic: str) -> Job:
-    """`message` is from the listener's `topic`, or from the retry topic of that topic."""
+    """Return the job for a record from the listener's `topic`, or from that topic's retry topic."""
     progress = Progress(message.partition(), message.offset(), message.timestamp())
     headers: Any = []
     fault = None
@@ -140,7 +150,10 @@ def retry_topic(topic: str, group: str) -> str:
 
 
 def topic_name(wanted: str) -> str:
-    """`wanted` if Kafka allows it as a topic name, else a similar name that ends with its hash."""
+    """Return `wanted` if Kafka allows it as a topic name.
+
+    Otherwise return a similar name that ends with the hash of `wanted`.
+    """
     if is_topic_name(wanted):
         return wanted
     digest = hashlib.sha256(wanted.encode()).hexdigest()[:12]

@@ -21,7 +21,10 @@ logger = logging.getLogger("ottla.app")
 _POLL_SECONDS: Final = 0.1
 _COMMIT_SECONDS: Final = 10.0
 _FETCH_WAIT_MS: Final = 100
-"""The consumer asks one leader at a time, so each leader without records adds this delay."""
+"""The longest wait of a fetch.
+
+The consumer fetches from one leader at a time, so each leader without records adds this delay.
+"""
 _NOT_FOR_SHARE_GROUPS: Final = (
     "allow.auto.create.topics",
     "auto.offset.reset",
@@ -39,7 +42,7 @@ _NOT_FOR_SHARE_GROUPS: Final = (
 
 
 class _FetchLog:
-    """Passes on the log of a share consumer, which reports failed fetches nowhere else."""
+    """Forwards the log of a share consumer, which reports failed fetches nowhere else."""
 
     def __init__(self, target: logging.Logger, stalls: Stalls) -> None:
         self._target = target
@@ -52,7 +55,7 @@ class _FetchLog:
 
 
 class Member:
-    """Joins at the first poll, and again after `leave`.
+    """A member of a share group. It joins at the first poll, and again after `leave`.
 
     After an empty poll the consumer keeps fetching in the background, and locks records. So the
     next call must be `poll` or `leave`, without a pause.
@@ -76,15 +79,15 @@ class Member:
         self._consumer: Any = None
 
     async def poll(self) -> list[Job]:
-        """All jobs of the previous poll must be accepted."""
+        """Fetch the next jobs. All jobs of the previous poll must be accepted first."""
         return await asyncio.wrap_future(self._thread.submit(self._poll))
 
     async def accept(self, jobs: list[Job]) -> list[Job]:
-        """Return the jobs whose acceptance the broker has not confirmed."""
+        """Accept the jobs, and return those whose acceptance the broker has not confirmed."""
         return await asyncio.wrap_future(self._thread.submit(self._accept, jobs))
 
     async def leave(self) -> None:
-        """The broker releases the records that are not accepted."""
+        """Leave the group. The broker releases the records that are not accepted."""
         await asyncio.wrap_future(self._thread.submit(self._leave))
 
     def close(self) -> asyncio.Future[None]:

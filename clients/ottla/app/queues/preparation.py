@@ -1,6 +1,6 @@
 """Creates the topics of a queue, and configures its two share groups. All functions block.
 
-A setting that an operator has made for a group stays.
+A group setting that an operator has changed keeps its value.
 """
 
 from __future__ import annotations
@@ -30,16 +30,19 @@ logger = logging.getLogger("ottla.app")
 _REQUEST_SECONDS: Final = 10.0
 _ONE_BROKER_SECONDS: Final = 2.0
 _SET_FOR_GROUP: Final = 8
-"""The source of a setting in DescribeConfigs."""
+"""The source that DescribeConfigs reports for a setting that is set on the group."""
 _START: Final = "share.auto.offset.reset"
 _LOCK: Final = "share.record.lock.duration.ms"
 _DELIVERIES: Final = "share.delivery.count.limit"
 _BROKER_LETTERS: Final = "errors.deadletterqueue.topic.name"
 _RAISED: Final = {_LOCK: ("30000", "60000"), _DELIVERIES: ("5", "10")}
-"""Kafka's default, and the highest value that its brokers allow by default."""
+"""For each setting, Kafka's default and the highest value that its brokers allow by default."""
 _SIZE: Final = "max.message.bytes"
 _COPY_BYTES_MIN: Final = 8 * 2**20
-"""A copy is not compressed, so it can exceed the limit of its record's topic."""
+"""The lowest size limit of a retry topic.
+
+A copy is not compressed, so it can exceed the limit of its record's topic.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,7 +54,10 @@ class ShareGroup:
 
 
 def prepare(listener: Listener, connection: Connection) -> tuple[ShareGroup, ShareGroup]:
-    """The groups for records and for copies. ConfigError or KafkaException: the cluster refuses."""
+    """Prepare a queue, and return the share groups for its records and for their copies.
+
+    Raises ConfigError or KafkaException if the cluster refuses.
+    """
     admin = AdminClient(connection.common())
     name, retry_name = listener.group, f"{listener.group}.retry"
     if _START not in _settings(admin, "group", name):
@@ -111,7 +117,10 @@ def _configure(admin: AdminClient, group: str, required: dict[str, str], letters
 
 
 def _await_brokers(admin: AdminClient, group: str, start: str) -> None:
-    """Wait until all brokers that respond know where the group starts. Else they skip records."""
+    """Wait until all brokers that respond know where the group starts.
+
+    A broker that does not know the start would skip records.
+    """
     deadline = time.monotonic() + _REQUEST_SECONDS
     for broker in admin.describe_cluster(request_timeout=_REQUEST_SECONDS).result().nodes:
         options = {"broker": broker.id, "request_timeout": _ONE_BROKER_SECONDS}
@@ -139,7 +148,7 @@ def _create_retry_topic(admin: AdminClient, topic: str, source: str) -> None:
 
 
 def _create(admin: AdminClient, topic: str, settings: dict[str, str]) -> None:
-    """With one partition, which all members of a group share."""
+    """Create a topic with one partition, which all members of a group share, unless it exists."""
     wanted = NewTopic(topic, 1, -1, config=settings)
     try:
         admin.create_topics([wanted], request_timeout=_REQUEST_SECONDS)[topic].result()
@@ -157,7 +166,7 @@ def _settings(admin: AdminClient, kind: str, name: str, **options: float) -> dic
     except KafkaException as error:
         if error.args[0].code() == KafkaError.GROUP_AUTHORIZATION_FAILED:
             raise ConfigError(f"a queue needs describe-configs on the group {name!r}") from None
-        if error.args[0].code() == KafkaError.INVALID_REQUEST:  # groups have no settings
+        if error.args[0].code() == KafkaError.INVALID_REQUEST:  # this cluster has no group settings
             return {}
         raise
 

@@ -37,7 +37,9 @@ _FAILURE_SECONDS: Final = 5.0
 _PROBE_SECONDS: Final = 10.0
 _CLOSE_SECONDS: Final = 5.0
 _SILENT_SECONDS_MAX: Final = 30.0
-"""A member that may not poll for longer leaves, so that others receive its partitions."""
+"""A member that may not poll for longer than this leaves its group, so that other members receive
+its partitions.
+"""
 _EMPTY_SECONDS: Final = 30.0
 """An outage ends if its probe has found no record for this long."""
 _OVERDUE: Final = (
@@ -111,7 +113,10 @@ class QueueRunner:
         return next(filter(None, problems), None)
 
     async def _probe(self) -> None:
-        """A poll is empty both when there are no records and when there are no brokers."""
+        """Check periodically that the cluster responds.
+
+        A poll is empty both when there are no records and when there are no brokers.
+        """
         ended = threading.Event()
         try:
             while True:
@@ -138,7 +143,8 @@ class QueueRunner:
 
     async def _step(self, member: Member) -> None:
         self._place.admission.end_outages(time.monotonic(), _EMPTY_SECONDS)
-        if self._is_overdue():  # each member would receive that record, and use up a delivery
+        # each member would receive the overdue record, and use up a delivery
+        if self._is_overdue():
             await member.leave()
             await asyncio.sleep(_PAUSE_SECONDS)
         elif jobs := await member.poll():
@@ -157,7 +163,11 @@ class QueueRunner:
             await self._wait_for_admission(member)
 
     async def _wait_for_admission(self, member: Member) -> None:
-        """Only after a delivery does a member lock nothing, so this uses up no deliveries."""
+        """Wait until calls may start again.
+
+        Call this only after a delivery: only then does a member lock no records, so the wait uses
+        up no deliveries.
+        """
         admission = self._place.admission
         leave_at = time.monotonic() + _SILENT_SECONDS_MAX
         while not self._is_stopping and not self._place.admits(now := time.monotonic()):

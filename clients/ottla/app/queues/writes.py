@@ -29,21 +29,25 @@ _RECORD_FAULTS: Final = (
 
 
 class Writes:
-    """A write that fails through no fault of its record is repeated until its task is cancelled."""
+    """Writes the outputs of a queue.
+
+    If a write fails and its record is not at fault, the write is repeated until its task is
+    cancelled.
+    """
 
     def __init__(self, listener: Listener, services: Services) -> None:
         self.trouble: str | None = None
         """Why a write is being repeated."""
         self._listener = listener
         self._services = services
-        # Brokers refuse and deliver whole batches. With one record in each, a refusal names its
-        # record, and copies spread over all members.
+        # Brokers reject and deliver whole batches. With one record in each batch, a rejection
+        # identifies its record, and copies spread over all members.
         self._singly = Sender(services.connection, {"batch.num.messages": 1})
         self._creating = asyncio.Lock()
         self._created: set[str] = set()
 
     async def answer(self, output: Output) -> SendError | None:
-        """Return the error if the topic can never accept this answer."""
+        """Write an answer. Returns the error if the topic can never accept this answer."""
         try:
             await self._services.sender.deliver(*output[1:])
         except SendError:

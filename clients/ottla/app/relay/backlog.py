@@ -1,4 +1,4 @@
-"""Measures what waits in an outbox, on a thread that never waits for the cluster."""
+"""Measures the events that wait in an outbox, on a thread that never waits for the cluster."""
 
 from __future__ import annotations
 
@@ -22,7 +22,8 @@ _AGE = Gauge("ottla_app_outbox_age_seconds", "How long the first of them has wai
 _INTERVAL_SECONDS_MIN: Final = 5.0
 _INTERVAL_SECONDS_MAX: Final = 60.0
 _PAUSE_FACTOR: Final = 20
-"""Counting reads the whole table, so the interval grows with the time that it takes."""
+"""The interval is this multiple of a measurement's duration, since counting reads the whole table.
+"""
 _FORGOTTEN_SECONDS: Final = 60.0
 
 
@@ -37,7 +38,10 @@ class Backlog:
         self._other: Stamp | None = None
         self._other_seen_at = self._started_at
         self.problem: str | None = None
-        """Any thread may read it."""
+        """The description of events that no relay sends, or None.
+
+        Any thread may read this field.
+        """
 
     def watch(self, stopping: threading.Event, disconnect: Callable[[], None]) -> None:
         while not stopping.is_set():

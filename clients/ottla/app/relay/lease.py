@@ -23,11 +23,11 @@ logger = logging.getLogger("ottla.app")
 
 _RENEWAL_SECONDS: Final = 1.0
 _MARK: Final = "-"
-"""Begins the name of an owner, unless the owner is a guest or a relay of 0.3.0."""
+"""The prefix of an owner's name, unless the owner is a guest or a relay of 0.3.0."""
 
 
 class OtherCluster(OttlaError):
-    """The outbox belongs to another cluster than the app's."""
+    """The outbox belongs to a different cluster than the one that the app uses."""
 
 
 class Candidate:
@@ -64,18 +64,24 @@ class Candidate:
         return Scope(None if self.is_guest else self._name, has_unnamed=self._seen.is_first)
 
     def claim(self, lease_seconds: float) -> str | None:
-        """Renew or take the lease, and return its name. None: another process has it."""
+        """Renew or acquire the lease, and return its name.
+
+        Returns None if another process has it.
+        """
         if (now := time.monotonic()) >= self._renew_at:
             self._renew(lease_seconds)
             self._renew_at = now + _RENEWAL_SECONDS
         return self._seen.name if self._is_owner() else None
 
     def hurry(self) -> None:
-        """Let the next claim read the table."""
+        """Make the next claim read the lease table."""
         self._renew_at = 0.0
 
     def doubt(self) -> None:
-        """Let the next claim also ask the cluster, since another one may have its address."""
+        """Make the next claim also check the cluster's id.
+
+        Another cluster may have taken over the address.
+        """
         self._cluster_id = self._may_be_guest = None
         self.hurry()
 
@@ -114,7 +120,7 @@ class Candidate:
                 logger.info("this process relays the outbox, as %s", lease.name)
 
     def _choose(self) -> tuple[Lease, str]:
-        """The lease to compete for, and the name to use as its owner."""
+        """Return the lease to compete for, and the name to use as its owner."""
         while True:
             leases = self._tables.leases()
             if leases and self._needs_guest(leases[0]):

@@ -1,14 +1,15 @@
-"""Moves events from the table to their topics, each once for readers of committed records.
+"""Moves events from the table to their topics, exactly once for readers of committed records.
 
 1. A transaction of the cluster contains the events and a receipt that names them. The receipt is
    the metadata of an offset in a group that has no members. The offset is beyond the end of any
    log, so the group has no lag.
 2. The events are deleted from the table.
 
-All publishers of an outbox have one transactional id. A new one fences the others, which also
-decides their open transaction. It then deletes the events that the receipts name, and only then
-sends. So a publisher that is killed between the steps repeats nothing, and one that was frozen can
-commit nothing. None of this depends on the lease, which keeps relays from fencing each other.
+All publishers of an outbox have one transactional id. A new publisher fences the others, which
+also completes or aborts their open transaction. The new publisher then deletes the events that the
+receipts name, and only then sends. So a publisher that is killed between the steps repeats nothing,
+and a publisher that was frozen can commit nothing. None of this depends on the lease, which only
+keeps relays from fencing each other.
 """
 
 from __future__ import annotations
@@ -37,13 +38,19 @@ from ottla.app.relay.tables import Event, Tables
 from ottla.core.errors import OttlaError
 
 EVENTS_MAX: Final = 200
-"""In a transaction. A receipt with so many ids of 19 digits fits the 4,096 bytes of metadata."""
+"""The most events in one transaction.
+
+A receipt with this many ids of 19 digits fits into the 4,096 bytes of metadata.
+"""
 _REQUEST_SECONDS: Final = 5.0
 _COORDINATOR_SECONDS_MAX: Final = 30.0
 _RETRIES: Final = 2
-"""librdkafka otherwise repeats a refused write until the transaction's time-out."""
+"""The retries of a write.
+
+Without this limit, librdkafka repeats a rejected write until the transaction's time-out.
+"""
 _RECEIPT_OFFSET: Final = 2**53 - 1
-"""The largest number that every reader of JSON keeps exact."""
+"""The offset of a receipt, which is the largest number that every JSON reader keeps exact."""
 _RECEIPT: Final = re.compile(r"[0-9a-f]{32}((?: \d+)+)")
 _EVENT_FAULTS: Final = {
     KafkaError.MSG_SIZE_TOO_LARGE,
@@ -78,9 +85,10 @@ class _Producer(BatchProducer):
 
 
 class Publisher:
-    """All methods block. After an error, only `close` may be called.
+    """Writes events to the cluster in transactions. All methods block.
 
-    That includes Refused: librdkafka's next write to the partition would skip sequence numbers.
+    After an error, only `close` may be called. That includes Refused, because librdkafka's next
+    write to the partition would skip sequence numbers.
     """
 
     def __init__(
@@ -108,7 +116,7 @@ class Publisher:
                 events = self._tables.find(map(int, named[1].split()))
                 if _receipt(events) == offset.metadata:
                     self._tables.delete(events)
-        if lagging := [one for one in receipts if one.offset != _RECEIPT_OFFSET]:  # of 0.3.0
+        if lagging := [one for one in receipts if one.offset != _RECEIPT_OFFSET]:  # from 0.3.0
             moved = [TopicPartition(one.topic, 0, _RECEIPT_OFFSET, one.metadata) for one in lagging]
             self._producer.begin()
             try:
@@ -117,7 +125,10 @@ class Publisher:
                 self._producer.abort()
 
     def topic_fault(self, topic: str, *, needs_leaders: bool = False) -> str | None:
-        """Why the topic is unusable. A write would report that only after its time-out."""
+        """Return why the topic is unusable, or None.
+
+        A write would report the fault only after its time-out.
+        """
         if not is_topic_name(topic):
             return "its name is invalid"
         if needs_leaders or topic not in self._topics:
@@ -131,7 +142,10 @@ class Publisher:
         return None
 
     def publish(self, events: Sequence[Event], on_wait: Callable[[], object] | None = None) -> None:
-        """`on_wait` is called often during the write, which ends at the transaction's time-out."""
+        """Write the events and their receipt in one transaction, then delete them from the table.
+
+        `on_wait` is called often during the write, which lasts at most the transaction's time-out.
+        """
         self._producer.begin()
         receipt = TopicPartition(events[0].topic, 0, _RECEIPT_OFFSET, _receipt(events))
         try:
@@ -196,7 +210,9 @@ def _receipts(
 
 
 def _group_id(name: str) -> str:
-    """librdkafka adds offsets to a transaction only for a group whose id is ASCII."""
+    """Return the name with its non-ASCII characters escaped. librdkafka adds offsets to a
+    transaction only for a group whose id is ASCII.
+    """
     return name.encode("ascii", "backslashreplace").decode()
 
 
@@ -212,6 +228,9 @@ def _result(admin: AdminClient, response: Future[Any], abandoned: threading.Even
 
 
 def _receipt(events: Sequence[Event]) -> str:
-    """The digest keeps an old receipt from matching new events that have the same ids."""
+    """Return the receipt of the events: a digest, followed by their row ids.
+
+    The digest keeps an old receipt from matching new events that have the same ids.
+    """
     digest = hashlib.sha256("".join(one.event_id for one in events).encode()).hexdigest()
     return " ".join([digest[:32], *(str(one.id) for one in events)])

@@ -30,15 +30,18 @@ LEASE_SECONDS: Final = 10.0
 _POLL_SECONDS: Final = 0.1
 _FAILING_SECONDS: Final = 3.0
 _SILENT_SECONDS: Final = 15.0
-"""The relay has a problem if its steps have failed, or one step has lasted, for so long."""
+"""The relay reports a problem if its steps have failed for `_FAILING_SECONDS`, or if one step has
+lasted for `_SILENT_SECONDS`.
+"""
 _STOP_SECONDS_MAX: Final = 5.0
 
 
 class Relay:
     """A `Runner` for the outbox `app_name`.
 
-    Its two threads call `execute`, and `disconnect` to close their own connection. `database` is
-    a label of the metrics. `binds` is false for a test's cluster, which ends before the database.
+    Its two threads call `execute`, and each calls `disconnect` to close its own connection.
+    `database` is a label of the metrics. `binds` is False for a test's cluster, since the database
+    outlives that cluster.
     """
 
     def __init__(
@@ -79,7 +82,10 @@ class Relay:
         self._measuring.start()
 
     async def stop(self, timeout: float) -> bool:
-        """Send the remaining events if time allows. The others are safe in the table."""
+        """Stop after sending the remaining events, if time allows.
+
+        Unsent events are safe in the table.
+        """
         self._stopping.set()
         seconds = min(timeout, _STOP_SECONDS_MAX)
         try:
@@ -136,12 +142,15 @@ class Relay:
             logger.warning("the relay of the outbox fails, and tries again: %s", text)
         self._error = text
         self._candidate.doubt()
-        self._close_publisher()  # the next one reads from the receipts what this one has sent
+        self._close_publisher()  # the next publisher reads from the receipts what was sent
         with contextlib.suppress(Exception):
             self._disconnect()
 
     def _step(self) -> bool:
-        """Return whether more events may be waiting."""
+        """Claim the lease, and publish one transaction.
+
+        Returns whether more events may be waiting.
+        """
         if self._stopping.is_set():
             self._candidate.hurry()
         if (name := self._candidate.claim(LEASE_SECONDS)) != self._lease_name:
@@ -167,7 +176,7 @@ class Relay:
         needs_leaders = first.key is not None and not self._selection.is_working(first.topic)
         try:
             ready.append(self._prepared(publisher, first, needs_leaders=needs_leaders))
-            with contextlib.suppress(Refused):  # that event is the first of a later step
+            with contextlib.suppress(Refused):  # a refused event is the first of a later step
                 for event in events[1:]:
                     ready.append(self._prepared(publisher, event))
             # Without renewals, a silent topic would pass the lease from process to process.
@@ -186,7 +195,7 @@ class Relay:
     def _prepared(
         self, publisher: Publisher, event: Event, *, needs_leaders: bool = False
     ) -> Event:
-        """The event with its schema id. Refused: a write would be in vain."""
+        """Return the event with its schema id. Raises Refused if a write could not succeed."""
         if event.damage is not None:
             raise Refused(f"the row is damaged: {event.damage}")
         if fault := publisher.topic_fault(event.topic, needs_leaders=needs_leaders):

@@ -28,18 +28,21 @@ logger = logging.getLogger("ottla.app")
 _ISOLATION_SECONDS: Final = 60.0
 _DELAY_SECONDS_MAX: Final = 30
 _PAUSE_FACTOR: Final = 3
-"""After a failed retry, all retries pause this many times as long as it lasted."""
+"""After a failed retry, all retries pause for this multiple of the failed retry's duration."""
 _REFUSALS_MAX: Final = 100
-"""With so many refused events, their whole topic waits."""
+"""If a topic has this many refused events, the whole topic waits."""
 _TOPICS_MAX: Final = 10_000
-"""With so many isolated topics, all others wait. So many working topics are remembered."""
+"""If this many topics are isolated, all other topics wait.
+
+This is also the most working topics that are remembered.
+"""
 _LARGE_BYTES: Final = 512 * 1024
-"""A larger value may exceed the usual limit of a topic, and gets a transaction of its own."""
+"""A value above this size gets its own transaction, since it may exceed a topic's usual limit."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Refusal:
-    """Holds back an event, and the later ones of its key or of its whole topic."""
+    """Holds back an event, and the later events of its key or of its whole topic."""
 
     event: Event
     is_of_topic: bool
@@ -61,13 +64,16 @@ class _Isolation:
 
 
 class Selection:
-    """Times are monotonic seconds. Any thread may call `problem`."""
+    """Chooses the events of each transaction.
+
+    Times are monotonic seconds. Any thread may call `problem`.
+    """
 
     def __init__(self, tables: Tables) -> None:
         self._tables = tables
         self._working: set[str] = set()
         self._isolated: dict[str, _Isolation] = {}
-        """In the order of their next turns."""
+        """The isolated topics, in the order of their next turns."""
         self._chosen_at = self._turn_at = self._retry_at = 0.0
 
     def problem(self) -> str | None:
@@ -80,7 +86,7 @@ class Selection:
         return topic in self._working
 
     def next_events(self, scope: Scope, now: float) -> list[Event]:
-        """The caller may send only the first few of them."""
+        """Return the events for the next transaction. The caller may send just a prefix of them."""
         self._chosen_at = now
         if now >= self._turn_at:
             events = self._of_isolated(scope, now) or self._of_others(scope)

@@ -61,14 +61,14 @@ Execute: TypeAlias = Callable[[str, dict[str, Any]], Sequence[Sequence[Any]]]
 @dataclass(frozen=True, slots=True)
 class Event:
     id: int
-    """Grows in the order of the inserts, which is not the order of the commits."""
+    """The row id, which grows in the order of the inserts. That is not the order of the commits."""
     event_id: str
     topic: str
     key: bytes | None
     value: bytes | None
     headers: HeaderList
     requests: Requests | None = None
-    """For the schema registry, if the value lacks its schema id."""
+    """The requests to send to the schema registry, if the value lacks its schema id."""
     damage: str | None = None
     """Why the row cannot be read."""
 
@@ -85,10 +85,10 @@ class NewEvent:
     timestamp_ms: int | None
     format: Format | None
     outbox: str | None = None
-    """None: the name of the app."""
+    """The name of the outbox. The default is the name of the app."""
 
     def row_sync(self) -> dict[str, Any]:
-        """The parameters of INSERT."""
+        """Return the parameters of `INSERT`. This may block to wait for the schema registry."""
         began_at = time.monotonic()
         while isinstance(row := self._row(began_at), SchemaPending):
             row.wait_sync()
@@ -139,7 +139,8 @@ class Lease:
     """The transactional id and the group of all relays of one outbox."""
     owner: str
     beat: int
-    """Grows with each renewal. No machine compares its clock with another's."""
+    """A counter that grows with each renewal, so that no machine compares its clock with another's.
+    """
     id: int = 1
 
     @property
@@ -152,7 +153,7 @@ class Lease:
 
     @property
     def binding(self) -> int:
-        """The `first_beat` of the outbox's cluster, or 0."""
+        """The `first_beat` of the outbox's cluster, or 0 if the lease is not bound to a cluster."""
         return self.beat >> _RENEWAL_BITS << _RENEWAL_BITS
 
     def is_of(self, outbox: str) -> bool:
@@ -191,7 +192,10 @@ class Stamp:
 
 
 class Tables:
-    """All methods block, and raise the errors of the database's library."""
+    """Runs the statements of an outbox.
+
+    All methods block, and raise the errors of the database's library.
+    """
 
     def __init__(self, execute: Execute) -> None:
         self._execute = execute
@@ -205,10 +209,11 @@ class Tables:
         scope: Scope | None = None,
         only: str | None = None,
     ) -> list[Event]:
-        """The first events, without `topics`, and without `behind` and the others of their keys.
+        """Return the `count` oldest events, or only those of the topic `only`.
 
-        `only` limits them to one topic.
-        There is no cursor: an event with a low id can be committed after one with a high id.
+        The result omits the events of `topics`, the events in `behind`, and other events with their
+        keys. There is no cursor, since an event with a low id can be committed after one with a
+        high id.
         """
         condition, parameters = ("1 = 1", {}) if scope is None else scope.condition()
         conditions = [condition]
@@ -232,7 +237,11 @@ class Tables:
         return self._select(f"id IN ({', '.join(map(str, ids))}) ORDER BY id", {})
 
     def delete(self, events: Sequence[Event]) -> None:
-        """Delete all or none. An id alone could name a newer event, after a restore."""
+        """Delete all of the events or none.
+
+        The statement also compares `event_id`, since a row id alone could name a newer event after
+        a restore.
+        """
         ids = ", ".join(str(one.id) for one in events)
         names = {f"e{index}": one.event_id for index, one in enumerate(events)}
         places = ", ".join(f":{name}" for name in names)
@@ -244,7 +253,10 @@ class Tables:
         return int(rows[0][0])
 
     def first(self, *scopes: Scope, is_outside: bool = False) -> Stamp | None:
-        """Of the first event inside one of the scopes, or outside of all."""
+        """Return the stamp of the first event inside one of the scopes, or None if there is none.
+
+        With `is_outside`, use the first event that is outside all of the scopes.
+        """
         parts = [scope.condition(f"own{index}") for index, scope in enumerate(scopes)]
         condition = " OR ".join(text for text, _ in parts)
         parameters = {name: value for _, its in parts for name, value in its.items()}
@@ -259,7 +271,7 @@ class Tables:
         return [Lease(*row) for row in rows]
 
     def add_lease(self, outbox: str, seen: Sequence[Lease]) -> None:
-        """Do nothing if another process has added a lease since `seen` was read."""
+        """Add a lease for the outbox, unless another process added one after `seen` was read."""
         # The random part separates the outboxes of two databases that share a cluster.
         self._execute(
             f"INSERT INTO {LEASE} (id, name, owner, beat) "
@@ -308,7 +320,10 @@ def _event(
 
 
 def _bytes(column: Any) -> bytes | None:
-    """TypeError: SQLite has stored a text or a number in the column."""
+    """Return a column's value as bytes.
+
+    Raises TypeError if SQLite has stored a text or a number in the column.
+    """
     return None if column is None else bytes(memoryview(column))
 
 

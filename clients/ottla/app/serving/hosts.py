@@ -1,7 +1,7 @@
-"""A host starts an app and stops it: a block, a web server, a process or a test.
+"""A host starts an app and stops it. It is a block, a web server, a process or a test.
 
-A handler or another task can stop the listeners too. Only the host leaves the app's lifespan, since
-a task group or a context variable in there must end in the task that began it.
+A handler or another task can stop the listeners too. Only the host exits the app's lifespan, since
+a task group or a context variable in the lifespan must end in the task that began it.
 """
 
 from __future__ import annotations
@@ -19,22 +19,28 @@ from ottla.app.serving.pauses import Pauses
 
 
 class Host:
-    """The base class serves `await app.start()`, and the lifespan of a web server."""
+    """Starts and stops an app.
+
+    This base class serves `await app.start()` and the lifespan of a web server.
+    """
 
     def __init__(self, stop_timeout: float = 20.0) -> None:
         self.stop_timeout = stop_timeout
         self.task: asyncio.Task[object] | None = None
         """The task that started the app."""
         self.exit: SystemExit | None = None
-        """What a handler raised to halt the app."""
+        """The SystemExit that a handler raised to halt the app."""
 
     def on_stopping(self, timeout: float) -> None:
-        """A stop begins, and gives the calls `timeout` seconds. Any thread may call this."""
+        """React to the start of a stop, which allows the calls `timeout` seconds.
+
+        Any thread may call this.
+        """
 
     def on_halted(self, error: SystemExit) -> None:
-        """The listeners have stopped after `sys.exit`. This runs on their loop.
+        """React once the listeners have stopped after `sys.exit`. This runs on their loop.
 
-        A callback that raises SystemExit ends the loop, and with the main thread's the process.
+        On the main thread, a callback raises the SystemExit, which ends the loop and the process.
         """
 
         def end_loop() -> None:
@@ -44,11 +50,14 @@ class Host:
             asyncio.get_running_loop().call_soon(end_loop)
 
     def on_left(self) -> None:
-        """The host's block begins to end."""
+        """React when the host's block begins to exit."""
 
 
 class Block(Host):
-    """``async with app:``. A halt cancels the block, which then raises the SystemExit."""
+    """The host of ``async with app:``.
+
+    A halt cancels the block, which then raises the SystemExit.
+    """
 
     def __init__(self) -> None:
         super().__init__()
@@ -64,7 +73,10 @@ class Block(Host):
 
 
 class TestHost(Host):
-    """`App.on`. The test reports a halt, and a web application's lifespan joins its app."""
+    """The host of `App.on`.
+
+    The test reports a halt, and a web application's lifespan joins the running app.
+    """
 
     def on_halted(self, error: SystemExit) -> None:
         pass
@@ -85,7 +97,10 @@ class Hosted(Application, Protocol):
 
 
 def block_host() -> Host:
-    """A web server only logs an exception of its lifespan, and would serve on without listeners."""
+    """Return the host for ``async with app:``, which is a plain `Host` inside an ASGI lifespan.
+
+    A web server only logs an exception from its lifespan, and would keep serving without listeners.
+    """
     for frame, _ in traceback.walk_stack(inspect.currentframe()):
         scope = frame.f_locals.get("scope") if "scope" in frame.f_code.co_varnames else None
         if isinstance(scope, dict) and scope.get("type") == "lifespan":

@@ -1,4 +1,7 @@
-"""Which listeners the program has paused. That lasts through a stop and the next start."""
+"""Tracks which listeners the program has paused.
+
+A pause lasts through a stop and the next start.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +18,7 @@ from ottla.core.errors import ConfigError
 
 
 class Pauses:
-    """Any thread may use it, and so may a signal handler."""
+    """The pauses of an app's listeners. Any thread or signal handler may use this object."""
 
     def __init__(self) -> None:
         self.lock = threading.RLock()
@@ -24,7 +27,11 @@ class Pauses:
         self._admissions: dict[Listener, Admission] = {}
 
     def set(self, listeners: Sequence[Listener] | None, is_paused: bool) -> None:
-        """None: all listeners, also those that are declared later."""
+        """Pause or resume these listeners.
+
+        If `listeners` is None, this applies to all listeners, including those that are declared
+        later.
+        """
         with self.lock:
             if listeners is None:
                 self._are_all_paused, self._exceptions = is_paused, {}
@@ -38,7 +45,7 @@ class Pauses:
     def admit(
         self, listeners: Sequence[Listener], observers: Sequence[Observer]
     ) -> dict[Listener, Admission]:
-        """The admissions for one start."""
+        """Create the admissions for one start of the app, and apply the pauses to them."""
         with self.lock:
             self._admissions = {one: Admission(one, observers) for one in listeners}
             self._apply()
@@ -56,7 +63,10 @@ class Pauses:
                 self._apply()
 
     def _apply(self, chosen: Sequence[Listener] | None = None) -> None:
-        """Only the chosen listeners, since `Admission.resume` also ends an outage."""
+        """Apply the pauses to the `chosen` listeners, or to all listeners by default.
+
+        The others are skipped, since `Admission.resume` also ends an outage.
+        """
         for listener, admission in self._admissions.items():
             if chosen is not None and listener not in chosen:
                 continue
@@ -69,7 +79,11 @@ class Pauses:
 def listeners_of(
     handlers: Sequence[Callable[..., Any] | str], listeners: Sequence[Listener]
 ) -> list[Listener] | None:
-    """None: there are no `handlers`, which means all. ConfigError: one of them is unknown."""
+    """Return the listeners of these handlers.
+
+    Returns None, which means all listeners, if `handlers` is empty. Raises ConfigError if a handler
+    is unknown.
+    """
     found: list[Listener] = []
     for handler in handlers:
         if not (own := [one for one in listeners if _calls(one, handler)]):
@@ -90,5 +104,5 @@ def _calls(listener: Listener, handler: Callable[..., Any] | str) -> bool:
 
 
 def _identity(listener: Listener) -> Hashable:
-    """A test replaces the listeners with copies."""
+    """Return a key that also matches copies of the listener, since a test runs such copies."""
     return listener.group, listener.topics, listener.patterns

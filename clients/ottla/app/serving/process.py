@@ -24,7 +24,10 @@ NOT_STARTED: Final = 1
 UNFINISHED: Final = 3
 INTERRUPTED: Final = 130
 CLOSE_SECONDS_MAX: Final = 8.0
-"""For the last commit and the exit. With the default time-out, a stop fits Kubernetes' 30 s."""
+"""The time for the last commit and the exit.
+
+With the default time-out, a stop fits into the 30 s that Kubernetes allows.
+"""
 STOP_SECONDS_MAX: Final = 86_400
 _EXIT_SECONDS_MAX: Final = 1.0
 _FROZEN_SECONDS: Final = 1.5
@@ -33,7 +36,10 @@ _HEALTH_SECONDS: Final = 0.5
 
 
 def run_process(app: Hosted, stop_timeout: float, status: Address | None) -> None:
-    """Return after a clean stop. Otherwise raise SystemExit, or end the process."""
+    """Run the app, and return after a clean stop.
+
+    After any other end, this raises SystemExit or terminates the process.
+    """
     _check(app, stop_timeout)
     try:
         with contextlib.ExitStack() as stack:
@@ -70,7 +76,10 @@ def _check(app: Hosted, stop_timeout: float) -> None:
 
 
 async def _serve(app: Hosted, stop: _Stop) -> bool:
-    """One task starts and stops the app, since a task group in its lifespan requires that."""
+    """Start and stop the app, and return whether the stop was clean.
+
+    One task does both, since a task group in the app's lifespan requires that.
+    """
     app._enter(stop)
     try:
         with stop.cancelling():
@@ -101,9 +110,10 @@ async def _log_health(app: Hosted) -> None:
 
 
 class _Stop(Host):
-    """Turns the first signal or `App.stop` into a cancellation, and bounds the rest of the process.
+    """Turns the first signal or `App.stop` into a cancellation, and limits the time until the exit.
 
-    It does not use the loop's signal handlers, since a handler of records may block the loop.
+    This class does not use the loop's signal handlers, since a handler of records may block the
+    loop.
     """
 
     def __init__(self, stop_timeout: float) -> None:
@@ -139,7 +149,7 @@ class _Stop(Host):
 
     @contextlib.contextmanager
     def cancelling(self) -> Iterator[None]:
-        """A signal ends this block of the current task."""
+        """Let a signal or a stop end this block, by cancelling the current task."""
         task = self._task = asyncio.current_task()
         if self._is_requested:
             self._cancel()
@@ -190,7 +200,10 @@ def _after(seconds: float, function: Callable[[], None]) -> threading.Timer:
 
 
 def _exit_if_threads_remain(code: int) -> None:
-    """Python's own exit would wait for the thread of an abandoned handler."""
+    """End the process if a non-daemon thread still runs.
+
+    Python's own exit would wait for the thread of an abandoned handler.
+    """
     if any(not one.daemon and one is not threading.main_thread() for one in threading.enumerate()):
         _exit(code, "a thread does not end")
 

@@ -28,7 +28,10 @@ _FOREIGN_FOLDERS: Final = ("site-packages", "node_modules")
 def run_reloading(
     command: Sequence[str], stop_seconds_max: float, report: Callable[[str], None]
 ) -> None:
-    """Return after SIGINT or SIGTERM. A child that outlasts `stop_seconds_max` is killed."""
+    """Run the command, and restart it after each change, until SIGINT or SIGTERM.
+
+    A child that needs longer than `stop_seconds_max` to stop is killed.
+    """
     stop = threading.Event()
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda *_: stop.set())
@@ -54,8 +57,10 @@ def run_reloading(
 
 
 def follow_reloader() -> bool:
-    """Return whether `run_reloading` started this process. If so, it stops when the parent dies,
-    since an orphan would keep its partitions."""
+    """Return whether `run_reloading` started this process.
+
+    If so, this process stops when its parent dies, since an orphan would keep its partitions.
+    """
     parent = os.environ.pop(_PARENT, None)
 
     def follow() -> None:
@@ -69,7 +74,7 @@ def follow_reloader() -> bool:
 
 
 def _changes(folder: Path, stop: threading.Event) -> Iterator[list[Path]]:
-    """Yield the changed source files, often none, every `_POLL_MS`."""
+    """Yield a list of the changed source files every `_POLL_MS`. The list is often empty."""
     try:
         import watchfiles
     except ModuleNotFoundError:
@@ -99,7 +104,10 @@ def _is_source(file: Path) -> bool:
 
 
 def _remove_bytecode(files: Sequence[Path]) -> None:
-    """Python overlooks a change that keeps the size of a file and happens in the same second."""
+    """Delete the cached bytecode of the files.
+
+    Python overlooks a change that keeps the size of a file and happens in the same second.
+    """
     for file in files:
         with contextlib.suppress(OSError):
             os.unlink(cache_from_source(str(file)))

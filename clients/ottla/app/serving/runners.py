@@ -18,17 +18,24 @@ _current: ContextVar[Runners | None] = ContextVar("ottla_runners", default=None)
 
 
 class Runners:
-    """Create it on the loop. The stop has a task of its own, so a handler can request it."""
+    """The runners of an app from one start to its stop.
+
+    Create this object on the event loop. The stop has a task of its own, so a handler can request
+    the stop.
+    """
 
     def __init__(self) -> None:
         self.loop = asyncio.get_running_loop()
         self.listeners: list[tuple[str, Runner]] = []
         self.others: list[tuple[str, Runner]] = []
-        """They stop after the listeners, whose work they may continue."""
+        """The runners that are not listeners.
+
+        They stop after the listeners, whose work they may continue.
+        """
         self.has_started = False
         self.is_stopping = False
         self.stopped: Future[bool] = Future()
-        """Whether all calls ended and were committed."""
+        """Completes at the end of the stop, with whether all calls ended and were committed."""
         self.stopped.set_running_or_notify_cancel()  # a waiter that is cancelled cannot cancel it
         self._lock = threading.RLock()
         self._starts: list[asyncio.Task[None]] = []
@@ -43,7 +50,7 @@ class Runners:
 
     @contextmanager
     def marking(self) -> Iterator[None]:
-        """Tasks that begin in this block, and the calls that they make, are `is_calling`."""
+        """Mark the tasks that begin in this block, so that `is_calling` is True in their calls."""
         token = _current.set(self)
         try:
             yield
@@ -56,7 +63,7 @@ class Runners:
         return _current.get() is self
 
     async def start(self) -> None:
-        """A stop ends the start without an error."""
+        """Start all runners. A stop during the start ends the start without an error."""
         if self.is_stopping:
             return
         with self.marking():
@@ -68,12 +75,15 @@ class Runners:
         self.has_started = True
 
     def begin_stop(self, timeout: float) -> bool:
-        """Any thread may call it. False: the stop has begun before."""
+        """Begin the stop.
+
+        Returns False if it has already begun. Any thread may call this method.
+        """
         with self._lock:
             if self.is_stopping:
                 return False
             self.is_stopping = True
-        if not self.loop.is_running():  # it ended without a stop
+        if not self.loop.is_running():  # the loop ended without a stop
             self.loop = asyncio._get_running_loop() or self.loop
         self.spawn(lambda: self._stop(timeout))
         return True
@@ -82,7 +92,7 @@ class Runners:
         return await asyncio.wrap_future(self.stopped)
 
     async def abort(self) -> None:
-        """Do not let the stop wait for calls any longer."""
+        """Cancel the stop's wait for the calls in progress."""
         task = self._stop_task
         if task is not None and self.loop is asyncio.get_running_loop() and task.cancel():
             await asyncio.wait([task])
@@ -99,7 +109,7 @@ class Runners:
             self.loop.call_soon_threadsafe(create, context=Context())
 
     def problems(self) -> list[str]:
-        """Some can be `NeedsRestart`."""
+        """Return the problems of the runners and of the loop. A problem can be a `NeedsRestart`."""
         everyone = (*self.listeners, *self.others)
         found = [
             type(text)(f"{name}: {text}") for name, runner in everyone if (text := runner.problem())

@@ -27,9 +27,10 @@ _POLL_SECONDS: Final = 0.1
 def status_port(
     address: Address, healthy: Callable[[], bool], **checks: Callable[[], bool]
 ) -> Iterator[Address]:
-    """Serve during the block, and yield the bound address. ConfigError: it cannot be bound.
+    """Serve during the block, and yield the bound address.
 
-    Each of the `checks` is served as /health/NAME.
+    Each of the `checks` is served as /health/NAME. Raises ConfigError if the address cannot be
+    bound.
     """
     paths = {"/health": healthy} | {f"/health/{name}": one for name, one in checks.items()}
     try:

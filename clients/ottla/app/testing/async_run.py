@@ -11,7 +11,7 @@ from ottla.app.testing.run import TIMEOUT_SECONDS, DeadLetter, Run, T
 
 
 class AsyncRun:
-    """``async with app.on(cluster)`` yields it. `Run` describes the methods."""
+    """The object that ``async with app.on(cluster)`` yields. `Run` describes the methods."""
 
     def __init__(self, run: Run) -> None:
         self._run = run

@@ -36,7 +36,7 @@ _LOOP_SECONDS_MAX: Final = 30.0
 
 
 class Hosting(contextlib.ContextDecorator):
-    """What `App.on` returns."""
+    """The context manager that `App.on` returns."""
 
     def __init__(
         self,
@@ -81,7 +81,10 @@ def hosted(
     real_delays: bool,
     loop: asyncio.AbstractEventLoop | None = None,
 ) -> Iterator[Run]:
-    """See `App.on`. It blocks, so `loop` must belong to another thread."""
+    """Run the app on the test's cluster during the block, as `App.on` describes.
+
+    This function blocks, so `loop` must belong to another thread.
+    """
     bootstrap, config, listeners = app.bootstrap, app.config, app.listeners
     kept = dict(config)
     if "group.protocol" not in kept and not any(one.queue for one in listeners):
@@ -121,7 +124,9 @@ def hosted(
 
 @contextlib.contextmanager
 def _taken_over(app: Hosted) -> Iterator[asyncio.AbstractEventLoop | None]:
-    """If a web application runs the listeners already, stop them meanwhile and yield their loop."""
+    """If a web application already runs the listeners, stop them for the block and yield their
+    loop.
+    """
     loop = app._loop()
     is_tested = any(isinstance(host, TestHost) for host in app._hosts)
     if loop is None or is_tested:  # `hosted` refuses a second test
@@ -161,7 +166,10 @@ def _restore(app: Hosted, bootstrap: str | None, config: dict[str, object]) -> N
 
 @functools.cache
 def _shared_loop() -> asyncio.AbstractEventLoop:
-    """One loop for all tests: the locks and connections of a module belong to their first loop."""
+    """Return the loop that all tests share.
+
+    The locks and connections of a module belong to the first loop that uses them.
+    """
     loop = asyncio.new_event_loop()
     thread = threading.Thread(target=loop.run_forever, name="ottla-app", daemon=True)
     redirects.leftovers.add(thread)  # the tasks of handlers continue here after their test

@@ -54,7 +54,11 @@ class Journal(PauseObserver):
             self._pauses[handler] = error
 
     def warn_of_pauses(self) -> None:
-        """Call it after the stop. In a worker, a warning that is an error would fail a record."""
+        """Warn about each handler that would have paused in production.
+
+        Call this method after the stop. Inside a worker, a warning that is treated as an error
+        would fail a record.
+        """
         for handler, error in self._pauses.items():
             text = (
                 f"in production, listener {handler.name} would pause after {error!r:.200}, which "
@@ -66,7 +70,7 @@ class Journal(PauseObserver):
             warnings.warn_explicit(text, OutageWarning, file, line)
 
     def lines(self, listeners: Sequence[Listener], loop: asyncio.AbstractEventLoop) -> list[str]:
-        """What each listener did, and where its handler is running."""
+        """Return lines that describe what each listener did, and where its handler is running."""
         frames = list(_frames(loop))
         with self._lock:
             lines = [line for one in listeners for line in self._about(one, frames)]
@@ -93,7 +97,7 @@ class Journal(PauseObserver):
 
 
 def by_topic(records: Counter[str]) -> str:
-    """As in "2 to orders, 1 to refunds"."""
+    """Format the counts, as in "2 to orders, 1 to refunds"."""
     return ", ".join(f"{count} to {topic}" for topic, count in (+records).items()) or "nothing"
 
 

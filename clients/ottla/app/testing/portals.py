@@ -55,6 +55,6 @@ def _portal(portal_class: Any, loop: asyncio.AbstractEventLoop) -> Iterator[Any]
         yield portal
         has_failed = False
     finally:
-        with suppress(RuntimeError):  # its user has stopped it
+        with suppress(RuntimeError):  # the portal's user has already stopped it
             portal.call(portal.stop, has_failed)
         served.result(_SECONDS_MAX)

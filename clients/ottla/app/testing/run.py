@@ -36,7 +36,10 @@ _LOOK_SECONDS: Final = 0.1
 
 @dataclass(frozen=True, slots=True)
 class DeadLetter:
-    """The value is not decoded, since decoding may be what failed."""
+    """A dead letter that a test has read.
+
+    The value is not decoded, since decoding may be what failed.
+    """
 
     value: bytes | None
     key: str | None
@@ -45,7 +48,10 @@ class DeadLetter:
 
 
 class Run:
-    """`App.on` yields it. Methods block, and their TimeoutError reports what the listeners did."""
+    """The object that `App.on` yields, with which a test sends records and reads results.
+
+    The methods block, and their TimeoutError reports what the listeners did.
+    """
 
     def __init__(
         self,
@@ -98,10 +104,10 @@ class Run:
     def next(
         self, topic: str, kind: object = None, *, timeout: float = TIMEOUT_SECONDS
     ) -> Record[Any]:
-        """The next committed record that was written to `topic` during this run and test.
+        """Return the next committed record that was written to `topic` during this run and test.
 
         The value has the type `kind`. The default is the annotation of the listener that writes or
-        reads the topic, else bytes. A tombstone has the value None.
+        reads the topic, and otherwise bytes. A tombstone has the value None.
         """
         __tracebackhide__ = True  # pytest then shows the line of the test
         decode = codec_for(self._kind(topic) if kind is None else kind, self._registry).decode
@@ -117,7 +123,10 @@ class Run:
         return Record(value, _key(raw), headers, topic, raw.partition, raw.offset, raw.timestamp)
 
     def dead_letter(self, topic: str, *, timeout: float = TIMEOUT_SECONDS) -> DeadLetter:
-        """The next dead letter. `topic` is the topic of a listener, or its dead letter topic."""
+        """Return the next dead letter.
+
+        `topic` is the topic of a listener, or its dead letter topic.
+        """
         __tracebackhide__ = True
         listeners = self._app.listeners
         known = {one.dead_letter_topic(name) for one in listeners for name in one.topics}

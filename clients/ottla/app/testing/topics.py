@@ -1,4 +1,6 @@
-"""A test's own access to the topics of a cluster. `Cluster.fail` and `Cluster.delay` spare it."""
+"""A test's own access to a cluster's topics, which `Cluster.fail` and `Cluster.delay` do not
+affect.
+"""
 
 from __future__ import annotations
 
@@ -54,7 +56,7 @@ class Topics:
                     raise
 
     def skip_earlier_tests(self) -> None:
-        """A fixture can keep one run for several tests."""
+        """Skip the records of earlier tests, since a fixture can keep one run for several tests."""
         starts = StartOffsets(self._cluster.start_offsets).by_partition
         with self._lock:
             for key in self._test_starts.keys() - starts.keys():  # its topic was replaced
@@ -67,7 +69,7 @@ class Topics:
             self._test_starts = starts
 
     def ends(self, is_wanted: Callable[[str], bool]) -> dict[TopicPartition, int]:
-        """The high watermark of each partition of the wanted topics that has a leader."""
+        """Return the high watermark of each partition of the wanted topics that has a leader."""
         with self._lock:
             wanted = {
                 (topic.name, partition.index): OffsetSpec.LATEST
@@ -78,7 +80,9 @@ class Topics:
             return {key: end.offset or 0 for key, end in self._admin.list_offsets(wanted).items()}
 
     def next(self, topic: str, timeout: float) -> ConsumerRecord | None:
-        """The next record of any partition. None: none arrived within `timeout` seconds."""
+        """Return the next record of any partition, or None if none arrives within `timeout`
+        seconds.
+        """
         deadline = time.monotonic() + timeout
         while True:
             with self._lock:
@@ -103,7 +107,10 @@ class Topics:
             )
 
     def _has_record(self, key: TopicPartition, start: int, end: int) -> bool:
-        """A group need not commit past markers and aborted records. Open transactions count."""
+        """Return whether a committed record or an open transaction lies between `start` and `end`.
+
+        Markers and aborted records do not count, since a group need not commit past them.
+        """
         if start >= end:
             return False
         scanner = self._scanner = self._scanner or self._consumer()
@@ -116,7 +123,7 @@ class Topics:
         return True
 
     def finished_below(self, listener: Listener) -> dict[TopicPartition, int]:
-        """The offsets below which the listener's group has finished every record."""
+        """Return the offsets below which the listener's group has finished every record."""
         if not listener.queue:
             return self._admin.committed_offsets(listener.group)
         found = self._admin.share_offsets(listener.group)
