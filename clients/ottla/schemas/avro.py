@@ -15,7 +15,10 @@ from ottla.schemas.formats import Incompatibility, InvalidSchema, InvalidValue, 
 from ottla.schemas.json_source import dump, excerpt, load
 
 _NAME: Final = re.compile(r"[^\W\d]\w*")
-"""Avro's library for Java accepts the letters of all scripts, and so do the registries."""
+"""A valid name.
+
+Avro's library for Java accepts the letters of all scripts, and so do the registries.
+"""
 
 
 def parse(text: str, references: Mapping[str, str]) -> AvroSchema:
@@ -23,7 +26,10 @@ def parse(text: str, references: Mapping[str, str]) -> AvroSchema:
 
 
 class AvroSchema(Schema):
-    """If the whole schema is `bytes`, a payload has no length, as in Confluent's serializers."""
+    """A parsed Avro schema.
+
+    If the whole schema is `bytes`, a payload has no length prefix, as in Confluent's serializers.
+    """
 
     kind = "AVRO"
 
@@ -106,7 +112,7 @@ def _check_definition(named: Type) -> None:
 
 
 def _problem_of(named: Type) -> str | None:
-    """Why Apache Avro's parser refuses the type, in the words of that parser."""
+    """Return why Apache Avro's parser rejects the type, in the words of that parser, or None."""
     if named.kind == "fixed" and named.source["size"] < 0:
         return "Fixed Schema requires a valid positive integer for size property."
     if named.kind == "enum" and len(named.symbols) < len(named.source["symbols"]):
@@ -147,7 +153,10 @@ def _check_unions(node: Type, where: str) -> None:
 
 
 def _check_decimals(node: Type, where: str) -> None:
-    """Java ignores an invalid decimal and returns its bytes. fastavro refuses the schema."""
+    """Raise InvalidSchema for an invalid decimal.
+
+    Java ignores such a decimal and returns its bytes, but fastavro rejects the schema.
+    """
     for one in node.parts:
         _check_decimals(one, where)
     if node.source.get("logicalType") != "decimal" or node.kind not in ("bytes", "fixed"):

@@ -31,7 +31,10 @@ def incompatibilities(reader: Type, writer: Type) -> list[Incompatibility]:
 
 
 class _Comparison:
-    """The fields of the results are relative to the pair, so that a result can be used again."""
+    """Compares pairs of a reader's and a writer's type.
+
+    The field paths in a result are relative to the pair, so that the result can be reused.
+    """
 
     def __init__(self) -> None:
         self._results: dict[tuple[Type, Type], list[Incompatibility]] = {}
@@ -136,7 +139,10 @@ class _Comparison:
 
 
 def _as_alias(writer: Type, reader: Type) -> str:
-    """An alias without a dot would be in the reader's namespace."""
+    """Return the writer's name as an alias for the reader's type.
+
+    An alias without a dot would be in the reader's namespace.
+    """
     needs_dot = "." in reader.full_name and "." not in writer.full_name
     return "." * needs_dot + writer.full_name
 

@@ -4,11 +4,11 @@ A schema is compiled into nested functions. A search may decode every record of 
 Apache Avro's library for Python interprets the schema anew for each field.
 
 Any producer chooses both the schema and the value. A few bytes can then claim billions of items, so
-the reader counts what it makes. Bytes become hex. Decimals and times become strings, and a time
-outside the years 1 to 9999 or in nanoseconds stays a number.
+the reader counts the values that it creates. Bytes become hex. Decimals and times become strings,
+and a time outside the years 1 to 9999 or in nanoseconds stays a number.
 
-The value of a union stands by itself, unless the encoder would then choose another branch. Such a
-value is shown as `{"Branch": value}`.
+The value of a union is shown without its branch, unless the encoder would then choose another
+branch. Such a value is shown as `{"Branch": value}`.
 """
 
 from __future__ import annotations
@@ -31,9 +31,12 @@ from ottla.schemas.formats import InvalidValue, WithBranches
 from ottla.schemas.json_numbers import shortest_float
 
 VALUES_MAX: Final = 200_000
-"""Fields and items in one value."""
+"""The most fields and items in one value."""
 NAMES_CHARACTERS_MAX: Final = 8 * 1024 * 1024
-"""Of the field names and enum symbols in one value. They cost no byte of the record."""
+"""The most characters of field names and enum symbols in one value.
+
+These names occupy no bytes of the record.
+"""
 
 _LOCAL_EPOCH: Final = datetime(1970, 1, 1)
 _MICROSECONDS: Final = {"millis": 1_000, "micros": 1}
@@ -43,7 +46,7 @@ class _Input:
     __slots__ = ("at", "data", "encoder", "has_branch", "names", "values")
 
     def __init__(self, data: bytes, encoder: Encoder | None = None) -> None:
-        """Without an encoder, no branch of a union is named."""
+        """Prepare to read `data`. Without an encoder, the result names no branch of a union."""
         self.data = data
         self.encoder = encoder
         self.has_branch = False
@@ -93,7 +96,7 @@ class _Input:
             raise InvalidValue("the Avro value has too many fields and items")
 
     def items(self, read: Reader) -> list[Any]:
-        """The blocks of an array or a map."""
+        """Read the items from all blocks of an array or a map."""
         items = []
         while count := self.long():
             if count < 0:
@@ -107,7 +110,7 @@ Reader = Callable[[_Input], Any]
 
 
 def decode(data: bytes, read: Reader) -> str:
-    """Return the value as JSON. InvalidValue."""
+    """Return the value as JSON. Raises InvalidValue."""
     source = _Input(data, Encoder())
     try:
         text = json.dumps(_read(source, read), ensure_ascii=False)
@@ -121,7 +124,10 @@ def decode(data: bytes, read: Reader) -> str:
 
 
 def validate(data: bytes, read: Reader) -> None:
-    """InvalidValue. Nothing is shown, so the limits grow with the data."""
+    """Raise InvalidValue if the data does not fit the schema.
+
+    The value is not shown, so the limits grow with the size of the data.
+    """
     source = _Input(data)
     source.values = -4 * len(data)
     source.names = -(2**62)
@@ -207,7 +213,10 @@ def _binary(data: bytes, node: dict[str, Any]) -> str:
 
 
 def _big_decimal(data: bytes) -> str:
-    """Other content is shown as hex after "0x", so that it cannot be taken for a number."""
+    """Return a big-decimal as text.
+
+    Invalid content is shown as hex after "0x", so that it cannot be mistaken for a number.
+    """
     content = _Input(data)
     with suppress(IndexError, ValueError):
         unscaled, scale = content.take(content.long()), content.int32()

@@ -24,16 +24,22 @@ from ottla.schemas.json_numbers import NOT_FINITE, LosesDigits, to_binary
 from ottla.schemas.json_source import excerpt
 
 STEPS_MAX: Final = 500_000
-"""Values, and attempts at the branches of unions. Nested unions and defaults multiply them."""
+"""The most values and attempts at union branches for one encoder.
+
+Nested unions and defaults multiply these steps.
+"""
 BYTES_MAX: Final = 64 * 1024 * 1024
-"""Of all strings and bytes, including those of failed attempts."""
+"""The most bytes of all strings and byte values, including those of failed attempts."""
 
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _FRACTION_DIGITS: Final = {"millis": 3, "micros": 6, "nanos": 9}
 _CLOCK: Final = r"\d\d(:?\d\d(:?\d\d([.,](?P<fraction>\d+))?)?)? ?(Z|[-+]\d\d(:?[0-5]\d){0,2})?"
 _TIME: Final = re.compile(rf"T?{_CLOCK}", re.ASCII)
 _TIMESTAMP: Final = re.compile(rf"\d{{4}}-?(\d\d-?\d\d|W\d\d-?\d)([Tt _]{_CLOCK})?", re.ASCII)
-"""Python's parser alone takes any character for the T, and half a minute for half a second."""
+"""The accepted timestamps.
+
+Python's parser alone accepts any character for the T, and reads half a minute as half a second.
+"""
 _NUMBER: Final = re.compile(r"-?(0|[1-9]\d*)(\.\d+)?([eE][-+]?\d{1,9})?", re.ASCII)
 _UUID: Final = re.compile(r"[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}")
 _PREFERRED: Final[dict[type, dict[str, int]]] = {
@@ -41,8 +47,10 @@ _PREFERRED: Final[dict[type, dict[str, int]]] = {
     float: {"double": -3, "float": -2, "int": -1, "long": -1},
     str: {"string": -1, "enum": -1, "int": -1, "long": -1, "double": -1},
 }
-"""By the type of a value: the branches to try first, from the lowest number. So 1 is a long, 1.0
-is a double, and "12" is a string before it is hex."""
+"""For each type of value, the ranks of the branches to try first, lowest rank first.
+
+So 1 is a long, 1.0 is a double, and "12" is a string before it is hex.
+"""
 
 
 class _Mismatch(Exception):
@@ -53,14 +61,21 @@ class _Mismatch(Exception):
 
 
 class Encoder:
-    """The limits apply to all calls of one encoder together."""
+    """Encodes values in Avro's binary encoding.
+
+    The limits apply to all calls of one encoder together.
+    """
 
     def __init__(self) -> None:
         self._out = bytearray()
         self._steps = self._size_bytes = 0
 
     def encode(self, node: Type, value: Any, where: str, *, is_default: bool = False) -> bytes:
-        """InvalidValue. A default has no logical types, and its bytes are characters up to 255."""
+        """Encode a value of the type `node`.
+
+        Raises InvalidValue. With `is_default`, logical types are ignored, and bytes are written as
+        characters up to 255.
+        """
         self._out.clear()
         try:
             self._write(node, value, is_default)
@@ -72,7 +87,10 @@ class Encoder:
         return bytes(self._out)
 
     def chooses(self, union: Type, index: int, value: Any) -> bool:
-        """Whether a value of this branch is encoded as this branch. False beyond the limits."""
+        """Return whether the encoder chooses the branch `index` for this value of that branch.
+
+        Returns False once the limits are exceeded.
+        """
         if self._steps > STEPS_MAX:
             return False
         self._steps += len(union.parts) // 16
@@ -200,8 +218,11 @@ class Encoder:
         raise closest or ValueError
 
     def _big_decimal(self, text: str) -> None:
-        """The bytes contain the unscaled value as Avro's bytes, and then the scale as an int."""
-        if text.startswith("0x"):  # the decoder found no such content
+        """Write a big-decimal.
+
+        Its content is the unscaled value as Avro bytes, followed by the scale as an int.
+        """
+        if text.startswith("0x"):  # the decoder shows invalid content as hex
             return self._sized(bytes.fromhex(text[2:]))
         if not _NUMBER.fullmatch(text):
             raise ValueError
@@ -235,7 +256,7 @@ def has_similar_branches(union: Type) -> bool:
 
 
 def _attempts(union: Type, value: Any, is_default: bool) -> list[tuple[int, Type, Any]]:
-    """Each branch with its index and its value, in the order in which they are tried."""
+    """Return each branch with its index and its value, in the order in which they are tried."""
     plain = [(index, one, value) for index, one in enumerate(union.parts)]
     if is_default:
         return plain
@@ -246,12 +267,12 @@ def _attempts(union: Type, value: Any, is_default: bool) -> list[tuple[int, Type
     [(label, inner)] = value.items()
     named = [(index, one, inner) for index, one, _ in plain if label == (one.full_name or one.kind)]
     named = named or [(index, one, inner) for index, one, _ in plain if label == one.name != ""]
-    # Where the decoder may name a branch, no map or record may take that name for a key.
+    # Where the decoder may name a branch, no map or record may mistake that name for a key.
     return named + plain if named and has_similar_branches(union) else plain + named
 
 
 def _ticks(text: str, logical: str) -> int:
-    """A date or time in ISO 8601 as Avro counts it. A timestamp without a zone is in UTC."""
+    """Convert a date or time in ISO 8601 to Avro's number. A timestamp without a zone is in UTC."""
     if text.replace(".", "").isdigit():  # "102030" may be 10:20:30, or a count in quotes
         raise ValueError
     if logical == "date":
@@ -278,7 +299,10 @@ def _ticks(text: str, logical: str) -> int:
 
 
 def _decimal_limits(node: Type) -> tuple[int, int] | None:
-    """The digits after the point, and all digits. None if the type is no valid decimal."""
+    """Return the most digits after the point, and the most digits in all.
+
+    Returns None if the type is not a valid decimal.
+    """
     scale, precision = node.source.get("scale", 0), node.source.get("precision")
     if node.kind not in ("bytes", "fixed") or type(scale) is not int or not 0 <= scale <= SCALE_MAX:
         return None

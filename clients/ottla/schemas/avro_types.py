@@ -16,7 +16,10 @@ from ottla.schemas.json_source import dump, excerpt, load
 
 PRIMITIVES: Final = ("null", "boolean", "int", "long", "float", "double", "bytes", "string")
 NAME_CHARACTERS_MAX: Final = 1_000
-"""Of a full name. A namespace is written once, but each type and alias repeats it in memory."""
+"""The longest full name.
+
+A namespace is written once, but each type and alias repeats it in memory.
+"""
 DECIMAL_BYTES_MAX: Final = 64
 SCALE_MAX: Final = 160
 _CONTENT: Final = {"record": "fields", "enum": "symbols", "fixed": "size"}
@@ -27,12 +30,12 @@ _JSON_NAMES: Final = {str: "a string", list: "an array", int: "an integer"}
 @dataclass(slots=True, eq=False, repr=False)
 class Type:
     kind: str
-    """A primitive, `record`, `enum`, `fixed`, `array`, `map` or `union`."""
+    """The name of a primitive, or `record`, `enum`, `fixed`, `array`, `map` or `union`."""
     source: dict[str, Any]
     """The JSON object that defines the type."""
     full_name: str = ""
     aliases: tuple[str, ...] = ()
-    """Full names."""
+    """The type's aliases, as full names."""
     fields: list[Field] = field(default_factory=list)
     symbols: dict[str, int] = field(default_factory=dict)
     parts: list[Type] = field(default_factory=list)
@@ -67,7 +70,7 @@ class Resolved(NamedTuple):
 
 
 def resolve(text: str, referenced: Iterable[str] = ()) -> Resolved:
-    """InvalidSchema."""
+    """Parse a schema, and resolve its names with the `referenced` schemas. Raises InvalidSchema."""
     resolver = _Resolver()
     for one in (*referenced, text):
         resolver.defined, resolver.misplaced = [], []
@@ -169,7 +172,7 @@ def _qualified(name: str, namespace: str) -> str:
 
 
 def text_of(root: Type, defined: Iterable[Type], *, normalize: bool, resolved: bool = False) -> str:
-    """Compact JSON in the order of Avro's library for Java, as Confluent's registry stores it.
+    """Return compact JSON in the order of Avro's Java library, as Confluent's registry stores it.
 
     The text defines the types in `defined`, or with `resolved` all types that it uses.
     """

@@ -28,7 +28,11 @@ _MEDIA_TYPE: Final = "application/vnd.schemaregistry.v1+json"
 
 
 class RegistryError(OttlaError):
-    """`status` is HTTP's and `code` the registry's. Both are 0 if there was no response."""
+    """A request to the schema registry failed.
+
+    `status` is the HTTP status, and `code` is the registry's error code. Both are 0 if there was no
+    response.
+    """
 
     def __init__(self, text: str, status: int = 0, code: int = 0) -> None:
         super().__init__(text)
@@ -46,18 +50,21 @@ class Registered:
     kind: str
     text: str
     references: tuple[tuple[str, str, int], ...]
-    """Name, subject and version of each."""
+    """The name, subject and version of each reference."""
     fields: Mapping[str, Any]
     """The registry's response."""
 
 
 def basic(user: str, password: str) -> str:
-    """The value of the header Authorization."""
+    """Return the value of the Authorization header for a user and a password."""
     return "Basic " + base64.b64encode(f"{user}:{password}".encode()).decode()
 
 
 class RegistryClient:
-    """`url` may have a user and a password. Otherwise `login` returns the header Authorization."""
+    """A blocking client of a schema registry.
+
+    `url` may contain a user and a password. Otherwise `login` returns the Authorization header.
+    """
 
     def __init__(
         self,
@@ -77,7 +84,7 @@ class RegistryClient:
             ) from None
         self._host, self._base = parts.hostname, parts.path.rstrip("/")
         self.url = f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}{self._base}"
-        """Without the password."""
+        """The registry's URL, without the user and the password."""
         self._tls = (tls or ssl.create_default_context()) if parts.scheme == "https" else None
         self._timeout_seconds = timeout_seconds
         self._login = login
@@ -86,7 +93,7 @@ class RegistryClient:
             self._authorization = basic(unquote(parts.username), unquote(parts.password or ""))
 
     def version(self, subject: str, version: int | None = None) -> Registered:
-        """None is the latest version."""
+        """Return one version of a subject, by default the latest."""
         return self._registered(
             self.call("GET", "subjects", subject, "versions", version or "latest")
         )
@@ -102,7 +109,7 @@ class RegistryClient:
         return Encoder(subject, found.version, found.id, schema)
 
     def alias_target(self, subject: str) -> str | None:
-        """The subject that this one is an alias of."""
+        """Return the subject of which `subject` is an alias, or None if it is not an alias."""
         try:
             name = self.object("GET", "config", subject).get("alias")
         except RegistryError as error:
@@ -115,11 +122,11 @@ class RegistryClient:
         return None if target == full_name(subject, "") else target
 
     def by_id(self, schema: int | str) -> dict[str, Any]:
-        """The schema with an id or a GUID."""
+        """Return the schema with this id or GUID."""
         return self.object("GET", "schemas", "ids" if isinstance(schema, int) else "guids", schema)
 
     def schemas(self, **query: object) -> Iterator[Registered]:
-        """The versions that the user may see."""
+        """Yield the versions that the user may see."""
         seen: set[tuple[str, int]] = set()
         for _ in range(PAGES_MAX):
             page = self.call("GET", "schemas", offset=len(seen), limit=PAGE_SCHEMAS, **query)
@@ -135,7 +142,7 @@ class RegistryClient:
                 return
 
     def referenced(self, schema: Registered) -> dict[str, str]:
-        """The texts of all direct and indirect references, as `formats.parse` takes them."""
+        """Return the texts of all direct and indirect references, for `formats.parse`."""
         texts: dict[str, str] = {}
         seen: set[str] = set()
 
@@ -152,14 +159,17 @@ class RegistryClient:
     def object(
         self, method: str, *path: str | int, body: Any = None, **query: Any
     ) -> dict[str, Any]:
-        """Like `call`, for a response that is a JSON object."""
+        """Send a request as `call` does, and return the response, which must be a JSON object."""
         found = self.call(method, *path, body=body, **query)
         if not isinstance(found, dict):
             raise self._no_registry()
         return found
 
     def call(self, method: str, *path: str | int, body: Any = None, **query: Any) -> Any:
-        """Return the JSON of the response. Options that are None or False are left out."""
+        """Send a request, and return the JSON of its response.
+
+        Options that are None or False are left out.
+        """
         options = {
             name: "true" if value is True else value
             for name, value in query.items()
@@ -184,7 +194,7 @@ class RegistryClient:
             return found
         match found:
             case {"error_code": int(code), "message": str(message)}:
-                # The message quotes names that users chose. None may begin a line of its own.
+                # The message quotes names that users chose. No name may begin a new line.
                 raise RegistryError(message.replace("\n", "\\n"), status, code)
             case {"detail": str(detail)} if status != 404:
                 raise RegistryError(detail, status)

@@ -1,8 +1,8 @@
-"""Encodes and decodes values with the libraries of a server that is installed apart.
+"""Encodes and decodes values with the libraries of a server that is installed separately.
 
 Protobuf needs recent versions of protobuf and grpcio, and a project often pins older ones. So a
 child process with the server's interpreter does the work: ``python -m ottla.schemas.delegation``.
-It has the time limits of the formats, and ends when its standard input closes.
+The child has the time limits of the formats, and ends when its standard input closes.
 
 Each request and each response is a line of JSON, with bytes as Latin-1 text:
 
@@ -46,7 +46,10 @@ _ERRORS: Final[Mapping[str, type[ValueError]]] = {
 
 
 def parse_codec(kind: str, text: str, references: Mapping[str, str]) -> Codec:
-    """Like `formats.parse`, for a caller that only encodes and decodes. InvalidSchema."""
+    """Parse a schema as `formats.parse` does, for a caller that only encodes and decodes.
+
+    Raises InvalidSchema.
+    """
     python = None if kind == "AVRO" else python_with_libraries()
     if python is None:
         return formats.parse(kind, text, references)
@@ -78,7 +81,7 @@ class _DelegatedCodec:
 
 
 class _Child:
-    """The child process. It starts at the first request, and serves one at a time."""
+    """The child process. It starts at the first request, and serves one request at a time."""
 
     _process: ChildProcess | None
 
@@ -86,7 +89,10 @@ class _Child:
         self.forget()
 
     def ask(self, python: str, request: object) -> Any:
-        """UndecidedValue: the child has ended. The next request starts another."""
+        """Send a request, and return the response.
+
+        Raises UndecidedValue if the child has ended. The next request then starts another child.
+        """
         with self._lock:
             response = b""
             try:
@@ -109,7 +115,10 @@ class _Child:
             process.stop()
 
     def forget(self) -> None:
-        """After a fork, the process belongs to the parent."""
+        """Forget the process without stopping it.
+
+        After a fork, the process belongs to the parent.
+        """
         self._lock = threading.Lock()
         self._process = None
 

@@ -20,7 +20,10 @@ _IMPORT: Final = re.compile(r"""(?:^|;)[ \t]*import\s+(?:public\s+|weak\s+)?["']
 
 
 def kind_of(text: str, name: str) -> str | None:
-    """`name` is that of the file. None: the text can be Avro or JSON Schema."""
+    """Return the format of a schema, given its text and the name of its file.
+
+    Returns None if the text can be either Avro or JSON Schema.
+    """
     if kind := _SUFFIXES.get(PurePath(name).suffix.lower()):
         return kind
     if _PROTOBUF.search(text):
@@ -40,6 +43,6 @@ def kind_of(text: str, name: str) -> str | None:
 
 
 def imports_of(kind: str, text: str) -> set[str]:
-    """The files that a Protobuf schema imports, except those of Protobuf itself."""
+    """Return the files that a Protobuf schema imports, except those of Protobuf itself."""
     paths = _IMPORT.findall(text) if kind == "PROTOBUF" else []
     return {path for path in paths if not path.startswith("google/protobuf/")}

@@ -21,7 +21,10 @@ class Encoder:
     schema: Codec
 
     def encode(self, text: bytes) -> bytes:
-        """InvalidValue has words that can follow "the value "."""
+        """Encode JSON text with the schema, and put the schema id before it.
+
+        Raises InvalidValue, with a message that can follow the words "the value".
+        """
         text = text.removeprefix(b"\xef\xbb\xbf").strip()
         is_stored_as_text = self.schema.kind == "JSON"
         try:

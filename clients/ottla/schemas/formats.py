@@ -22,21 +22,21 @@ KINDS: Final = tuple(_MODULES)
 # All limits are inclusive.
 SCHEMA_CHARACTERS_MAX: Final = 1_000_000
 TOTAL_CHARACTERS_MAX: Final = 4_000_000
-"""Of a schema and all that it refers to."""
+"""The most characters of a schema and all its references together."""
 REFERENCES_MAX: Final = 500
-"""Direct and indirect ones together."""
+"""The most references of a schema, direct and indirect together."""
 NESTING_MAX: Final = 200
-"""Levels of objects and arrays in the JSON of a schema. An Avro record takes three."""
+"""The most levels of objects and arrays in the JSON of a schema. An Avro record uses three."""
 INCOMPATIBILITIES_MAX: Final = 100
-"""A comparison may stop when it has found so many."""
+"""A comparison may stop when it has found this many incompatibilities."""
 
 
 class InvalidSchema(ValueError):
-    """The text is no schema of its format, or it exceeds a limit."""
+    """The text is not a schema of its format, or it exceeds a limit."""
 
 
 class WithBranches(str):
-    """Decoded JSON that names the branch of a union. `plain` is the same without such names."""
+    """Decoded JSON that names the branch of a union. `plain` is the JSON without such names."""
 
     plain: str
 
@@ -69,7 +69,7 @@ class Incompatibility:
     """
 
     field: str
-    """A path such as `Order.customer.email`."""
+    """The path of the field, such as `Order.customer.email`."""
     reason: str
     remedy: str
     """A change that would be accepted, as an imperative."""
@@ -79,12 +79,15 @@ class Incompatibility:
     """Replaces `remedy` if the new version is the writer's, and the reader's cannot change."""
 
     def inside(self, step: str) -> Incompatibility:
-        """The same with `step` before its field. A long path loses its start."""
+        """Return a copy with `step` before the path in `field`. A long path loses its start."""
         path = step + self.field
         return replace(self, field=path if len(path) <= 300 else "…" + path[-299:])
 
     def describe(self, earlier: str = "the earlier version", *, forward: bool = False) -> str:
-        """One line for a user. With `forward`, the new schema is the writer's."""
+        """Describe the incompatibility in one line.
+
+        With `forward`, the new schema is the writer's.
+        """
         reader, writer = (earlier, "the new schema") if forward else ("the new schema", earlier)
         remedy = (forward and self.forward_remedy) or self.remedy
         text = f"{self.reason}; {remedy}"
@@ -119,58 +122,69 @@ class Schema(ABC):
 
     @abstractmethod
     def text(self, normalize: bool = False) -> str:
-        """The text that a registry stores and compares. It does not depend on white space.
+        """Return the text that a registry stores and compares.
 
-        With `normalize`, it also does not depend on the order of what has no order.
+        It does not depend on white space.
+
+        With `normalize`, the text also does not depend on the order of unordered elements.
         """
 
     def check(self, *, defaults: bool = True) -> None:  # noqa: B027
-        """Apply the stricter rules for a schema that is new to a registry. InvalidSchema.
+        """Apply the stricter rules for a schema that is new to a registry. Raises InvalidSchema.
 
         `parse` accepts what other registries may have stored, such as a default of the wrong type.
         Without `defaults`, this method also accepts the faults that only some clients reject.
         """
 
     def identity(self) -> str:
-        """A text that is equal for all spellings of the schema. In Avro it includes references."""
+        """Return a text that is equal for all spellings of the schema.
+
+        In Avro, the text includes the references.
+        """
         return self.text(True)
 
     def serialized(self) -> str:
-        """The text for `format=serialized`. Only Protobuf has another one."""
+        """Return the text for `format=serialized`, which differs from `text` only in Protobuf."""
         return self.text()
 
     def resolved(self) -> str:
-        """The text for `format=resolved`. Only Avro includes the types of its references."""
+        """Return the text for `format=resolved`. Only Avro includes the types of its references."""
         return self.text()
 
     @abstractmethod
     def incompatibilities(self, writer: Schema) -> list[Incompatibility]:
-        """Why this schema cannot read the data of `writer`. Empty if it can. Undecided."""
+        """Return the reasons why this schema cannot read the data of `writer`.
+
+        The list is empty if it can. Raises Undecided if the comparison does not finish.
+        """
 
     @abstractmethod
     def encode(self, value: Any) -> bytes:
-        """The payload for a value from `json.loads`, as `decode` shows it. InvalidValue."""
+        """Return the payload for a value from `json.loads`, in the form that `decode` shows.
+
+        Raises InvalidValue.
+        """
 
     @abstractmethod
     def decode(self, payload: bytes) -> str:
-        """The value as JSON text. InvalidValue."""
+        """Return the value of a payload as JSON text. Raises InvalidValue."""
 
     def validate(self, payload: bytes) -> None:
-        """InvalidValue."""
+        """Raise InvalidValue if the payload does not fit the schema."""
         self.decode(payload)
 
     def _other_format(self, writer: Schema) -> list[Incompatibility]:
-        """The result of `incompatibilities` for a writer of another kind."""
+        """Return the result of `incompatibilities` for a writer in another format."""
         reason = f"the reader's schema is {self.kind}, but the writer's schema is {writer.kind}"
         remedy = "keep the format, or use another subject"
         return [Incompatibility("schemaType", reason, remedy, "SCHEMA_TYPE_CHANGED")]
 
 
 def parse(kind: str, text: str, references: Mapping[str, str] | None = None) -> Schema:
-    """InvalidSchema.
+    """Parse a schema of the format `kind`. Raises InvalidSchema.
 
-    `references` maps the name of each direct or indirect reference to its text. Each one comes
-    after those that it uses itself.
+    `references` maps the name of each direct or indirect reference to its text. Each reference
+    comes after the references that it uses itself.
     """
     references = references or {}
     if kind not in _MODULES:

@@ -10,9 +10,9 @@ from typing import Final
 from ottla.schemas.json_source import excerpt
 
 NOT_FINITE: Final = ("NaN", "Infinity", "-Infinity")
-"""JSON has no such numbers, so they are strings."""
+"""The numbers that are not finite. JSON cannot express them, so they are strings."""
 _CHARACTERS_MAX: Final = 4_300
-"""Of one number. Python has the same limit for integers."""
+"""The most characters of one number. Python has the same limit for integers."""
 _EXACT: Final = Context(prec=MAX_PREC, Emax=MAX_EMAX, Emin=MIN_EMIN)
 
 
@@ -21,7 +21,7 @@ class LosesDigits(ValueError):
 
 
 def parse_decimal(text: str) -> Decimal:
-    """For `parse_float` of `json.loads`. ValueError."""
+    """Parse a number with all its digits, as `parse_float` of `json.loads`. Raises ValueError."""
     if len(text) > _CHARACTERS_MAX:
         raise ValueError(f"a number has more than {_CHARACTERS_MAX:,} digits")
     try:
@@ -31,14 +31,18 @@ def parse_decimal(text: str) -> Decimal:
 
 
 def normalized(number: float | Decimal | str) -> Decimal:
-    """Without zeros at the end. A float stands for its shortest text."""
+    """Return a number as a Decimal without trailing zeros.
+
+    A float is converted via its shortest text.
+    """
     return _EXACT.normalize(parse_decimal(str(number)))
 
 
 def to_binary(number: float | Decimal | str, kind: str) -> float:
-    """The nearest `float` (32 bits) or `double`. LosesDigits, unless it has all written digits.
+    """Return the nearest `float` (32 bits) or `double`.
 
-    So 0.1 fits both kinds, but 16777217 is no float.
+    Raises LosesDigits unless the result keeps all written digits. So 0.1 fits both kinds, but
+    16777217 does not fit a float.
     """
     written = normalized(number)
     stored = float(written)
@@ -60,7 +64,7 @@ def to_binary(number: float | Decimal | str, kind: str) -> float:
 
 
 def shortest_float(number: float) -> float:
-    """A 32-bit float as its producer wrote it: 0.1, not 0.10000000149011612."""
+    """Return a 32-bit float as its producer wrote it: 0.1, not 0.10000000149011612."""
     for digits in range(6, 10):
         if _narrowed(short := float(f"{number:.{digits}g}")) == number:
             return short

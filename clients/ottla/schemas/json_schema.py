@@ -1,7 +1,7 @@
-"""JSON Schema, drafts 4 to 2020-12. A schema that names no draft is of draft 7, unless it uses
-the keywords of a later one.
+"""JSON Schema, drafts 4 to 2020-12.
 
-Its text and decoding need no library. The graph for everything else is built at first use.
+A schema that names no draft is of draft 7, unless it uses the keywords of a later draft. Printing a
+schema and decoding a value need no library. The graph for everything else is built at first use.
 """
 
 from __future__ import annotations
@@ -31,7 +31,10 @@ if TYPE_CHECKING:
     from ottla.schemas.json_schema_validation import Validator
 
 _SURROGATE: Final = re.compile(r"(\\\\|\\ud[89ab]\w\w\\ud[c-f]\w\w)|\\ud[89a-f][0-9a-f]{2}", re.I)
-"""Half of a pair, unless group 1 matches. JSON allows it, but the validator cannot read it."""
+"""Matches half of a surrogate pair, unless group 1 matches.
+
+JSON allows such a half, but the validator cannot read it.
+"""
 
 
 def parse(text: str, references: Mapping[str, str]) -> JsonSchema:
@@ -77,7 +80,7 @@ class JsonSchema(Schema):
         return payload
 
     def decode(self, payload: bytes) -> str:
-        """Any JSON is shown, also if it breaks the schema."""
+        """Return the payload as text if it is JSON, even if it violates the schema."""
         value_of(payload)
         return str(payload, "utf-8-sig")
 
@@ -117,7 +120,7 @@ def _document(text: str) -> Any:
 
 
 def value_of(payload: bytes) -> Any:
-    """The value as a `Validator` needs it, with all digits of its numbers. InvalidValue."""
+    """Parse a payload for a `Validator`, keeping all digits of its numbers. Raises InvalidValue."""
     try:
         text = str(payload, "utf-8-sig")
         if "\\u" in text:

@@ -32,14 +32,16 @@ from ottla.schemas.json_source import excerpt
 
 SECONDS: Final = 5.0
 _DEPTH_MAX: Final = 40
-"""A deeper pair waits for its turn, since a chain of references can exceed Python's stack."""
+"""The comparison of a pair below this depth is postponed, since a chain of references can exceed
+Python's stack.
+"""
 
 _Parts = tuple[Node, ...]
 _Found = Iterator[Incompatibility]
 
 _NOTHING: Final = Node(type=[])
 _TYPES: Final = ("null", "boolean", "object", "array", "string", "integer", "number")
-"""In a set of types, `number` stands for the numbers that are not integers."""
+"""The JSON types. In a set of types, `number` stands for the numbers that are not integers."""
 _OF_TYPE: Final = {one: Node(type=[one]) for one in _TYPES}
 _PYTHON_TYPES: Final = dict(zip((type(None), bool, dict, list, str, int), _TYPES, strict=False))
 _SIZES: Final = {"string": "Length", "array": "Items", "object": "Properties"}
@@ -54,7 +56,10 @@ _KEPT: Final[dict[str, list[tuple[str, ...]]]] = {
 def incompatibilities(
     reader: tuple[Subschema, Patterns], writer: tuple[Subschema, Patterns], *, lenient: bool = False
 ) -> list[Incompatibility]:
-    """With `lenient`, a property counts only if it is required, or if both sides declare it."""
+    """Return the reasons why the reader's schema rejects values that the writer's schema allows.
+
+    With `lenient`, a property counts only if it is required, or if both sides declare it.
+    """
     try:
         found = _Comparison(reader[1] | writer[1], lenient).run(reader[0], writer[0])
     except RecursionError:
@@ -68,7 +73,10 @@ def incompatibilities(
 
 
 class _Comparison:
-    """The fields of the results are relative to the pair, so that a result can be used again."""
+    """Compares pairs of a reader's and a writer's schema.
+
+    The field paths in a result are relative to the pair, so that the result can be reused.
+    """
 
     def __init__(self, patterns: Patterns, lenient: bool) -> None:
         self._lenient = lenient
@@ -82,7 +90,11 @@ class _Comparison:
         self._depth = 0
 
     def run(self, reader: Subschema, writer: Subschema) -> list[Incompatibility]:
-        """A postponed pair counts as compatible. If it is not, the comparison starts again."""
+        """Compare two schemas.
+
+        A postponed pair first counts as compatible. If it turns out to be incompatible, the
+        comparison starts again.
+        """
         while not (found := self.compare([reader], [writer])) and self._postponed:
             while self._postponed:
                 node, parts = self._postponed.pop()
@@ -117,12 +129,15 @@ class _Comparison:
         return list(dict.fromkeys(found))[:INCOMPATIBILITIES_MAX]
 
     def _forget_successes_after(self, count: int) -> None:
-        """They may rest on the assumption that has just failed."""
+        """Forget the compatible results after the first `count` results.
+
+        They may depend on an assumption that has just failed.
+        """
         later = [self._results.popitem() for _ in range(len(self._results) - count)]
         self._results.update(one for one in later if one[1])
 
     def _alternatives(self, reader: Node, writer: _Parts) -> list[Incompatibility]:
-        """Compare each kind of value that the writer has by itself, if that is needed."""
+        """Compare a pair. If needed, compare each of the writer's alternatives separately."""
         if not _types(writer) or any(self._same(reader, one) for one in writer):
             return []
         choice = next((one for one in writer if _branches(one)), None)
@@ -193,7 +208,11 @@ class _Comparison:
             yield from self._object(reader, writer)
 
     def _choose(self, reader: Node, writer: _Parts) -> list[Incompatibility]:
-        """One branch of the reader must accept the writer, or each of its types and values."""
+        """Compare a reader that has branches.
+
+        One branch must accept the whole writer, or else each of the writer's types and values must
+        be accepted by some branch.
+        """
         types = _types(writer)
         attempts = []
         branches = _branches(reader)
@@ -231,7 +250,10 @@ class _Comparison:
         return self._cases(reader, writer, cases)
 
     def _tags_of(self, parts: _Parts) -> dict[str, set[str]]:
-        """The properties with listed values. They usually distinguish the kinds of events."""
+        """Return the properties that list their values.
+
+        These usually distinguish kinds of events.
+        """
         for node in parts:
             if node not in self._tags:
                 listed = {k: _values(_parts([v])) for k, v in node.get("properties", {}).items()}
@@ -294,7 +316,7 @@ class _Comparison:
             yield from self.compare([schema], [*writer, *writers, _OF_TYPE["object"]])
 
     def _property(self, node: Node, name: str, *, is_reader: bool = False) -> list[Subschema]:
-        """What a node demands of a property."""
+        """Return the subschemas that a node applies to a property."""
         if declared := self._declared(node, name):
             return declared
         if "additionalProperties" not in node and any(
@@ -309,7 +331,10 @@ class _Comparison:
         return [*found, node["properties"][name]] if name in node.get("properties", ()) else found
 
     def _undeclared(self, reader: Node, writer: _Parts) -> _Found:
-        """The properties that neither side names. Two patterns count as disjoint."""
+        """Compare the properties that neither side names.
+
+        Two different patterns count as disjoint.
+        """
         rest = _other_properties(reader, is_reader=True)
         patterns = (key for one in (reader, *writer) for key in one.get("patternProperties", ()))
         for pattern in (*dict.fromkeys(patterns), None):
@@ -347,7 +372,7 @@ def _parts(schemas: Iterable[Subschema], *, with_empty: bool = False) -> _Parts:
 
 
 def _children(first: Node, second: Node) -> list[tuple[Node, Node]] | None:
-    """The pairs of their subschemas. None if the nodes differ in anything else."""
+    """Return the pairs of the nodes' subschemas, or None if the nodes differ in anything else."""
     if first.keys() != second.keys():
         return None
     pairs = []
@@ -378,7 +403,10 @@ def _only(node: Node, keywords: Iterable[str]) -> Node:
 
 
 def _evaluators(node: Node, keyword: str, *, certain: bool = False) -> _Parts:
-    """The nodes that take values from an `unevaluated…` keyword: always, or for some values."""
+    """Return the nodes that can exempt members from an `unevaluated…` keyword by evaluating them.
+
+    With `certain`, return only the nodes that apply to every value.
+    """
     if keyword not in node:
         return ()
     if certain:
@@ -417,7 +445,7 @@ def _item(node: Node, index: int, *, is_reader: bool = False) -> Subschema:
 
 
 def _values(parts: Iterable[Node]) -> dict[str, Any] | None:
-    """What every `enum` allows. None if there is no `enum`."""
+    """Return the values that every `enum` allows, or None if there is no `enum`."""
     enums = sorted((one["enum"] for one in parts if "enum" in one), key=len)
     if not enums:
         return None

@@ -32,7 +32,7 @@ from ottla.schemas.json_source import dump, excerpt
 
 LINK_SECONDS: Final = 5.0
 _DEFAULT_DRAFT: Final = 7
-"""As in Confluent's registry."""
+"""The draft of a schema that names none, as in Confluent's registry."""
 _DRAFTS: Final = {
     4: "http://json-schema.org/draft-04/schema",
     6: "http://json-schema.org/draft-06/schema",
@@ -62,7 +62,10 @@ _FIRST_DRAFT: Final = {
 
 
 class Node(dict[str, Any]):
-    """Compared and printed without its content, which may contain the node itself."""
+    """One schema in the graph.
+
+    A node is compared and printed without its content, which may contain the node itself.
+    """
 
     has_default = False
 
@@ -80,7 +83,10 @@ Subschema = Node | bool
 
 
 def identity(value: Any) -> str:
-    """Equal for the values that JSON Schema calls equal: 1 and 1.0, but not 1 and true."""
+    """Return a text that is equal for values that JSON Schema calls equal.
+
+    For example, 1 equals 1.0, but not true.
+    """
     text = dump(value, sort=True)
     if isinstance(value, str) or ("." not in text and "e+" not in text):
         return text
@@ -94,7 +100,7 @@ def _whole(text: str) -> float:
 def link(
     document: Any, references: Mapping[str, Any], patterns: Patterns | None = None
 ) -> tuple[Subschema, Patterns]:
-    """InvalidSchema."""
+    """Build the graph of a schema, and return its root and its patterns. Raises InvalidSchema."""
     try:
         linker = _Linker(document, references, patterns or Patterns())
         return linker.run(), linker.patterns
@@ -109,7 +115,7 @@ def link(
 
 
 def in_place(node: Node) -> Iterator[Node]:
-    """The nodes that apply to the same value as `node`."""
+    """Return the nodes that apply to the same value as `node`."""
     found = [node.get(keyword) for keyword in ("not", "if", "then", "else")]
     found += [one for keyword in ("allOf", "anyOf", "oneOf") for one in node.get(keyword, ())]
     found += node.get("dependentSchemas", {}).values()
@@ -161,13 +167,17 @@ class _Linker:
         by_end = {"/" + name.lstrip("./"): resources[name] for name in self._references}
 
         def retrieve(uri: str) -> Any:
-            """A reference's own $id may have turned the name of another one into an address."""
+            """Find a reference by the end of a URI, or else a draft's own schema.
+
+            A reference's own $id may have turned the name of another reference into an address.
+            """
             ends = [end for end in by_end if f"/{uri}".endswith(end)]
             return by_end[max(ends, key=len)] if ends else jsonschema_specifications.REGISTRY[uri]
 
         registry: Any = referencing.Registry(retrieve=retrieve)  # type: ignore[call-arg]
         registry = registry.with_resources(resources.items())
-        with suppress(AttributeError):  # it fails on `dependencies` with both schemas and names
+        # `crawl` fails on `dependencies` with both schemas and names
+        with suppress(AttributeError):
             registry = registry.crawl()
         return registry.resolver(base)
 
@@ -255,7 +265,10 @@ def _draft_of(document: Any, default: int) -> int:
 
 
 def _later_draft(document: Any) -> int | None:
-    """The draft after 7 whose keywords the document uses. Pydantic, for one, does not name it."""
+    """Return the draft after 7 whose keywords the document uses, or None.
+
+    Some tools, such as pydantic, do not name their draft.
+    """
     keywords: set[str] = set()
     waiting = [document]
     while waiting:
@@ -267,7 +280,7 @@ def _later_draft(document: Any) -> int | None:
             for key in (*NAMED_SCHEMAS, "definitions", "$defs"):
                 waiting += one[key].values() if isinstance(one.get(key), dict) else ()
     is_later = "$defs" in keywords or any(_FIRST_DRAFT.get(key, 0) > 7 for key in keywords)
-    if not is_later or "dependencies" in keywords:  # later drafts would ignore it
+    if not is_later or "dependencies" in keywords:  # later drafts would ignore `dependencies`
         return None
     return next((draft for draft in (2020, 2019) if _metaschema(draft).is_valid(document)), None)
 

@@ -18,7 +18,10 @@ from ottla.schemas.json_source import excerpt
 
 CHARACTERS_MAX: Final = 20_000
 UNROLLED_MAX: Final = 200_000
-"""Of all patterns of a schema, with each `x{n}` counted as n more x, and `x+` as one more."""
+"""The largest unrolled size of all patterns of a schema together.
+
+Each `x{n}` counts as n more x, and `x+` as one more.
+"""
 
 _ESCAPE: Final = r"\\(?:[pPux]\{[\w=]*\}|c[A-Za-z]|k<\w+>|.)"
 _TOKEN: Final = re.compile(
@@ -39,13 +42,13 @@ _TRANSLATED: Final = {
 
 
 class Deadline:
-    """It counts the processor time of this thread, so a busy machine changes no verdict."""
+    """A limit on this thread's processor time, so a busy machine changes no result."""
 
     def __init__(self, seconds: float) -> None:
         self._end = time.thread_time() + seconds
 
     def check(self) -> float:
-        """Return the seconds that are left. TimeoutError."""
+        """Return the seconds that are left. Raises TimeoutError if none are left."""
         if (left := self._end - time.thread_time()) <= 0:
             raise TimeoutError
         return left
@@ -64,7 +67,7 @@ class Patterns:
         return both
 
     def add(self, pattern: str) -> None:
-        """InvalidSchema."""
+        """Compile a pattern. Raises InvalidSchema if the pattern is invalid or too large."""
         if pattern in self._compiled:
             return
         try:
@@ -80,7 +83,10 @@ class Patterns:
             raise InvalidSchema(f"the pattern {excerpt(pattern)} is not valid: {reason}") from None
 
     def matches(self, pattern: str, text: str, deadline: Deadline) -> bool:
-        """TimeoutError."""
+        """Return whether the pattern matches anywhere in the text.
+
+        Raises TimeoutError at the deadline.
+        """
         try:
             return bool(self._compiled[pattern].search(text, timeout=deadline.check()))
         except MemoryError:

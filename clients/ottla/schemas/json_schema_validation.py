@@ -32,14 +32,14 @@ from ottla.schemas.json_schema_patterns import Deadline, Patterns
 from ottla.schemas.json_source import excerpt
 
 SECONDS: Final = 5.0
-"""Of processor time for one value, and one more for each `BYTES_PER_SECOND` of it."""
+"""The processor time for one value. Each `BYTES_PER_SECOND` bytes of the value add a second."""
 BYTES_PER_SECOND: Final = 100_000
 _TREE_SIZE_MAX: Final = 4_000
-"""Keywords and their entries. Only the root of a tree may exceed it."""
+"""The most keywords and keyword entries in one tree. Only the root of a tree may exceed this."""
 _TREE_DEPTH_MAX: Final = 8
 _OWN_KEYWORDS: Final = frozenset(
     {
-        # The library refuses patterns that ECMA-262 allows, and a long search fails a value.
+        # The library rejects patterns that ECMA-262 allows, and a long search fails a value.
         *("pattern", "patternProperties", "propertyNames"),
         # These need the results of several trees.
         *("unevaluatedProperties", "unevaluatedItems"),
@@ -59,17 +59,20 @@ class _Fault(NamedTuple):
 
 
 class Validator:
-    """Threads may share it. Each tree is compiled when a value first needs it."""
+    """Validates values against one schema.
+
+    Threads may share a validator. Each tree is compiled when a value first needs it.
+    """
 
     def __init__(self, root: Subschema, patterns: Patterns) -> None:
         self._root = root
         self.patterns = patterns
         self.nodes: dict[int, Node] = {}
-        """By `id`, which is the value of the custom keywords."""
+        """The nodes by their `id`, which is the value of the custom keywords."""
         self._trees: dict[tuple[Subschema, int], Any] = {}
 
     def validate(self, value: Any, size_bytes: int, seconds: float | None = None) -> None:
-        """InvalidValue, or Undecided after `seconds`."""
+        """Raise InvalidValue if the value violates the schema, or Undecided after `seconds`."""
         check = _Check(self, Deadline(seconds or SECONDS + size_bytes / BYTES_PER_SECOND))
         token = _current.set(check)
         fault = None
@@ -94,7 +97,7 @@ class Validator:
             raise InvalidValue(f"${path[-200:]}: {reason}")
 
     def tree(self, root: Subschema, depth: int) -> Any:
-        """The library's validator for `root` and at most `depth` levels below it."""
+        """Return the library's validator for `root` and at most `depth` levels below it."""
         if (found := self._trees.get((root, depth))) is None:
             found = self._trees[root, depth] = jsonschema_rs.Draft202012Validator(
                 root if isinstance(root, bool) else self._export(root, depth, [_TREE_SIZE_MAX]),
@@ -143,7 +146,10 @@ class _Check:
     validator: Validator
     deadline: Deadline
     interruption: BaseException | None = None
-    """What a custom keyword raised. The library takes any exception for a mismatch."""
+    """The exception that a custom keyword raised.
+
+    The library treats any exception as a mismatch.
+    """
 
     def fits(self, schema: Subschema, value: Any) -> bool:
         self.deadline.check()
@@ -153,7 +159,7 @@ class _Check:
         return is_valid
 
     def explain(self, schema: Subschema, value: Any, path: _Path = ()) -> _Fault:
-        """The first fault of a value that does not fit."""
+        """Return the first fault of a value that does not fit."""
         self.deadline.check()
         if isinstance(schema, bool):
             return _Fault(path, "the schema allows no value here")
@@ -185,7 +191,7 @@ class _Check:
         return _Fault(path, f"{excerpt(value)} breaks the schema")
 
     def _closest(self, branches: list[Subschema], value: Any, path: _Path) -> _Fault:
-        """The fault in the alternative that the value was probably meant for."""
+        """Return the fault in the alternative that the value was probably meant for."""
         if any(self.fits(one, value) for one in branches):
             return _Fault(path, f'{excerpt(value)} fits several alternatives of "oneOf"')
         faults = {self.explain(one, value, path) for one in branches if self._has_tags(one, value)}
@@ -206,7 +212,10 @@ class _Check:
         )
 
     def own_faults(self, node: Node, value: Any) -> Iterator[str | tuple[str | int, Subschema]]:
-        """Each is a reason, or the key of a member with the schema that this member breaks."""
+        """Yield the faults of a value under `_OWN_KEYWORDS`.
+
+        Each fault is a reason, or the key of a member with the schema that this member violates.
+        """
         if isinstance(value, str):
             if "pattern" in node and not self._matches(node["pattern"], value):
                 yield f"{excerpt(value)} does not match {excerpt(node['pattern'])}"
@@ -234,7 +243,7 @@ class _Check:
                     yield key, node[keyword]
 
     def _remaining(self, node: Node, value: Any, keys: list[Any], keyword: str) -> list[Any]:
-        """The names or indexes among `keys` that `node` does not evaluate."""
+        """Return the names or indexes among `keys` that `node` does not evaluate."""
         if ("additionalProperties" if isinstance(value, dict) else "items") in node:
             return []
         applied = [one for key in ("allOf", "anyOf", "oneOf") for one in node.get(key, ())]
@@ -266,7 +275,7 @@ _current: ContextVar[_Check] = ContextVar("check")
 
 
 class _Mismatch(Exception):
-    """Its arguments are a node, and the value that breaks it."""
+    """A value violates a node. The arguments are the node and the value."""
 
 
 class _NextTree:
@@ -294,7 +303,10 @@ class _OwnKeywords(_NextTree):
 
 
 def _comparable(value: Any) -> Any:
-    """Numbers become bytes, since a producer can choose numbers that all have one hash."""
+    """Return a hashable form of a value.
+
+    Numbers become bytes, since a producer can choose numbers that all have one hash.
+    """
     if isinstance(value, dict):
         return frozenset((name, _comparable(one)) for name, one in value.items())
     if isinstance(value, list):
@@ -303,7 +315,10 @@ def _comparable(value: Any) -> Any:
 
 
 def is_multiple(number: float, factor: float) -> bool:
-    """In decimal arithmetic: 19.99 is a multiple of 0.01."""
+    """Return whether `number` is a multiple of `factor` in decimal arithmetic.
+
+    For example, 19.99 is a multiple of 0.01.
+    """
     try:
         return Fraction(str(number)) % Fraction(str(factor)) == 0
     except ValueError:  # infinity
@@ -311,5 +326,8 @@ def is_multiple(number: float, factor: float) -> bool:
 
 
 def validate(root: Subschema, patterns: Patterns, value: Any, size_bytes: int) -> None:
-    """Released in 0.3.0. A `Validator` is faster for several values."""
+    """Validate one value.
+
+    This function is part of the API of 0.3.0. A `Validator` is faster for several values.
+    """
     Validator(root, patterns).validate(value, size_bytes)

@@ -15,7 +15,11 @@ _NOT_LINE_END: Final = re.compile(r"[^\n]")
 
 
 def load(text: str, *, comments: bool = False) -> Any:
-    """InvalidSchema. Avro's tools for Java accept `comments`, so files often have them."""
+    """Parse the JSON of a schema.
+
+    Raises InvalidSchema. With `comments`, the text may contain comments. Avro's tools for Java
+    accept them, so files often have them.
+    """
     too_deep = InvalidSchema(f"the schema is nested more than {NESTING_MAX} levels deep")
     if comments and ("//" in text or "/*" in text):
         text = _STRING_OR_COMMENT.sub(_blanked, text)
@@ -38,7 +42,10 @@ def load(text: str, *, comments: bool = False) -> Any:
 
 
 def refuse_repeated_keys(text: str) -> None:
-    """InvalidSchema if `load`, which accepts the text, drops one of two values of a key."""
+    """Raise InvalidSchema if an object has two different values for one key.
+
+    `load` accepts such a text, and drops one of the values.
+    """
 
     def to_object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
         found: dict[str, Any] = {}
@@ -57,7 +64,10 @@ def dump(document: Any, *, sort: bool = False) -> str:
 
 
 def excerpt(value: Any) -> str:
-    """The start of a value, for a message. The cost does not depend on the size of a container."""
+    """Return the start of a value, for a message.
+
+    The cost does not depend on a container's size.
+    """
     if isinstance(value, dict | list) and value:
         return "an object" if isinstance(value, dict) else "an array"
     if isinstance(value, str) and len(value) > 80:

@@ -45,7 +45,10 @@ class ProtobufSchema(Schema):
             raise InvalidSchema(TOO_LARGE)
 
     def text(self, normalize: bool = False) -> str:
-        """A text that needed a repair stays as it is, since its descriptor lacks a part."""
+        """Return the canonical text.
+
+        A text that needed a repair is returned unchanged, since its descriptor lacks a part.
+        """
         if self._fault or not normalize:
             return self._text
         return to_text(self._proto, self._pool, normalize=True)
@@ -60,7 +63,7 @@ class ProtobufSchema(Schema):
     def serialized(self) -> str:
         file = FileDescriptorProto()
         file.CopyFrom(self._proto)
-        file.name = "default"  # A schema has no name. Clients expect this one.
+        file.name = "default"  # A schema has no name, and clients expect "default".
         return base64.b64encode(file.SerializeToString()).decode()
 
     def incompatibilities(self, writer: Schema) -> list[Incompatibility]:

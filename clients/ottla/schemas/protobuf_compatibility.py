@@ -61,7 +61,7 @@ def incompatibilities(reader: FileDescriptor, writer: FileDescriptor) -> Iterato
 
 
 def messages(outermost: Iterable[Descriptor]) -> Iterator[Descriptor]:
-    """These messages and those in them, without the hidden messages of maps."""
+    """Yield these messages and their nested messages, without the hidden messages of maps."""
     for message in outermost:
         if not is_map_entry(message):
             yield message
@@ -106,7 +106,10 @@ def _renumbered(
     by_reader: list[range],
     by_writer: list[range],
 ) -> Iterator[Incompatibility]:
-    """A field with another number loses its data. A reserved number shows that this is meant."""
+    """Report the fields whose number has changed, since such a field loses its data.
+
+    A reserved number shows that the change is intended.
+    """
     for read, written in moved:
         if not (
             any(written.number in numbers for numbers in by_reader)
@@ -194,7 +197,10 @@ def _oneofs(reader: Descriptor, writer: Descriptor) -> Iterator[Incompatibility]
 
 
 def _oneof_names(message: Descriptor) -> dict[int, str]:
-    """By field number. proto3's `optional` is a hidden oneof, whose name is that of its field."""
+    """Return the name of each field's oneof, by field number.
+
+    The result omits the hidden oneofs of proto3's `optional`, which are named after their field.
+    """
     return {
         field.number: oneof.name
         for oneof in message.oneofs
@@ -217,7 +223,10 @@ def _declared(field: FieldDescriptor) -> str:
 
 
 def _path(element: Descriptor | FieldDescriptor) -> str:
-    """The name without the package. The key and the value of a map follow the map's name."""
+    """Return an element's name without the package.
+
+    The key and the value of a map follow the map's name.
+    """
     if not (parent := element.containing_type):
         return str(element.name)
     if is_map_entry(parent) and parent.containing_type:

@@ -42,11 +42,16 @@ _ARGUMENTS: Final = (
 )
 _WARNING: Final = re.compile(r"\S* warning: |WARNING: |W\d{4} ")
 _ERRORS_MAX: Final = 100
-"""protoc goes on after an error, and may take long to report all of them."""
+"""The most errors that are read. protoc continues after an error, and may take long to report all
+errors.
+"""
 
 
 def compile_file(text: str, imports: tuple[bytes, ...]) -> FileDescriptorProto:
-    """`imports` are the descriptors of all direct and indirect imports. InvalidSchema."""
+    """Compile a Protobuf file, and return its descriptor.
+
+    Raises InvalidSchema. `imports` are the descriptors of all direct and indirect imports.
+    """
     known = FileDescriptorSet(file=map(FileDescriptorProto.FromString, imports))
     try:
         with tempfile.TemporaryDirectory(prefix="ottla-", ignore_cleanup_errors=True) as name:
@@ -82,7 +87,10 @@ class _Worker:
         self._process: ChildProcess | None = None
 
     def run(self, folder: Path) -> list[str]:
-        """Return protoc's errors. There are none if it succeeded. Undecided."""
+        """Run protoc in `folder`, and return its errors, which are empty after a success.
+
+        Raises Undecided if protoc does not start or finish.
+        """
         with self._lock:
             # An earlier process may have ended because it was idle.
             errors = self._ask(self._process, folder) if self._process else None
@@ -94,7 +102,11 @@ class _Worker:
         return errors
 
     def _ask(self, process: ChildProcess, folder: Path) -> list[str] | None:
-        """None: the process did not begin. It is stopped unless its response is complete."""
+        """Send one request to the process, and return protoc's errors.
+
+        Returns None if the process did not begin to compile. The process is stopped unless its
+        response is complete.
+        """
         errors: list[str] = []
         started = complete = False
         try:
@@ -127,7 +139,10 @@ class _Worker:
             process.stop()
 
     def forget(self) -> None:
-        """After a fork, the process belongs to the parent."""
+        """Forget the process without stopping it.
+
+        After a fork, the process belongs to the parent.
+        """
         self._lock = threading.Lock()
         self._process = None
 

@@ -28,7 +28,7 @@ IMPORT_DEPTH_MAX: Final = 100
 BRACKET_DEPTH_MAX: Final = 64
 NAME_CHARACTERS_MAX: Final = 255
 REPAIRS_MAX: Final = 50
-"""For a schema with all its references. Each repair costs a compilation."""
+"""The most repairs for a schema with all its references. Each repair costs a compilation."""
 _CACHED_CHARACTERS_MAX: Final = 20_000
 
 _BASE64: Final = re.compile(r"[A-Za-z0-9+/\r\n]++={0,2}")
@@ -55,11 +55,11 @@ class Files:
         """For each file in the pool, its descriptor and those of all that it imports."""
         self._repairs_left = REPAIRS_MAX
         self.faults: dict[str, str] = {}
-        """By the name of a file that needed a repair: its first error."""
+        """The first error of each file that needed a repair, by file name."""
         self.root = self._load(text, (FILE_NAME,))
 
     def with_messages(self) -> FileDescriptorProto:
-        """`root`, or the file that it stands for if it has only an `import public`."""
+        """Return `root`, or the file that it re-exports if it has only an `import public`."""
         file = self.root
         while len(file.public_dependency) == 1 and not (file.message_type or file.enum_type):
             name = file.dependency[file.public_dependency[0]]
@@ -67,7 +67,10 @@ class Files:
         return file
 
     def _load(self, text: str, path: tuple[str, ...]) -> FileDescriptorProto:
-        """`path` is the chain of imports that ends with this file."""
+        """Load a file, and repair it if needed.
+
+        `path` is the chain of imports that ends with this file.
+        """
         while True:
             try:
                 return self._load_as_it_is(text, path)
@@ -77,7 +80,7 @@ class Files:
                 fault = self.faults.setdefault(path[-1], str(error))
                 repaired = repair(text, str(error)) if self._repairs_left else None
                 if repaired is None:
-                    self._repairs_left = 0  # the files that import this one cannot mend it
+                    self._repairs_left = 0  # the importing files cannot repair this file
                     raise InvalidSchema(fault) from None
                 self._repairs_left -= 1
                 text = repaired

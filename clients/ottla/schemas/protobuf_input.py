@@ -35,11 +35,11 @@ _STRINGS: Final = {
 _BASE64: Final = re.compile(r"[-_+/A-Za-z0-9\r\n]*+=*\s*")
 
 FindType = Callable[[str], Descriptor]
-"""Returns the message for the "@type" of an Any."""
+"""A function that returns the message type for the "@type" of an Any."""
 
 
 def exact(value: Any, kind: Descriptor, path: str, find: FindType) -> Any:
-    """The same value in a form that the parser does not change. InvalidValue."""
+    """Return the value in a form that the parser does not change. Raises InvalidValue."""
     if kind.file.name == _WRAPPERS_FILE:
         return _single(value, kind.fields_by_name["value"], path, find)
     if kind.full_name in _FREE_FORM:

@@ -25,12 +25,12 @@ _OPTION_NAME_TOKENS_MAX: Final = 32
 
 
 def compact(text: str) -> str:
-    """The text without comments, and with one space between its tokens."""
+    """Return the text without comments, and with one space between its tokens."""
     return " ".join(_tokens(text))
 
 
 def repair(text: str, error: str) -> str | None:
-    """The text without the faults that `error` names. None if none of them can be repaired."""
+    """Return the text without the faults that `error` names, or None if none can be repaired."""
     tokens = _tokens(text)
     kept = [*_without_options(tokens, _UNKNOWN_OPTION.findall(error))]
     repaired = " ".join(kept)
@@ -55,14 +55,14 @@ def _without_options(tokens: list[str], names: list[str]) -> Iterator[str]:
             tokens[at : at + _OPTION_NAME_TOKENS_MAX]
         ).startswith(starts):
             at = _after_option(tokens, at)
-            if tokens[at - 1] != ",":  # it was the last of its list, or a statement
+            if tokens[at - 1] != ",":  # the option was the last of its list, or a statement
                 token = tokens[at - 1] if token == "," else ""
         if token:
             yield token
 
 
 def _after_option(tokens: list[str], start: int) -> int:
-    """The position after the comma, semicolon or bracket that ends the option."""
+    """Return the position after the comma, semicolon or bracket that ends the option."""
     depth = 0
     for at in range(start, len(tokens)):
         if depth == 0 and tokens[at] in ",;]}":

@@ -36,7 +36,10 @@ _Types = dict[str, DescriptorProto]
 
 
 def to_text(file: FileDescriptorProto, pool: DescriptorPool, *, normalize: bool = False) -> str:
-    """`pool` contains the file, and defines its custom options. InvalidSchema."""
+    """Return the text of a file descriptor.
+
+    Raises InvalidSchema. `pool` contains the file, and defines its custom options.
+    """
     try:
         return "\n".join(_Printer(file, pool, normalize).file()) + "\n"
     except (DecodeError, LookupError, TypeError, ValueError) as error:
@@ -48,7 +51,7 @@ def type_word(field_type: int) -> str:
 
 
 class _Printer:
-    """Each method returns the lines of one element, without indentation."""
+    """Prints one file. Each method returns the lines of one element, without indentation."""
 
     def __init__(self, file: FileDescriptorProto, pool: DescriptorPool, normalize: bool) -> None:
         self._file = file
@@ -86,7 +89,7 @@ class _Printer:
         parent: FileDescriptorProto | DescriptorProto,
         fields: Sequence[Field],
     ) -> list[str]:
-        """The fields, extensions, messages and enums of a file or a message."""
+        """Return the lines of the fields, extensions, messages and enums of a file or a message."""
         types = {f"{scope}.{one.name}": one for one in messages}
         inline = {
             one.type_name: types[one.type_name]

@@ -32,14 +32,20 @@ from ottla.schemas.protobuf_compatibility import is_map_entry, messages
 from ottla.schemas.protobuf_input import exact
 
 DECODED_FIELDS_MAX: Final = 1_000_000
-"""Inclusive, for one record. Two bytes can stand for a message with thousands of defaults."""
+"""The most decoded fields in one record, inclusive.
+
+Two bytes can stand for a message with thousands of defaults.
+"""
 _INDEXES_MAX: Final = 32
 _ANY: Final = "google.protobuf.Any"
 _JSON_ERRORS: Final = (json_format.Error, DecodeError, ArithmeticError, TypeError, ValueError)
 
 
 class ProtobufValues:
-    """`Schema` describes the public methods."""
+    """Encodes, decodes and validates the values of one schema.
+
+    `Schema` describes the public methods.
+    """
 
     def __init__(self, pool: DescriptorPool, root: FileDescriptorProto) -> None:
         self._file: FileDescriptor = pool.FindFileByName(root.name)
@@ -48,7 +54,7 @@ class ProtobufValues:
         self._classes: dict[str, type[Message]] = {}
 
     def encode(self, value: Any) -> bytes:
-        """The value is of the schema's first message, or of the one that its "@type" names."""
+        """Encode a value as the schema's first message, or the message that its "@type" names."""
         if not self._outermost:
             raise InvalidValue("the schema defines no message")
         kind, hint = self._outermost[0], ""
@@ -74,7 +80,10 @@ class ProtobufValues:
         return b"".join(map(_varint, numbers)) + data
 
     def decode(self, payload: bytes) -> str:
-        """Fields that the schema does not define are left out, as in every Protobuf reader."""
+        """Return the payload as JSON text.
+
+        Fields that the schema does not define are left out, as in every Protobuf reader.
+        """
         message = self._read(payload)
         try:
             if self._has_any or len(payload) * self._fields_max > DECODED_FIELDS_MAX:
@@ -209,7 +218,7 @@ class _AnyTypes:
 
 
 def _walk(message: Message) -> Iterator[Any]:
-    """The message, and all messages in it."""
+    """Yield the message, and all messages inside it."""
     yield message
     for field, value in message.ListFields():
         if field.message_type:

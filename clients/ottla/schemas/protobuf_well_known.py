@@ -11,7 +11,7 @@ GOOGLE: Final = re.compile(
     r"|google/type/(calendar_period|color|date|datetime|dayofweek|decimal|expr|fraction|interval"
     r"|latlng|localized_text|money|month|phone_number|postal_address|quaternion|timeofday)\.proto"
 )
-"""Python's libraries have their descriptors."""
+"""Matches Google's files for which Python's libraries have the descriptors."""
 
 # Confluent's serializers import these files without a reference.
 _CONFLUENT: Final = {
@@ -80,7 +80,7 @@ TEXTS: Final = {name: 'syntax = "proto3";' + text for name, text in _CONFLUENT.i
 
 
 def file_of(type_name: str) -> str | None:
-    """The file that would define a type such as `google.protobuf.Timestamp`."""
+    """Return the file that would define a type such as `google.protobuf.Timestamp`, or None."""
     package, _, name = type_name.removeprefix(".").rpartition(".")
     if name.endswith("Value"):
         name = "struct" if name in ("Value", "ListValue", "NullValue") else "wrappers"

@@ -1,4 +1,4 @@
-"""A schema as people read it. Pure."""
+"""Formats a schema for people to read. Pure."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ INDENTED_CHARACTERS_MAX: Final = 4_000_000
 
 
 def readable(kind: str, text: str) -> str:
-    """A registry stores JSON on one line. This indents it."""
+    """Return a schema with its JSON indented, since a registry stores JSON on one line."""
     if kind == "PROTOBUF":
         return text.rstrip()
     pieces, size = [], 0

@@ -24,14 +24,14 @@ from dataclasses import dataclass, field, replace
 from typing import Any, Final, NamedTuple
 
 ID_MAX: Final = 2**31 - 1
-"""Inclusive, for ids and versions."""
+"""The highest id and the highest version, inclusive."""
 SKIPPED_KEPT_MAX: Final = 100
 DEFAULT_CONTEXT: Final = "."
 ALL_CONTEXTS: Final = ":.__GLOBAL:"
 """Confluent's name for the settings that apply if nothing else is set."""
 LAST_ID_KEY: Final = b'{"keytype":"NOOP","magic":0}'
 _EMPTY_VALUES: Final = (b"", b"null", b'""', b"{}")
-"""Karapace removes an entry with an empty value instead of a null."""
+"""The values that remove an entry. Karapace writes an empty value instead of a null."""
 
 
 class Record(NamedTuple):
@@ -42,7 +42,7 @@ class Record(NamedTuple):
 class Reference(NamedTuple):
     name: str
     subject: str
-    """The full name: without a context, the subject is in the default context."""
+    """The full name of the subject. A name without a context is in the default context."""
     version: int
 
 
@@ -52,7 +52,10 @@ class InvalidRecord(ValueError):
 
 @dataclass(frozen=True, slots=True)
 class Content:
-    """What an id stands for. `metadata` and `rule_set` are JSON objects, kept as given."""
+    """The schema that an id refers to.
+
+    `metadata` and `rule_set` are JSON objects, kept as given.
+    """
 
     kind: str
     """AVRO, JSON or PROTOBUF, or the type of another registry's plug-in."""
@@ -70,12 +73,15 @@ class Version:
     guid: str
     content: Content
     deleted: bool = False
-    """Soft-deleted: the id still resolves."""
+    """Whether the version is soft-deleted. Its id then still resolves."""
     timestamp_ms: int | None = None
 
 
 class Change(NamedTuple):
-    """A parsed record. `subject` is None for the whole registry, and `value` for a removal."""
+    """A parsed record.
+
+    `subject` is None for the whole registry, and `value` is None for a removal.
+    """
 
     keytype: str
     subject: str | None
@@ -84,7 +90,7 @@ class Change(NamedTuple):
 
 
 def parse_record(key: bytes | None, value: bytes | None) -> Change:
-    """InvalidRecord."""
+    """Parse a record of `_schemas`. Raises InvalidRecord."""
     if not key and not value:
         return Change("NOOP", None, None, None)
     named = _json_object(key or b"", "key")
@@ -98,22 +104,32 @@ def parse_record(key: bytes | None, value: bytes | None) -> Change:
 
 
 def context_of(subject: str) -> str:
-    """Confluent's subject `:.sales:orders` is in the context `.sales`, which has its own ids."""
+    """Return the context of a subject.
+
+    For example, Confluent's subject `:.sales:orders` is in the context `.sales`, which has its own
+    ids.
+    """
     return subject[1:].partition(":")[0] if subject.startswith(":.") else DEFAULT_CONTEXT
 
 
 def is_context(name: str) -> bool:
-    """`:.sales:` names the context itself, which can have a config and a mode."""
+    """Return whether the name refers to a context itself, as `:.sales:` does.
+
+    A context can have a config and a mode.
+    """
     return name == f":{context_of(name)}:"
 
 
 def full_name(name: str, parent: str) -> str:
-    """The subject that a reference or an alias of the subject `parent` means with `name`."""
+    """Return the full name of `name`, which is a reference or an alias in the subject `parent`."""
     return (name if name.startswith(":.") else f":{context_of(parent)}:{name}").removeprefix(":.:")
 
 
 def references_of(version: Version) -> list[dict[str, Any]]:
-    """As JSON. A reference that leaves a context for the default context names that too."""
+    """Return the references of a version as JSON.
+
+    A reference from another context into the default context names the default context explicitly.
+    """
     listed = [one._asdict() for one in version.content.references]
     for one in listed:
         if full_name(one["subject"], version.subject) != one["subject"]:
@@ -122,7 +138,7 @@ def references_of(version: Version) -> list[dict[str, Any]]:
 
 
 def scopes_of(subject: str | None) -> list[str | None]:
-    """The keys of the configs and modes that apply to a subject, the most specific one first."""
+    """Return the keys of the configs and modes that apply to a subject, most specific first."""
     if subject == ALL_CONTEXTS:
         return [subject]
     context = context_of(subject or "")
@@ -130,53 +146,70 @@ def scopes_of(subject: str | None) -> list[str | None]:
 
 
 _Holders = dict[tuple[str, int], Version]
-"""By subject and version, in the order of the log."""
+"""Versions by subject and version number, in the order of the log."""
 
 
 class RegistryState:
-    """Only `replay` changes the state. The `…_records` methods build what a change appends."""
+    """The state of a schema registry, which only `replay` changes.
+
+    The `…_records` methods build the records that a change appends.
+    """
 
     def __init__(self) -> None:
         self.subjects: dict[str, dict[int, Version]] = {}
-        """Soft-deleted versions included, in no order. No subject is empty."""
+        """The versions of each subject, in no order and including soft-deleted versions.
+
+        No subject is empty.
+        """
         self.configs: dict[str | None, dict[str, Any]] = {}
-        """As stored, such as {"compatibilityLevel": "FULL"}. The key None is the registry."""
+        """The config of each subject as it is stored, such as {"compatibilityLevel": "FULL"}. The
+        key None stands for the whole registry.
+        """
         self.modes: dict[str | None, str] = {}
         self.last_id = 0
         """The highest id that was ever used."""
         self.skipped: dict[int, str] = {}
-        """By offset: why the first SKIPPED_KEPT_MAX invalid records were skipped."""
+        """The reasons why the first SKIPPED_KEPT_MAX invalid records were skipped, by offset."""
         self.skipped_count = 0
         self._by_id: dict[int, _Holders] = {}
         self._by_guid: dict[str, _Holders] = {}
         self._by_content: dict[Content, _Holders] = {}
         self._referrers: dict[tuple[str, int], _Holders] = {}
         self._other_keys: dict[bytes, list[bytes]] = {}
-        """By our key: its other spellings in the log. Compaction compares bytes."""
+        """For each key as Ottla writes it, the other spellings of that key in the log.
+
+        Compaction compares the bytes of keys.
+        """
 
     # ---- reading
 
     def versions(self, subject: str, *, deleted: bool = False) -> list[Version]:
-        """In ascending order. `deleted` includes the soft-deleted ones."""
+        """Return a subject's versions in ascending order.
+
+        With `deleted`, the result includes soft-deleted versions.
+        """
         found = self.subjects.get(subject, {})
         return [found[n] for n in sorted(found) if deleted or not found[n].deleted]
 
     def version(self, subject: str, version: int) -> Version | None:
-        """Also a soft-deleted one. The version -1 is the latest that is not deleted."""
+        """Return one version of a subject, even if it is soft-deleted, or None.
+
+        The version -1 is the latest version that is not deleted.
+        """
         if version == -1:
             return next(reversed(self.versions(subject)), None)
         return self.subjects.get(subject, {}).get(version)
 
     def alias_target(self, subject: str) -> str | None:
-        """The subject that this one is an alias of."""
+        """Return the subject of which `subject` is an alias, or None if it is not an alias."""
         alias = self.configs.get(subject, {}).get("alias")
         target = full_name(alias, subject) if alias and isinstance(alias, str) else subject
         return None if target == subject else target
 
     def with_id(self, schema_id: int, context: str = DEFAULT_CONTEXT) -> list[Version]:
-        """The versions that have this id, soft-deleted ones included.
+        """Return the versions that have this id, including soft-deleted versions.
 
-        If `context` lacks the id, they are those of another context that has it.
+        If `context` lacks the id, the versions are from another context that has the id.
         """
         found = [*self._by_id.get(schema_id, {}).values()]
         contexts = [context_of(one.subject) for one in found]
@@ -188,11 +221,11 @@ class RegistryState:
         return [*self._by_guid.get(guid.lower(), {}).values()]
 
     def with_content(self, content: Content) -> list[Version]:
-        """The versions of all subjects whose text and other fields are exactly these."""
+        """Return the versions of all subjects whose text and other fields equal `content`."""
         return [*self._by_content.get(content, {}).values()]
 
     def referrers(self, subject: str, version: int) -> list[Version]:
-        """The versions that refer to this one, soft-deleted ones included."""
+        """Return the versions that refer to the given version, including soft-deleted versions."""
         return [*self._referrers.get((subject, version), {}).values()]
 
     def all_versions(self) -> Iterator[Version]:
@@ -200,9 +233,12 @@ class RegistryState:
             yield from versions.values()
 
     def referenced_texts(self, content: Content, most: int = 1_000) -> dict[str, str]:
-        """By name: the texts that `content` uses, each after those that it uses itself.
+        """Return the texts that `content` refers to, by name.
 
-        LookupError: a reference does not exist, is part of a circle, or there are over `most`.
+        Each text follows the texts that it uses.
+
+        Raises LookupError if a reference does not exist, if references form a cycle, or if there
+        are more than `most` references.
         """
         texts: dict[str, str] = {}
         done: set[Reference] = set()
@@ -242,7 +278,7 @@ class RegistryState:
     # ---- building records
 
     def version_records(self, version: Version) -> list[Record]:
-        """Register a version."""
+        """Return the records that register a version."""
         content = version.content
         references = [one._asdict() for one in content.references]
         if references and not _has_full_names(version.guid, content):
@@ -270,14 +306,20 @@ class RegistryState:
         return self._records("DELETE_SUBJECT", subject, None, value)
 
     def hard_delete_records(self, *versions: Version) -> list[Record]:
-        """A subject's config and mode stay; remove them with their own records."""
+        """Return the records that delete versions permanently.
+
+        A subject's config and mode stay, and must be removed with their own records.
+        """
         records = [Record(LAST_ID_KEY, _json_bytes({"lastId": self.last_id}))]
         for one in versions:
             records += self._records("SCHEMA", one.subject, one.version, None)
         return records
 
     def config_records(self, subject: str | None, config: Mapping[str, Any] | None) -> list[Record]:
-        """Replace the whole config, or remove it. Karapace needs `compatibilityLevel` in it."""
+        """Return the records that replace the whole config, or remove it if `config` is None.
+
+        Karapace needs `compatibilityLevel` in the config.
+        """
         value = None if config is None else {"subject": subject, **config}
         return self._records("CONFIG", subject, None, value)
 
@@ -353,7 +395,7 @@ class RegistryState:
 
     def _put(self, version: Version) -> None:
         self._remove(version.subject, version.version)
-        if same := self._by_content.get(version.content):  # one copy of the text
+        if same := self._by_content.get(version.content):  # keeps one copy of the text in memory
             version = replace(version, content=next(iter(same.values())).content)
         self.subjects.setdefault(version.subject, {})[version.version] = version
         for index, key in self._index_entries(version):
@@ -402,9 +444,11 @@ def _version_of(subject: str, number: int, value: dict[str, Any]) -> Version:
 
 
 def _has_full_names(guid: str | None, stored: Content) -> bool:
-    """Whether Ottla has stored the references. Confluent's are relative to the schema's context.
+    """Return whether Ottla stored the references, which then have full names.
 
-    The GUID shows it: Confluent's digest has the version of a reference in binary, ours as text.
+    Confluent's references are relative to the schema's context. The GUID shows which registry
+    stored them: Confluent's digest has the version of a reference in binary, and Ottla's has it as
+    text.
     """
     return guid in (_guid(stored), _guid(stored, stored.kind)) and not any(
         one.subject.startswith(":.:") for one in stored.references
@@ -412,7 +456,10 @@ def _has_full_names(guid: str | None, stored: Content) -> bool:
 
 
 def _guid(content: Content, salt: str = "") -> str:
-    """A digest of the content, so that it is the same in every registry."""
+    """Return the GUID of a schema.
+
+    It is a digest of the content, so it is the same in every registry.
+    """
     parts = [content.text, *(f"{one.name}{one.subject}{one.version}" for one in content.references)]
     parts += (json.dumps(x, sort_keys=True) for x in (content.metadata, content.rule_set) if x)
     text = "".join((*parts, salt)).encode(errors="surrogatepass")

@@ -19,9 +19,9 @@ VALUE_HEADER: Final = "__value_schema_id"
 
 class Framed(NamedTuple):
     schema: int | str
-    """An id, or a GUID in lower case with hyphens."""
+    """The schema's id, or its GUID in lower case with hyphens."""
     payload: bytes
-    """What `Schema.decode` takes."""
+    """The bytes to pass to `Schema.decode`."""
 
 
 def frame(schema: int | str, payload: bytes = b"") -> bytes:
@@ -34,12 +34,15 @@ def frame(schema: int | str, payload: bytes = b"") -> bytes:
 def unframe(
     data: bytes, headers: Iterable[tuple[str, bytes | None]] = (), *, is_key: bool = False
 ) -> Framed | None:
-    """Split a key or a value. None: it names no schema, or its header is malformed."""
+    """Split a key or a value into its schema and its payload.
+
+    Returns None if the data names no schema, or if its header is malformed.
+    """
     wanted = KEY_HEADER if is_key else VALUE_HEADER
     header = None
     for name, value in headers:
         if name == wanted:
-            header = value  # the last one counts, as in Kafka's `lastHeader`
+            header = value  # the last header counts, as in Kafka's `lastHeader`
     if header is None:
         return _split(data)
     found = _split(header)
