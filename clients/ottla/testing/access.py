@@ -1,4 +1,4 @@
-"""A test's own access to the topics of its cluster, which injected faults spare."""
+"""A test's own access to the topics of its cluster, which injected faults do not affect."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class _Transport(SocketTransport):
 
 
 class UnpatchedNetwork(SocketNetwork):
-    """Reaches the test cluster also while a test forbids sockets, or mocks the time."""
+    """A network that reaches the test cluster even if a test forbids sockets or mocks the time."""
 
     def connect(self, host: str, port: int, timeout_ms: int) -> SocketTransport:
         return _Transport(self._prepared(connect((host, port), timeout_ms / 1000), host))
@@ -62,7 +62,7 @@ class Access(Admin):
         self._decoders: dict[str, Decoder] = {}
 
     def partitions(self, topics: Iterable[str]) -> list[TopicPartition]:
-        """A topic that does not exist has none."""
+        """Return the partitions of these topics. A topic that does not exist has no partitions."""
         names = list(topics)
         for failure in self.cluster.refresh(names).values():
             if not failure.retriable:
@@ -71,7 +71,7 @@ class Access(Admin):
         return [(topic.name, one.index) for topic in known for one in topic.partitions]
 
     def stable_ends(self, partitions: Collection[TopicPartition]) -> dict[TopicPartition, int]:
-        """The last stable offsets. They include each transaction whose commit has returned."""
+        """Return the last stable offsets, which cover each transaction whose commit returned."""
         wanted = dict.fromkeys(partitions, OffsetSpec.LATEST)
         stable = list_offsets(self.cluster, wanted, IsolationLevel.READ_COMMITTED)
         if stable != self.list_offsets(wanted):
@@ -80,7 +80,9 @@ class Access(Admin):
         return {partition: end.offset or 0 for partition, end in stable.items()}
 
     def read(self, ranges: Mapping[TopicPartition, range]) -> Iterator[ConsumerRecord]:
-        """The committed records at these offsets, which must be below the last stable offsets."""
+        """Yield the committed records at these offsets, which must be below the last stable
+        offsets.
+        """
         from ottla.client.consumer import Consumer
 
         ranges = {partition: offsets for partition, offsets in ranges.items() if offsets}
@@ -109,7 +111,7 @@ class Access(Admin):
         value: bytes | None,
         headers: tuple[tuple[str, bytes | None], ...],
     ) -> ConsumerRecord:
-        """Return the record when all in-sync replicas have it."""
+        """Write a record, and return it once all in-sync replicas have it."""
         from ottla.client.consuming.fetcher import ConsumerRecord
         from ottla.client.producer import Producer
 
@@ -136,7 +138,7 @@ class Access(Admin):
         return ConsumerRecord(topic, delivery.partition, offset, timestamp_ms, key, value, headers)
 
     def fence(self, transactional_id: str) -> None:
-        """Abort the open transaction of this id, and end its producer."""
+        """Abort the open transaction of this transactional id, and fence its producer."""
         from ottla.client.transactional_producer import TransactionalProducer
 
         with TransactionalProducer(
@@ -145,7 +147,10 @@ class Access(Admin):
             successor.init_transactions()
 
     def decode(self, records: Iterable[ConsumerRecord]) -> list[Record]:
-        """Each partition keeps its order. Between partitions, the timestamps decide."""
+        """Decode the records, and merge their partitions by timestamp.
+
+        The records of each partition keep their order.
+        """
         by_partition = defaultdict(list)
         for record in records:
             by_partition[record.topic, record.partition].append(self._decode(record))

@@ -20,14 +20,18 @@ _PORT_OPTIONS: Final = "ottla_port in pytest's settings, Cluster(port=) or --por
 
 
 class FixedPorts:
-    """The ports of node 1. None stands for free ones."""
+    """The fixed ports of node 1. If a port is None, the nodes use free ports instead."""
 
     def __init__(self, port: int | None, http_port: int | None) -> None:
         self._port = port
         self._http_port = http_port
 
     def claim(self, brokers: int) -> None:
-        """ConfigError: a port is taken. The code under test would then reach that program."""
+        """Reserve the ports of all nodes.
+
+        Raises ConfigError if another program uses a port, since the code under test would then
+        reach that program.
+        """
         ports = [*_consecutive(self._port, brokers), *_consecutive(self._http_port, brokers)]
         if len(set(ports)) < len(ports):
             raise ConfigError(f"the ports for clients and for HTTP must be {brokers} or more apart")
@@ -54,7 +58,7 @@ class FixedPorts:
 
 
 def check_listeners(plan: ClusterPlan) -> None:
-    """ConfigError: the nodes would not listen where the test looks for them."""
+    """Raise ConfigError if the nodes would not listen where the test expects them."""
     for node in plan.nodes:
         if f":{node.client_port}" not in str(plan.node_settings(node, Path())["listeners"]):
             raise ConfigError(
@@ -64,7 +68,7 @@ def check_listeners(plan: ClusterPlan) -> None:
 
 
 def parse_topics(topics: Iterable[str]) -> list[NewTopic]:
-    """Parse ``NAME`` and ``NAME:PARTITIONS``. Spaces and commas separate several."""
+    """Parse topics of the form ``NAME`` or ``NAME:PARTITIONS``, separated by spaces or commas."""
     if isinstance(topics, Mapping):
         topics = [f"{name}:{count}" for name, count in topics.items()]
     text = topics if isinstance(topics, str) else " ".join(topics)
@@ -87,7 +91,10 @@ def _consecutive(first: object, count: int) -> range:
 
 
 def _localhost_responds(port: int) -> bool:
-    """A node can bind 127.0.0.1 while another program serves ::1, or on macOS all addresses."""
+    """Return whether a program accepts connections on this port of localhost.
+
+    A node can bind 127.0.0.1 while another program serves ::1, or on macOS all addresses.
+    """
     with contextlib.suppress(OSError), socket.create_connection(("localhost", port), timeout=1):
         return True
     return False

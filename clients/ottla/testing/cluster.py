@@ -99,7 +99,7 @@ class Cluster(Faults, Helpers):
         self._control = Control(lambda: self._cluster)
         self._time = ClusterTime(self._control)
         self._consumers = RunningConsumers(self._control)
-        self._first_users: list[str] | None = None  # None: the cluster existed before
+        self._first_users: list[str] | None = None  # None if the cluster existed before
         Faults.__init__(self, self._control, lambda: self._cluster.plan)
         Helpers.__init__(self)
 
@@ -134,9 +134,11 @@ class Cluster(Faults, Helpers):
             self._temporary = None
 
     def detach(self) -> None:
-        """Like `close`, but restart the nodes so that they and their data outlive this process.
+        """Close this object, but restart the nodes so that they and their data outlive this
+        process.
 
-        Faults and moved time end. `ottla down --delete --data DIRECTORY` removes the cluster.
+        Faults end, and the clocks return to the real time. `ottla down --delete --data DIRECTORY`
+        removes the cluster.
         """
         local = self._cluster
         if self._temporary is not None:
@@ -151,7 +153,7 @@ class Cluster(Faults, Helpers):
 
     @property
     def bootstrap(self) -> str:
-        """``host:port,host:port,…`` for a client's `bootstrap.servers`."""
+        """The addresses ``host:port,host:port,…`` for a client's `bootstrap.servers`."""
         return self._cluster.plan.bootstrap
 
     @property
@@ -166,7 +168,10 @@ class Cluster(Faults, Helpers):
 
     @property
     def schema_registry_url(self) -> str:
-        """The URL for a client's `schema.registry.url`: that of the first node that is awake."""
+        """The URL for a client's `schema.registry.url`.
+
+        It names the first node that is running and not paused.
+        """
         node_id = min(self._control.awake(), default=self.node_ids[0])
         url = self._cluster.plan.schema_registry_url(node_id)
         if url is None:
@@ -203,41 +208,41 @@ class Cluster(Faults, Helpers):
 
     @property
     def running(self) -> list[int]:
-        """Ids of the nodes whose process exists (a paused one too)."""
+        """The ids of the nodes whose process exists, including paused nodes."""
         return self._cluster.running()
 
     @property
     def ended(self) -> list[int]:
-        """Ids of the nodes that ended although nobody stopped or killed them."""
+        """The ids of the nodes that exited although nobody stopped or killed them."""
         return self._cluster.ended()
 
     def address(self, node_id: int) -> str:
-        """``host:port`` where clients reach one broker."""
+        """Return the ``host:port`` at which clients reach one broker."""
         return f"127.0.0.1:{self._cluster.plan.node(node_id).client_port}"
 
     def http_address(self, node_id: int) -> str:
-        """``host:port`` of one node's health, metrics, console and HTTP API."""
+        """Return the ``host:port`` of one node's health, metrics, console and HTTP API."""
         return f"127.0.0.1:{self._cluster.plan.node(node_id).http_port}"
 
     def pid(self, node_id: int) -> int:
-        """The process id of a running node."""
+        """Return the process id of a running node."""
         process = self._cluster.process(node_id)
         if process is None:
             raise OttlaError(f"node {node_id} does not run")
         return process.identity.pid
 
     def log(self, node_id: int) -> str:
-        """What a node has logged and printed so far."""
+        """Return what a node has logged and printed so far."""
         folder = self._cluster.folder(node_id)
         files = [folder / "server.log", folder / "output.log"]
         return "".join(file.read_text("utf-8", "replace") for file in files if file.exists())
 
     def kill(self, node_id: int) -> None:
-        """SIGKILL: the process is gone when this returns."""
+        """Kill a node with SIGKILL, and wait until its process has ended."""
         self._cluster.kill(node_id)
 
     def kill_all(self) -> None:
-        """SIGKILL all nodes at once."""
+        """Kill all nodes at once with SIGKILL."""
         self._cluster.kill_all()
 
     def stop(self, node_id: int) -> bool:
@@ -249,11 +254,14 @@ class Cluster(Faults, Helpers):
         return self._cluster.stop_all()
 
     def pause(self, node_id: int) -> None:
-        """SIGSTOP: the node does nothing until `resume`, but its connections stay open."""
+        """Pause a node with SIGSTOP.
+
+        It does nothing until `resume`, but its connections stay open.
+        """
         self._control.pause(node_id)
 
     def resume(self, node_id: int) -> None:
-        """SIGCONT: a paused node continues."""
+        """Resume a paused node with SIGCONT."""
         self._control.resume(node_id)
         self._note_interrupted({node_id})
         self._time.age_logs()
@@ -300,7 +308,10 @@ class Cluster(Faults, Helpers):
         self._time.age_logs()
 
     def leader(self, topic: str, partition: int) -> int:
-        """The broker that leads a partition. If there is none, wait up to 15 s for an election."""
+        """Return the id of a partition's leader.
+
+        If there is no leader, wait up to 15 s for an election.
+        """
         deadline = monotonic() + 15.0
         while True:
             known = next((p for p in self._partitions(topic) if p.index == partition), None)
@@ -311,7 +322,7 @@ class Cluster(Faults, Helpers):
             sleep(_POLL_SECONDS)
 
     def controller(self) -> int:
-        """The node that is the active controller."""
+        """Return the id of the active controller."""
         with self._admin() as admin:
             controller_id = admin.describe_cluster().controller_id
         if controller_id is None:
@@ -339,7 +350,7 @@ class Cluster(Faults, Helpers):
     ) -> str:
         """Create a topic with an unused name, and return the name once its leaders serve it.
 
-        None stands for the cluster's default.
+        An option that is None has the cluster's default.
         """
         name = f"{prefix}-{secrets.token_hex(6)}"
         with self._admin() as admin:
@@ -434,7 +445,7 @@ class Cluster(Faults, Helpers):
         return self._first_users is not None
 
     def _admin(self, timeout_seconds: float = 15.0) -> Access:
-        """A client that faults do not hit. It prefers nodes whose metadata is current."""
+        """Return a client that faults do not affect. It prefers nodes whose metadata is current."""
         nodes = self._best_informed_first()
         if self._network is None:
             self._network = UnpatchedNetwork((self.security or Security()).ssl_context())
@@ -477,7 +488,11 @@ class Cluster(Faults, Helpers):
         settle_leaders(self._cluster, EXEMPT_CLIENT_ID)
 
     def _partitions(self, topic: str) -> tuple[PartitionDescription, ...]:
-        """Wait for a new topic: the broker that responds may not be the one that created it."""
+        """Return the partitions of a topic.
+
+        This waits for a new topic to appear, since the broker that responds may not be the broker
+        that created the topic.
+        """
         deadline = monotonic() + _NEW_TOPIC_SECONDS_MAX
         while True:
             try:

@@ -1,5 +1,7 @@
-"""The methods of `Cluster` that inject faults into its nodes. docs/develop/test-faults.md describes
-them."""
+"""The methods of `Cluster` that inject faults into its nodes.
+
+docs/develop/test-faults.md describes them.
+"""
 
 from __future__ import annotations
 
@@ -53,15 +55,18 @@ class RequestFault(Fault):
 
     def __init__(self, name: str, undo: Callable[[], None], tally: HitCounter) -> None:
         super().__init__(name, undo)
-        self._counter = tally  # the name of the parameter is released
+        self._counter = tally  # the parameter keeps its released name
 
     @property
     def hits(self) -> int:
-        """How many requests the fault has hit, in the whole cluster. It stays after `undo`."""
+        """How many requests the fault has hit in the whole cluster.
+
+        The count remains after `undo`.
+        """
         return self._counter.hits()
 
     def wait(self, hits: int = 1, seconds_max: float = 30.0) -> None:
-        """Wait until the fault has hit so many requests. OttlaError after `seconds_max`."""
+        """Wait until the fault has hit `hits` requests. Raises OttlaError after `seconds_max`."""
         deadline = monotonic() + seconds_max
         while self.hits < hits:
             if monotonic() > deadline:
@@ -179,7 +184,7 @@ class Faults:
         return lines
 
     def _forget_faults(self) -> None:
-        """The nodes have ended."""
+        """Forget all faults without contacting the nodes, which have ended."""
         while self.__active:
             self.__active.popitem()[1].counter.close()
 
@@ -202,7 +207,7 @@ class Faults:
         return RequestFault(f"{name} for {spec.name}", undo, counter)
 
     def __add(self, command: str, **fields: Any) -> tuple[Callable[[], None], HitCounter]:
-        """Put a fault in force. Return the function that ends it, and its counter."""
+        """Activate a fault. Returns the function that ends the fault, and its hit counter."""
         self.__plan()  # raises if the cluster does not run
         if len(self.__active) >= FAULTS_MAX:
             raise ConfigError(f"the cluster has {FAULTS_MAX} faults; call clear_faults() first")
@@ -225,7 +230,7 @@ class Faults:
             self.__control.keep(command, faults=self.__of(command))
 
     def __of(self, command: str) -> list[dict[str, Any]]:
-        faults = list(self.__active.values())  # another thread may add or end one
+        faults = list(self.__active.values())  # another thread may add or end a fault
         return [fault.fields for fault in faults if fault.command == command]
 
     def __known(self, node: int) -> int:
@@ -241,9 +246,10 @@ class Faults:
         self._interrupted = earlier + sorted(node_ids)
 
     def _best_informed_first(self) -> list[int]:
-        """All nodes, by how long they have received metadata without interruption.
+        """Return all nodes, first those that have received metadata for longest without
+        interruption.
 
-        Any thread may ask.
+        Any thread may call this method.
         """
         interrupted = self._interrupted
         others = [node.node_id for node in self.__plan().nodes if node.node_id not in interrupted]

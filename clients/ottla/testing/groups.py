@@ -15,11 +15,21 @@ from ottla.testing.waiting import CLOCK, NotYet, wait
 from ottla.tools.local.control import EXEMPT_CLIENT_ID, Control
 
 FIRST_FETCH_MS_MAX: Final = 5_000
-"""A member that does not fetch for so long after its assignment has paused, or is busy."""
+"""How long to wait for the first fetch after an assignment.
+
+A member that has not fetched by then has paused, or is busy.
+"""
 RETURN_SECONDS_MAX: Final = 10.0
-"""Twice the longest default interval of heartbeats, from which a member learns of a reset."""
+"""How long to wait for consumers after a reset.
+
+This is twice the longest default heartbeat interval, since a member learns of a reset from a
+heartbeat.
+"""
 _FETCH_INTERVAL_MS_MAX: Final = 1_000
-"""A consumer that fetches less often counts as idle. By default, a fetch waits up to 500 ms."""
+"""A consumer counts as idle if it has not fetched for this long.
+
+By default, a fetch waits up to 500 ms.
+"""
 _CREATE_TOPICS: Final = "create the topics before the consumer starts, as with ottla_topics"
 
 
@@ -39,7 +49,7 @@ class Assignment:
         self._stable_since_ms = 0
 
     def check(self, access: Access) -> None:
-        """NotYet."""
+        """Raise NotYet unless the members of the group would receive a new record."""
         before, self._stable = self._stable, None
         group = describe_group(access, self._group_id)
         self._check_assigned(access, group)
@@ -89,11 +99,14 @@ class RunningConsumers:
         self._fetches: set[tuple[str, TopicPartition]] = set()
         self._groups: list[GroupDescription] = []
         self._passive: set[tuple[str, TopicPartition]] = set()
-        """The fetches that did not return. Their consumers run only inside of tests, as on an event
-        loop, so each delays only one reset."""
+        """The fetches that did not resume after a reset.
+
+        Their consumers run only during tests, for example on an event loop, so each consumer delays
+        only one reset.
+        """
 
     def note(self, access: Access) -> None:
-        """Call this before the reset."""
+        """Note which consumers are fetching. Call this method before the reset."""
         self._fetches = _read_fetches(self._control, _FETCH_INTERVAL_MS_MAX).keys() - self._passive
         self._groups = []
         if self._fetches:
@@ -101,7 +114,7 @@ class RunningConsumers:
                 self._groups = active_groups(access)
 
     def wait_returned(self, access: Access) -> None:
-        """Wait until those whose topics exist fetch them again, but not for ever."""
+        """Wait, for a limited time, until the noted consumers fetch again if their topics exist."""
         if not self._fetches:
             return
         existing = set(access.partitions({topic for _, (topic, _) in self._fetches}))
@@ -131,12 +144,12 @@ class RunningConsumers:
             self._passive |= fetched
 
     def _connected_members(self) -> Counter[str]:
-        """By group id."""
+        """Return the number of connected members, by group id."""
         return sum(map(Counter, self._control.call_all("connected_members").values()), Counter())
 
 
 def check_fetched(access: Access, topic: str, consumers: int, since_ms: int) -> None:
-    """NotYet unless so many consumers have fetched each partition of the topic."""
+    """Raise NotYet unless `consumers` consumers have fetched each partition of the topic."""
     partitions = access.partitions([topic])
     if not partitions:
         raise NotYet(f"topic {topic!r} does not exist; {_CREATE_TOPICS}")
@@ -147,7 +160,7 @@ def check_fetched(access: Access, topic: str, consumers: int, since_ms: int) -> 
 
 
 def fetches_since(access: Access, since_ms: int) -> Counter[tuple[str, TopicPartition]]:
-    """How many consumers have fetched, by client id and partition."""
+    """Return how many consumers have fetched since `since_ms`, by client id and partition."""
     return _read_fetches(access.control, CLOCK.now_ms() - since_ms)
 
 
@@ -162,7 +175,7 @@ def _read_fetches(control: Control, age_ms_max: int) -> Counter[tuple[str, Topic
 
 
 def check_caught_up(access: Access, group_id: str, starts: Mapping[TopicPartition, int]) -> None:
-    """NotYet while the group has a backlog."""
+    """Raise NotYet if the group has a backlog."""
     ranges = backlog(access, describe_group(access, group_id), starts)
     if not ranges:
         raise NotYet(f"group {group_id!r} has neither partitions nor committed offsets")
@@ -175,7 +188,10 @@ def check_caught_up(access: Access, group_id: str, starts: Mapping[TopicPartitio
 def backlog(
     access: Access, group: GroupDescription, starts: Mapping[TopicPartition, int]
 ) -> dict[TopicPartition, range]:
-    """The unfinished offsets of each partition. `starts` applies where nothing is committed."""
+    """Return the unfinished offsets of each partition.
+
+    `starts` applies to partitions without a committed offset.
+    """
     finished = finished_offsets(access, group)
     topics = {topic for topic, _ in assigned(group) or finished}
     ends = access.stable_ends(access.partitions(topics))
@@ -183,7 +199,7 @@ def backlog(
 
 
 def finished_offsets(access: Access, group: GroupDescription) -> dict[TopicPartition, int]:
-    """The offsets below which the group has finished every record."""
+    """Return the offsets below which the group has finished every record."""
     if group.type != "share":
         return access.committed_offsets(group.group_id)
     found = access.share_offsets(group.group_id)
@@ -195,7 +211,7 @@ def assigned(group: GroupDescription) -> set[TopicPartition]:
 
 
 def describe_group(access: Access, group_id: str) -> GroupDescription:
-    """NotYet: the group does not exist."""
+    """Return the description of a group. Raises NotYet if the group does not exist."""
     try:
         return access.describe_group(group_id)
     except ProtocolError as error:
@@ -205,7 +221,7 @@ def describe_group(access: Access, group_id: str) -> GroupDescription:
 
 
 def active_groups(access: Access) -> list[GroupDescription]:
-    """The groups that have members."""
+    """Return the groups that have members."""
     listed = [one for one in access.list_groups() if one.state not in IDLE_GROUP_STATES]
     return [describe_group(access, one.group_id) for one in listed]
 

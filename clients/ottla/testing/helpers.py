@@ -52,7 +52,7 @@ _USE_AIO: Final = (
 T = TypeVar("T")
 
 __tracebackhide__ = methodcaller("errisinstance", (OttlaError, AssertionError))
-"""pytest shows the line of the test, and not this module."""
+"""Makes pytest show the line of the test instead of the frames of this module."""
 
 
 class Helpers(ABC):
@@ -67,7 +67,10 @@ class Helpers(ABC):
     def __init__(self) -> None:
         self.__ended = Boundary()
         self.__began = Boundary()
-        """Later than `__ended` by the records of fixtures that several tests share."""
+        """Where the current test began.
+
+        It is later than `__ended` by the records of fixtures that several tests share.
+        """
         self.__received: dict[str, Received] = {}
         self.__log_sizes: dict[int, int] = {}
         self.__is_in_test = False
@@ -75,11 +78,11 @@ class Helpers(ABC):
         self.__is_used = False
         self.__cleaner = Cleaner()
         self.__fingerprints: dict[int, object] | None = None
-        """Those of the nodes, from before `__began` was last read."""
+        """The fingerprints of the nodes, taken before `__began` was last read."""
 
     @property
     def aio(self) -> AsyncHelpers:
-        """The same helpers for async tests."""
+        """The async versions of the helpers, for async tests."""
         return AsyncHelpers(self)
 
     def send(
@@ -139,7 +142,10 @@ class Helpers(ABC):
         headers: Any = ANY,
         timeout: float = TIMEOUT_SECONDS,
     ) -> list[Record]:
-        """Like `wait_for_record`, for `count` records."""
+        """Return the first `count` matching records that no wait has returned yet.
+
+        `wait_for_record` describes the conditions.
+        """
         return self.__take(topic, _count(count), Expected(where, key, value, headers), timeout)
 
     def assert_no_record(
@@ -152,7 +158,7 @@ class Helpers(ABC):
         headers: Any = ANY,
         seconds: float = 1.0,
     ) -> None:
-        """AssertionError if a matching record has arrived, or arrives within `seconds`.
+        """Raise AssertionError if a matching record has arrived, or arrives within `seconds`.
 
         Records that a wait has returned do not count.
         """
@@ -178,7 +184,7 @@ class Helpers(ABC):
             )
 
     def records(self, topic: str) -> list[Record]:
-        """All records that the topic has received in this test so far."""
+        """Return all records that the topic has received in this test so far."""
         received = self.__received_by(topic)
         self.__wait(received.update, TIMEOUT_SECONDS, topic)
         return list(received.records)
@@ -225,7 +231,7 @@ class Helpers(ABC):
         self._begin_test_at_once()
 
     def _begin_test_at_once(self) -> None:
-        """`begin_test` directly after `end_test`. It does not ask the nodes again."""
+        """Begin a test directly after `end_test`, without querying the nodes again."""
         self.__received = {}
         self.__log_sizes = {
             node.node_id: log_size(self._cluster.log_file(node.node_id))
@@ -234,11 +240,13 @@ class Helpers(ABC):
         self.__is_in_test, self.__has_ended, self.__is_used = True, False, False
 
     def end_test(self, *, clean_up: bool | None = None) -> None:
-        """End the test of `begin_test`. Records that are sent before the next one are kept.
+        """End the test that `begin_test` began.
+
+        Records that are sent before the next test are kept.
 
         With `clean_up`, running groups finish the test's records, and the records are deleted. A
-        topic without a consumer begins at offset 0 again. That is the default if the test has used
-        a helper.
+        topic without a consumer begins at offset 0 again. By default, `clean_up` is on if the test
+        has used a helper.
         """
         if self.__has_ended:
             return
@@ -266,7 +274,7 @@ class Helpers(ABC):
         return {topic: ends for topic, ends in offsets.items() if any(ends)}
 
     def report(self) -> str:
-        """The nodes' warnings and the last records of this test, and each group's lag."""
+        """Describe the nodes' warnings, this test's last records, and each group's lag."""
         lines = [self._cluster.why_ended(node_id) for node_id in self._cluster.ended()]
         for node in self._cluster.plan.nodes:
             file = self._cluster.log_file(node.node_id)
@@ -299,12 +307,12 @@ class Helpers(ABC):
         self.__fingerprints = None
 
     def __has_changed(self) -> bool:
-        """Whether `__began` may be outdated. The caller must then move it."""
+        """Return whether `__began` may be outdated. If so, the caller must update `__began`."""
         before, self.__fingerprints = self.__fingerprints, self._control.call_all("fingerprint")
         return before != self.__fingerprints
 
     def __clean_up(self) -> list[str]:
-        """Returns warnings."""
+        """Clean up after a test, and return the warnings."""
         problems = []
         try:
             with self._admin() as access:
@@ -359,7 +367,10 @@ class Helpers(ABC):
 
 
 class AsyncHelpers:
-    """Each helper runs in a thread, so that the code under test keeps the event loop."""
+    """The helpers for async tests.
+
+    Each runs in a thread, so that the code under test keeps the event loop.
+    """
 
     def __init__(self, helpers: Helpers) -> None:
         self.send = in_thread(helpers.send)

@@ -22,19 +22,25 @@ from ottla.testing.waiting import NotYet, wait
 from ottla.tools.local.control import Control
 
 COMMIT_SECONDS_MAX: Final = 10.0
-"""Twice the default of auto.commit.interval.ms."""
+"""How long to wait for a commit, which is twice the default of auto.commit.interval.ms."""
 _PASSES_MAX: Final = 5
-"""Of a record from one running service to the next."""
+"""How many times the clean-up follows a record from one running service to the next."""
 
 
 class Boundary:
-    """Where each partition ended at one moment. A topic that is created again is another topic."""
+    """The end offset of each partition at one moment.
+
+    A topic that is created again counts as a different topic.
+    """
 
     def __init__(self, ends: Mapping[tuple[str, int], int] | None = None) -> None:
         self._ends = ends or {}  # by topic id and index
 
     def moved_to_now(self, control: Control) -> Boundary:
-        """Partitions without a running replica keep their end."""
+        """Return a boundary at the current ends.
+
+        Partitions without a running replica keep their end.
+        """
         return Boundary({**self._ends, **dict(_read_ends(control).values())})
 
     def offset(self, topic_id: str, index: int) -> int:
@@ -46,12 +52,12 @@ class Boundary:
         return {partition: offsets.start for partition, offsets in self.since(control).items()}
 
     def since(self, control: Control) -> dict[TopicPartition, range]:
-        """The offsets that each partition has received since that moment."""
+        """Return the offsets that each partition has received since this boundary."""
         ends = _read_ends(control)
         return {partition: range(self.offset(*key), end) for partition, (key, end) in ends.items()}
 
     def written(self, control: Control) -> dict[TopicPartition, range]:
-        """Like `since`, without unchanged partitions and topics such as `_schemas`."""
+        """Return the result of `since`, without unchanged partitions and topics like `_schemas`."""
         return {
             (topic, index): offsets
             for (topic, index), offsets in self.since(control).items()
@@ -64,10 +70,16 @@ class Cleaner:
 
     def __init__(self) -> None:
         self._stuck: dict[str, dict[TopicPartition, int]] = {}
-        """The offsets of groups that have timed out. Each delays only one test until they move."""
+        """The offsets of the groups that timed out.
+
+        Such a group delays no further test until its offsets move.
+        """
 
     def clean_up(self, access: Access, began: Boundary, *, renews: bool) -> Iterator[str]:
-        """Yields warnings. With `renews`, topics that no consumer uses begin at offset 0 again."""
+        """Let running groups finish the test's records, delete the records, and yield warnings.
+
+        With `renews`, topics that no consumer uses begin at offset 0 again.
+        """
         control = access.control
         # A member that was killed would delay the next rebalance until its session expires.
         control.call_all(
@@ -104,7 +116,10 @@ class Cleaner:
     def _wait_finished(
         self, access: Access, group: GroupDescription, began: Boundary
     ) -> str | None:
-        """Returns a warning if the group does not finish."""
+        """Wait until the group has finished the test's records.
+
+        Returns a warning after a time-out.
+        """
         check = partial(check_caught_up, access, group.group_id, began.offsets(access.control))
         try:
             wait(check, COMMIT_SECONDS_MAX)
@@ -118,7 +133,10 @@ class Cleaner:
 
 
 def _end_transactions(access: Access, written: Mapping[TopicPartition, range]) -> Iterator[str]:
-    """A transaction that stays open would hide the records of later tests."""
+    """Wait for open transactions, abort those that stay open, and yield a warning for each.
+
+    An open transaction would hide the records of later tests.
+    """
 
     def check() -> None:
         access.partitions({topic for topic, _ in written})
@@ -136,7 +154,7 @@ def _end_transactions(access: Access, written: Mapping[TopicPartition, range]) -
 
 
 def _idle_groups(access: Access) -> list[tuple[GroupDescription, dict[TopicPartition, int]]]:
-    """The groups without members, and their offsets."""
+    """Return the groups without members, with their offsets."""
     listed = [one for one in access.list_groups() if one.state in IDLE_GROUP_STATES]
     groups = [describe_group(access, one.group_id) for one in listed]
     return [(group, finished_offsets(access, group)) for group in groups]
@@ -173,7 +191,11 @@ def _renew(access: Access, began: Boundary, topics: Collection[str]) -> set[str]
 
 
 def _delete(access: Access, written: Mapping[TopicPartition, range]) -> None:
-    """A log loses records only from its start, so one with records of a fixture keeps all."""
+    """Delete the test's records.
+
+    A log can lose records only from its start, so a log that has records of a fixture keeps all its
+    records.
+    """
     starts = access.list_offsets(dict.fromkeys(written, OffsetSpec.EARLIEST))
     for partition, offsets in written.items():
         if (starts[partition].offset or 0) >= offsets.start:
@@ -185,7 +207,7 @@ def _delete(access: Access, written: Mapping[TopicPartition, range]) -> None:
 
 
 def _read_ends(control: Control) -> dict[TopicPartition, tuple[tuple[str, int], int]]:
-    """The topic id and index of each partition, and the highest end among its replicas."""
+    """Return the topic id and index of each partition, and its replicas' highest end offset."""
     replicas = [one for of_node in control.call_all("end_offsets").values() for one in of_node]
     return {
         (topic, index): ((topic_id, index), end) for topic, topic_id, index, end in sorted(replicas)

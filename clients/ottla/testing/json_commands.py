@@ -30,11 +30,14 @@ from ottla.testing.records import Record
 
 LINE_BYTES_MAX: Final = 1 << 20
 HANDLES_MAX: Final = 10_000
-"""The numbers of older faults are forgotten."""
+"""How many fault numbers are remembered. The numbers of older faults are forgotten."""
 
 
 class JsonCommands:
-    """Every public method and property of `Cluster` is a command."""
+    """Runs JSON commands on a cluster.
+
+    Every public method and property of `Cluster` is a command.
+    """
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
@@ -54,7 +57,7 @@ class JsonCommands:
         }
 
     def description(self) -> dict[str, Any]:
-        """What a client needs to connect."""
+        """Return what a client needs to connect."""
         cluster = self._cluster
         return {
             "bootstrap": cluster.bootstrap,
@@ -152,7 +155,7 @@ class JsonCommands:
 def _maybe_bytes(fields: dict[str, Any]) -> object:
     if list(fields) == ["base64"] and isinstance(fields["base64"], str):
         return base64.b64decode(fields["base64"], validate=True)
-    if list(fields) == ["type", "data"] and fields["type"] == "Buffer":  # of Node.js
+    if list(fields) == ["type", "data"] and fields["type"] == "Buffer":  # a Node.js Buffer
         with contextlib.suppress(TypeError, ValueError):
             return bytes(list(fields["data"]))
     return fields

@@ -33,11 +33,14 @@ SECONDS_MAX: Final = 60.0
 _RETRY_SECONDS: Final = 0.05
 _AGEING_ROUNDS_MAX = 30
 _IDLE_ROUNDS_MAX = 8
-"""Replicas need a few messages to agree on removing a tombstone. An absent one never agrees."""
+"""Ageing ends after this many rounds without a compaction.
+
+Replicas need a few messages to agree on removing a tombstone, but an absent replica never agrees.
+"""
 
 
 class ClusterTime:
-    """The jumps of one cluster."""
+    """The time of one cluster, which moves forward in jumps."""
 
     def __init__(self, control: Control) -> None:
         self._control = control
@@ -48,7 +51,10 @@ class ClusterTime:
         return datetime.fromtimestamp(timestamp_ms / 1000, UTC)
 
     def advance(self, duration: timedelta, cut_off: set[int], *, heartbeats: bool) -> None:
-        """`cut_off` has the nodes that cannot reach a quorum, and so can commit nothing."""
+        """Move the clocks forward by `duration`.
+
+        `cut_off` has the nodes that cannot reach a quorum, and so can commit nothing.
+        """
         duration_ms = round(duration / timedelta(milliseconds=1))
         if duration < timedelta(0):
             raise OttlaError("the clocks cannot move back; reset() returns to the real time")
@@ -63,7 +69,7 @@ class ClusterTime:
         self.age_logs()
 
     def age_logs(self) -> None:
-        """Apply the moved time to the logs of all nodes, also of those that missed a jump."""
+        """Apply the advanced time to the logs of all nodes, including nodes that missed a jump."""
         idle_rounds = 0
         for _ in range(_AGEING_ROUNDS_MAX if self._jumps else 0):
             results = [*filter(None, self._control.call_all("age_logs").values())]
@@ -104,7 +110,10 @@ class ClusterTime:
 
 
 def _real_timestamp_ms(statuses: Mapping[int, Status]) -> int:
-    """Prefers the time of the nodes, because a test may have frozen the time of its process."""
+    """Return the real time, from the nodes if possible.
+
+    A test may have frozen the time of its own process.
+    """
     return max((s.timestamp_ms for s in statuses.values()), default=SystemClock().timestamp_ms())
 
 
@@ -123,22 +132,22 @@ class Status:
     """The view of one node. The defaults are those of a node that does not serve clients."""
 
     timestamp_ms: int
-    """The real time."""
+    """The node's real time, without the jumps."""
     metadata_offset: int = 0
     active: Sequence[int] = ()
     """The brokers that are neither fenced nor stopping."""
     coordinators: Sequence[int] = ()
     """The brokers that lead a partition of an internal topic."""
     election_count: int = 0
-    """The sum of the leader epochs of these partitions."""
+    """The sum of the leader epochs of the internal topics' partitions."""
     is_loaded: bool = False
-    """Whether this node has loaded all such partitions that it leads."""
+    """Whether this node has loaded all partitions of internal topics that it leads."""
     is_in_sync: bool = False
     """Whether all replicas of the internal topics are in sync."""
 
 
 def read_statuses(control: Control) -> dict[int, Status]:
-    """The status of each node that is awake."""
+    """Return the status of each node that is running and not paused."""
     return {node_id: Status(**found) for node_id, found in control.call_all("status").items()}
 
 
@@ -147,7 +156,7 @@ def newest(statuses: Mapping[int, Status]) -> Status:
 
 
 def ready_brokers(statuses: Mapping[int, Status]) -> list[int]:
-    """The active brokers that have the newest metadata, and have loaded their coordinators."""
+    """Return the active brokers that have the newest metadata and loaded coordinators."""
     view = newest(statuses)
     return [
         node_id
@@ -159,7 +168,10 @@ def ready_brokers(statuses: Mapping[int, Status]) -> list[int]:
 def wait_statuses(
     control: Control, find_fault: Callable[[Mapping[int, Status]], str | None], seconds_max: float
 ) -> dict[int, Status]:
-    """Return the first statuses without a fault. OttlaError with the fault after `seconds_max`."""
+    """Wait until `find_fault` finds no fault, and return the statuses.
+
+    Raises OttlaError with the fault after `seconds_max`.
+    """
     deadline = monotonic() + seconds_max
     while True:
         statuses = read_statuses(control)
@@ -184,7 +196,10 @@ def clients_held(control: Control) -> Iterator[None]:
 def clear(
     control: Control, node_ids: Sequence[int], keep_topics: Sequence[str], users: Sequence[str]
 ) -> None:
-    """Retries, because a fault of the last test may still cause a failover."""
+    """Clear the metadata and the coordinators of all nodes.
+
+    This retries, because a fault of the last test may still cause a failover.
+    """
     deadline = monotonic() + SECONDS_MAX
 
     def find_fault(statuses: Mapping[int, Status]) -> str | None:

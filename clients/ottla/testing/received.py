@@ -15,7 +15,7 @@ from ottla.testing.waiting import NotYet, is_cancelled
 
 RECORDS_MAX: Final = 1_000_000
 BYTES_MAX: Final = 256 << 20
-"""Both limit what the helpers read of one topic in one test."""
+"""`RECORDS_MAX` and `BYTES_MAX` limit what the helpers read from one topic in one test."""
 
 
 class Received:
@@ -25,7 +25,7 @@ class Received:
         self.lock = threading.RLock()
         self.records: list[Record] = []
         self.returned: set[int] = set()
-        """Indexes into `records`."""
+        """The indexes into `records` of the records that a wait has returned."""
         self.topic = topic
         self.has_existed = False
         self._boundary = boundary
@@ -63,7 +63,7 @@ class Received:
 
 
 class Search:
-    """One call's search. It compares each record once."""
+    """The search of one helper call for its expected records. It compares each record once."""
 
     def __init__(self, received: Received, expected: Expected) -> None:
         self.expected = expected
@@ -72,7 +72,7 @@ class Search:
         self._matching: list[int] = []
 
     def find(self, access: Access) -> dict[int, Record]:
-        """The matching records that no wait has returned, by their index."""
+        """Return the matching records that no wait has returned, by their index."""
         self._received.update(access)
         records, returned = self._received.records, self._received.returned
         new = range(self._compared, len(records))
@@ -83,7 +83,10 @@ class Search:
         return {at: records[at] for at in self._matching if at not in returned}
 
     def take(self, access: Access, count: int) -> list[Record]:
-        """The first `count` of these records, which then count as returned. NotYet."""
+        """Return the first `count` records of `find`, and mark them as returned.
+
+        Raises NotYet if there are fewer.
+        """
         with self._received.lock:
             found = dict(islice(self.find(access).items(), count))
             if len(found) < count or is_cancelled():

@@ -13,7 +13,10 @@ from ottla.core.errors import ConfigError
 from ottla.record import encoding
 
 ANY: Final[Any] = ...
-"""Matches everything. None matches only a missing key, or a tombstone."""
+"""A condition that matches everything.
+
+In contrast, None matches only a missing key or a tombstone.
+"""
 _SHOWN_RECORDS_MAX: Final = 10
 _SHOWN_CHARACTERS_MAX: Final = 200
 
@@ -27,11 +30,14 @@ class Record:
     offset: int
     timestamp_ms: int
     key: Any
-    """Text, unless it names a schema of the registry."""
+    """The key as text, or decoded with its schema if it names a schema of the registry."""
     value: Any
-    """JSON and the registry's formats as `json.loads` returns them. Anything else is text."""
+    """The decoded value.
+
+    JSON and the registry's formats appear as `json.loads` returns them, and anything else is text.
+    """
     headers: Mapping[str, str | bytes | None]
-    """Of several headers with one name, the last."""
+    """The record's headers. If a name is repeated, the mapping has its last value."""
     raw_key: bytes | None
     raw_value: bytes | None
 
@@ -64,7 +70,7 @@ class Expected:
         self._headers = headers
 
     def __str__(self) -> str:
-        """Words that can follow "a record"."""
+        """Describe the conditions in words that can follow "a record"."""
         parts = {"key": self._key, "value": self._value, "headers": self._headers}
         named = [f"{name}={_short(part)}" for name, part in parts.items() if part is not ANY]
         if self._where is not None:
@@ -89,7 +95,7 @@ class Expected:
 
 
 def encode(value: object) -> bytes | None:
-    """A value as `App.send` writes it."""
+    """Encode a value as `App.send` does."""
     with _refused_as_mistake():
         return encoding.value_bytes(value)
 
@@ -100,14 +106,14 @@ def encode_json(value: object) -> bytes:
 
 
 def encode_key(key: object) -> bytes | None:
-    """A key as `App.send` writes it. A type that an app refuses is written like a value."""
+    """Encode a key as `App.send` does. A type that an app rejects is encoded like a value."""
     with _refused_as_mistake(), contextlib.suppress(TypeError):
         return encoding.key_bytes(cast(Any, key))
     return encode(key)
 
 
 def encode_header(name: object, value: object) -> bytes | None:
-    """A header as `App.send` writes it. A type that an app refuses is written like a key."""
+    """Encode a header as `App.send` does. A type that an app rejects is encoded like a key."""
     with _refused_as_mistake():
         text = value if isinstance(value, str) else encode_key(value)
         return encoding.header_bytes(name, text)
@@ -133,7 +139,7 @@ def decode_json(data: bytes | None) -> Any:
 
 
 def list_records(records: Sequence[Record]) -> list[str]:
-    """An indented line for each of the last records."""
+    """Return an indented line for each of the last records."""
     return [f"  {record!r}" for record in records[-_SHOWN_RECORDS_MAX:]]
 
 
@@ -166,7 +172,7 @@ def _fits(
 
 
 def _contains(found: Any, wanted: Any) -> bool:
-    """Equality, except that a dict may have more fields than the wanted one."""
+    """Return whether the values are equal, except that a dict in `found` may have more fields."""
     if isinstance(wanted, Mapping):
         return isinstance(found, dict) and all(
             name in found and _contains(found[name], part) for name, part in wanted.items()
@@ -177,13 +183,16 @@ def _contains(found: Any, wanted: Any) -> bool:
     if wanted == found:
         return True
     try:
-        as_sent = json.loads(encode_json(wanted))  # of a dataclass or a date, for example
+        as_sent = json.loads(encode_json(wanted))  # for example, a dataclass or a date
     except ConfigError:  # an object that compares itself, such as pytest.approx
         return False
     return _contains(found, as_sent) if isinstance(as_sent, dict) else bool(found == as_sent)
 
 
 def _short(value: object) -> str:
-    """`repr` escapes control characters, so a record cannot change the terminal."""
+    """Return a shortened `repr`.
+
+    It escapes control characters, so a record cannot control the terminal.
+    """
     text = repr(value)
     return text if len(text) <= _SHOWN_CHARACTERS_MAX else f"{text[:_SHOWN_CHARACTERS_MAX]}…"

@@ -21,10 +21,11 @@ _REGISTRY: Final = "OTTLA_SCHEMA_REGISTRY"
 
 @contextmanager
 def redirect_apps(cluster: Cluster) -> Iterator[Redirect]:
-    """During the block, each `App` without an address in its code uses `cluster`, on any thread.
+    """Make each `App` without an address in its code use `cluster` during the block, on any thread.
 
     Child processes inherit the cluster through `OTTLA_BOOTSTRAP` and its sibling variables. Blocks
-    can be nested, and the innermost applies. OttlaError: an app runs elsewhere, and cannot move.
+    can be nested, and the innermost applies. Raises OttlaError if an app runs on another cluster
+    and cannot move.
     """
     redirect = Redirect(
         bootstrap=cluster.bootstrap,
@@ -43,7 +44,7 @@ def redirect_apps(cluster: Cluster) -> Iterator[Redirect]:
 
 @contextmanager
 def redirect_apps_nowhere(bootstrap: str) -> Iterator[None]:
-    """Like `redirect_apps`, for an address that nobody serves."""
+    """Redirect apps as `redirect_apps` does, but to an address on which nothing listens."""
     unset = dict.fromkeys(f"OTTLA_{key.upper()}" for key in KEYS)
     variables = {**unset, "OTTLA_BOOTSTRAP": bootstrap}
     if _REGISTRY in os.environ:
@@ -63,7 +64,7 @@ def _variables(cluster: Cluster) -> dict[str, str | None]:
         f"OTTLA_{key.upper()}": str(settings[key]) if key in settings else None for key in KEYS
     }
     variables[_REGISTRY] = None
-    # A program may require the variable. But only without it does an app log in to the registry.
+    # A program may require the variable. But an app logs in to the registry only if it is unset.
     if _REGISTRY in os.environ and not login:
         with suppress(OttlaError):
             variables[_REGISTRY] = cluster.schema_registry_url

@@ -21,15 +21,15 @@ from ottla.testing.waiting import NotYet, reason
 TOPICS_MAX: Final = 10
 GROUPS_MAX: Final = 50
 WARNINGS_MAX: Final = 10
-"""For each node."""
+"""The most warnings that are shown for each node."""
 _LAST_OFFSETS: Final = 50
-"""So many are read from the end of each partition."""
+"""How many offsets are read from the end of each partition."""
 _LOG_BYTES_MAX: Final = 1 << 20
 _WARNING: Final = re.compile(r'\S+ (WARNING|ERROR|CRITICAL) |.*"level": ?"(WARN|ERROR|CRIT)', re.I)
 
 
 def activity(access: Access, began: Boundary, first_topic: str | None = None) -> Iterator[str]:
-    """Lines with the last records of each topic, and with the lag of each group."""
+    """Yield lines with the last records of each topic, and with the lag of each group."""
     if not access.control.awake():
         return
     try:
@@ -45,7 +45,7 @@ def log_size(file: Path) -> int:
 
 
 def logged_warnings(file: Path, start: int) -> list[str]:
-    """The last warnings and errors behind byte `start` of a node's log."""
+    """Return the last warnings and errors after byte `start` of a node's log."""
     text = ""
     with contextlib.suppress(OSError), file.open("rb") as log:
         size = log_size(file)

@@ -24,22 +24,28 @@ _cancelled: ContextVar[threading.Event] = ContextVar("cancelled")
 
 
 class WaitTimeoutError(OttlaError, TimeoutError):
-    """What a test has waited for did not happen. The message reports what did."""
+    """The event that a test waited for did not happen.
+
+    The message reports what happened instead.
+    """
 
 
 class NotYet(Exception):
-    """The text says what is still missing."""
+    """A condition is not met yet. The message describes what is still missing."""
 
 
 def deadline_after(seconds: object) -> int:
-    """In the milliseconds of `CLOCK`."""
+    """Return the time `seconds` from now, in the milliseconds of `CLOCK`."""
     if not isinstance(seconds, int | float) or not 0 <= seconds <= SECONDS_MAX:
         raise ConfigError(f"a wait must take 0 to {SECONDS_MAX} seconds, not {seconds!r}")
     return CLOCK.now_ms() + round(seconds * 1000)
 
 
 def wait(attempt: Callable[[], T], seconds: float) -> T:
-    """Repeat `attempt` while it raises NotYet, or a failover disturbs it. NotYet at the end."""
+    """Repeat `attempt` while it raises NotYet or a failover disturbs it.
+
+    Raises NotYet after `seconds`.
+    """
     deadline_ms = deadline_after(seconds)
     cancelled = _cancelled.get(threading.Event())
     while True:
@@ -54,7 +60,10 @@ def wait(attempt: Callable[[], T], seconds: float) -> T:
 
 
 def reason(error: Exception) -> str:
-    """The client's advice to run `ottla up` does not apply to a test."""
+    """Return the text of an error, without the client's advice to run `ottla up`.
+
+    That advice does not apply to a test.
+    """
     is_silent = isinstance(error, NoClusterError) or isinstance(error.__cause__, NoClusterError)
     return "no broker of the test cluster responds" if is_silent else sentence(error)
 
@@ -65,7 +74,10 @@ def is_cancelled() -> bool:
 
 
 def in_thread(function: Callable[P, T]) -> Callable[P, Coroutine[Any, Any, T]]:
-    """An async form of `function`. Cancelling it ends the `wait` in its thread."""
+    """Return an async version of `function` that runs in a thread.
+
+    Cancelling the call ends the `wait` in that thread.
+    """
 
     @wraps(function)
     async def call(*arguments: P.args, **options: P.kwargs) -> T:
