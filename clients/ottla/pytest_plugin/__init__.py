@@ -31,7 +31,7 @@ _LISTING_OPTIONS: Final = (
     "markers",
     "cacheshow",
 )
-"""With one of these, pytest runs no test and no fixture."""
+"""With one of these options, pytest runs no test and no fixture."""
 _LISTING: Final = "ottla-listing"
 _CLUSTERS: Final = "ottla-clusters"
 """The name of the plugin that has the other hooks."""
@@ -132,7 +132,9 @@ def _only_lists(config: pytest.Config) -> bool:
 
 
 def _check_spelling(config: pytest.Config) -> None:
-    """pytest only warns about an unknown setting, after the tests have used a real cluster."""
+    """Raise UsageError for a misspelt `ottla_env` or `ottla_port`. pytest only warns about an
+    unknown setting, after the tests have used a real cluster.
+    """
     for name in getattr(config, "_get_unknown_ini_keys", list)():
         if re.fullmatch(r"ot+la[-_.]?(env|port).*", name, re.IGNORECASE):
             raise pytest.UsageError(f"there is no setting {name}; use ottla_env or ottla_port")

@@ -42,15 +42,20 @@ class Clusters:
         """Whether the project's code knows the main cluster's address without a fixture."""
         self._main: Cluster | None = None
         self._second: Cluster | None = None
-        """For `ottla_clean_cluster`, because tests may rely on what others left in the main one."""
+        """A separate cluster for `ottla_clean_cluster`, since tests may rely on what other tests
+        left in the main cluster.
+        """
         self._variables = Variables()
         self._item: pytest.Item | None = None
         self._has_begun = False
         self._may_have_written = True
-        """False if no fixture has run since the end of the previous test."""
+        """Whether a fixture may have written records.
+
+        This is False if no fixture has run since the end of the previous test.
+        """
         self._needs_reset = False
         self._kept: dict[str, str] = {}
-        """What to print about each cluster that stays, by its folder."""
+        """The text to print about each cluster that keeps running, by the cluster's folder."""
 
     def prepare(self) -> None:
         """Start the main cluster before the project is imported, if the project looks for it."""
@@ -81,7 +86,7 @@ class Clusters:
 
     @contextlib.contextmanager
     def clean(self) -> Iterator[Cluster]:
-        """The cluster that has been reset for the present test."""
+        """Yield the cluster that has been reset for the current test."""
         cluster = self._cluster_to_reset()
         if not self._wants_clean_cluster:  # the test has called getfixturevalue
             self._reset(cluster)
@@ -104,7 +109,10 @@ class Clusters:
 
     @pytest.hookimpl(tryfirst=True, specname="pytest_runtest_setup")
     def pytest_runtest_setup_begins(self, item: pytest.Item) -> None:
-        """It runs before other plugins forbid sockets, which a node needs for its start."""
+        """End the previous test.
+
+        This hook runs before other plugins forbid sockets, which a node needs for its start.
+        """
         was_skipped = not self._has_begun
         self._item, self._has_begun, self._may_have_written = item, False, True
         with self._between_tests():
@@ -201,7 +209,10 @@ class Clusters:
         return cluster if cluster in self._open_clusters() else None
 
     def _redirect_apps(self, cluster: Cluster | None) -> None:
-        """The previous test's redirection ends last, so that no thread sends in between."""
+        """Redirect apps to `cluster`, or end the redirection if `cluster` is None.
+
+        The previous test's redirection ends last, so that no thread sends in between.
+        """
         with self._redirection.pop_all():
             if cluster is not None:
                 self._redirection.enter_context(redirect_apps(cluster))
@@ -225,7 +236,10 @@ class Clusters:
 
     @contextlib.contextmanager
     def _between_tests(self) -> Iterator[None]:
-        """Trouble with the cluster fails only a test that uses one of the fixtures."""
+        """Handle errors of the cluster in this block.
+
+        An error fails only a test that uses one of the fixtures, and is otherwise a warning.
+        """
         try:
             yield
         except Exception as error:

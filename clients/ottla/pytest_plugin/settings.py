@@ -59,7 +59,9 @@ def variable_templates(config: pytest.Config) -> dict[str, str]:
 
 
 def check_early_plugins(config: pytest.Config) -> None:
-    """pytest imports the modules of `-p` before any plugin can set a variable."""
+    """Raise ConfigError if `-p` loads a module of the project. pytest imports such modules before
+    any plugin can set a variable.
+    """
     for name in config.known_args_namespace.plugins:
         file = Path(getattr(sys.modules.get(name), "__file__", None) or "")
         is_of_project = file.is_relative_to(config.rootpath) and "site-packages" not in file.parts
@@ -75,7 +77,7 @@ def fill_in(template: str, cluster: Cluster) -> str:
 
 
 def fill_in_unserved(template: str, port: int) -> str:
-    """Like `fill_in`, with well-formed values for a port of this machine that nobody serves."""
+    """Fill in a template as `fill_in` does, with well-formed values for an unused local port."""
     values = {
         "bootstrap": f"127.0.0.1:{port}",
         "host": "127.0.0.1",
@@ -87,7 +89,10 @@ def fill_in_unserved(template: str, port: int) -> str:
 
 
 def marked_settings(item: pytest.Item) -> dict[str, SettingValue]:
-    """The marker of a test overrides those of its class and module, setting by setting."""
+    """Return the broker settings from the test's `ottla` markers.
+
+    The marker of a test overrides those of its class and module, setting by setting.
+    """
     settings: dict[str, SettingValue] = {}
     for mark in item.iter_markers("ottla"):
         values = [*mark.args, *mark.kwargs.values()]
@@ -110,7 +115,7 @@ def _number(config: pytest.Config, name: str) -> int | None:
 
 
 def _lines(config: pytest.Config, name: str) -> list[str]:
-    """pytest leaves the comment at the end of a line in the value."""
+    """Return the non-empty lines of a setting without their comments, which pytest leaves in."""
     lines = [_COMMENT.sub("", str(line)).strip() for line in config.getini(name)]
     return [line for line in lines if line]
 

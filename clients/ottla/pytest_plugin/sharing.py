@@ -29,7 +29,7 @@ _POLL_SECONDS: Final = 0.1
 
 @contextlib.contextmanager
 def serving(started_cluster: Callable[[], Cluster]) -> Iterator[str]:
-    """Yield the path of the socket."""
+    """Serve the cluster's location on a Unix socket during the block, and yield its path."""
 
     class Handler(socketserver.BaseRequestHandler):
         def handle(self) -> None:

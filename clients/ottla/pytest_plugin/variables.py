@@ -27,7 +27,7 @@ class Variables:
         """For each active fixture, the variables that it has changed on purpose."""
 
     def assign(self, values: Mapping[str, str], environment: pytest.MonkeyPatch) -> None:
-        """The values apply until `environment` is undone."""
+        """Set the variables, and watch them until `environment` is undone."""
         for name, value in values.items():
             environment.setenv(name, value)
         # `redirect_apps` sets Ottla's own variables for each test.
@@ -36,7 +36,7 @@ class Variables:
 
     @contextlib.contextmanager
     def watching(self, fixture: Any, request: pytest.FixtureRequest) -> Iterator[None]:
-        """The block sets up a fixture."""
+        """Note which variables a fixture changes on purpose. The block must set up that fixture."""
         before = {name: os.environ.get(name) for name in self._watched}
         yield
         changed = {name for name, value in before.items() if os.environ.get(name) != value}
@@ -45,7 +45,7 @@ class Variables:
             return
         if not _patches_environment(fixture, request):
             changed = {name for name in changed if name not in os.environ}
-        elif is_for_one_test:  # it also undoes what the test assigns
+        elif is_for_one_test:  # the fixture also undoes what the test assigns
             changed = set(self._watched)
         if changed:
             self._patched[fixture] = changed
@@ -75,7 +75,10 @@ class Variables:
 
 
 def _patches_environment(fixture: Any, request: pytest.FixtureRequest) -> bool:
-    """Judges by the names in the fixture's code, because a patch leaves no mark on `os.environ`."""
+    """Return whether the fixture patches the environment.
+
+    This judges by the names in the fixture's code, because a patch leaves no mark on `os.environ`.
+    """
     if fixture.argname in _PATCHING_FIXTURES:
         return True
     functions = [fixture.func]
