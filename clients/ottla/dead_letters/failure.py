@@ -21,7 +21,10 @@ _DIGITS_MAX = 18  # fits an int64
 
 @dataclass(frozen=True, slots=True)
 class Failure:
-    """Topic, partition, offset, timestamp and headers are those of the original record."""
+    """The failure that a dead letter describes.
+
+    The topic, partition, offset, timestamp and headers are those of the original record.
+    """
 
     topic: str | None = None
     partition: int | None = None
@@ -86,7 +89,10 @@ def _spring(
 
 
 def _before_latest_failure(headers: Sequence[Header]) -> tuple[Header, ...]:
-    """A record that is itself a dead letter keeps its own origin."""
+    """Return the headers that the record had before its latest failure.
+
+    A record that is itself a dead letter keeps the headers of its own origin.
+    """
     added = {name: index for index, (name, _) in enumerate(headers)}
     return tuple(
         (name, value)

@@ -116,12 +116,15 @@ def _class_name(error: BaseException) -> bytes:
 def _message(error: BaseException) -> str:
     try:
         return str(error)
-    except Exception:  # A broken __str__ must not cost the letter.
+    except Exception:  # A broken __str__ must not prevent the dead letter.
         return "<exception str() failed>"
 
 
 def _cut(text: str, bytes_max: int) -> bytes:
-    """Return valid UTF-8. A long text loses its middle, because a traceback ends with the error."""
+    """Encode a text as valid UTF-8 of at most `bytes_max` bytes.
+
+    A long text loses its middle, because a traceback ends with the error.
+    """
     data = text.encode(errors="backslashreplace")
     if len(data) <= bytes_max:
         return data
@@ -132,7 +135,10 @@ def _cut(text: str, bytes_max: int) -> bytes:
 
 
 def source_topic(dead_letter_topic: str) -> str | None:
-    """The topic whose dead letters this name suggests. None: the name is not a usual one."""
+    """Return the source topic that the name of a dead letter topic suggests.
+
+    Returns None if the name follows no usual convention.
+    """
     for suffix in _SUFFIXES:
         if dead_letter_topic.endswith(suffix):
             return dead_letter_topic.removesuffix(suffix) or None
@@ -142,5 +148,8 @@ def source_topic(dead_letter_topic: str) -> str | None:
 
 
 def retry_group(dead_letter_topic: str) -> str:
-    """The group whose committed offsets mark the retried letters; also the transactional id."""
+    """Return the group whose committed offsets mark the retried letters.
+
+    The same name is the transactional id of a retry.
+    """
     return f"ottla-dlt.{dead_letter_topic}"

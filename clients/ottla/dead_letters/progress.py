@@ -14,7 +14,10 @@ from dataclasses import dataclass
 from typing import Final, Self
 
 METADATA_CHARACTERS_MAX: Final = 4_096
-"""Inclusive. The default of `offset.metadata.max.bytes`."""
+"""The longest metadata of a commit, inclusive.
+
+This is the default of `offset.metadata.max.bytes`.
+"""
 
 _PREFIX: Final = "ottla-retried:"
 _METADATA: Final = re.compile(_PREFIX + r"([0-9]{1,18}\+[0-9]{1,18},?)+")
@@ -22,7 +25,10 @@ _METADATA: Final = re.compile(_PREFIX + r"([0-9]{1,18}\+[0-9]{1,18},?)+")
 
 @dataclass(frozen=True, slots=True)
 class Progress:
-    """`ahead` is sorted, and its ranges touch neither each other nor `offset`."""
+    """The retried letters of a partition: all below `offset`, and those in the ranges of `ahead`.
+
+    `ahead` is sorted, and its ranges touch neither each other nor `offset`.
+    """
 
     offset: int = 0
     ahead: tuple[range, ...] = ()

@@ -22,11 +22,11 @@ _WAIT_MS = 20  # a range that ends with a transaction marker costs this wait
 
 
 class Reader(ClientContext):
-    """A context manager. It reads one range at a time."""
+    """Reads one range of offsets at a time. Use a reader as a context manager."""
 
     def __init__(self, bootstrap: str, options: ClientOptions) -> None:
         self._cluster = Cluster(bootstrap, options)
-        # A fetch can stay in flight after its range has ended, so fetches have own connections.
+        # A fetch can stay in flight after its range has ended, so fetches use separate connections.
         self._fetching = Cluster(bootstrap, options)
         self._fetcher = Fetcher(
             self._fetching,
@@ -40,11 +40,17 @@ class Reader(ClientContext):
         self._cluster.close()
 
     def partitions(self, topic: str) -> list[TopicPartition]:
-        """ProtocolError: the topic does not exist. This never creates it."""
+        """Return the partitions of a topic.
+
+        Raises ProtocolError if the topic does not exist, and never creates the topic.
+        """
         return [(topic, one.index) for one in self._cluster.topic(topic, wait_ms=0).partitions]
 
     def ranges(self, topic: str, partition: int | None = None) -> dict[TopicPartition, range]:
-        """From log start offset to last stable offset, for one partition or for all."""
+        """Return the offsets from the log start offset to the last stable offset.
+
+        The result covers `partition`, or by default all partitions.
+        """
         keys = self.partitions(topic)
         if partition is not None:
             if partition >= len(keys):
@@ -57,7 +63,10 @@ class Reader(ClientContext):
         return {key: range(starts[key].offset or 0, ends[key].offset or 0) for key in keys}
 
     def retried(self, topic: str, *, require_stable: bool = False) -> dict[TopicPartition, int]:
-        """The offsets below which letters are retried or skipped. Other partitions are absent."""
+        """Return the offsets below which all letters are retried or skipped.
+
+        Partitions without a retry are absent.
+        """
         found = self.progress(topic, require_stable=require_stable)
         return {key: one.offset for key, one in found.items()}
 
@@ -67,7 +76,10 @@ class Reader(ClientContext):
         return read_progress(self._cluster, topic, require_stable=require_stable)
 
     def read(self, key: TopicPartition, offsets: range) -> Iterator[ConsumerRecord]:
-        """Yield the records in a part of a result of `ranges`. DeadlineError: no progress."""
+        """Yield the records at `offsets`, which must lie within a result of `ranges`.
+
+        Raises DeadlineError if reading makes no progress.
+        """
         if not offsets:
             return
         self._fetching.topic(key[0], wait_ms=0)
@@ -95,7 +107,7 @@ class Reader(ClientContext):
 def read_progress(
     cluster: Cluster, topic: str, *, require_stable: bool = False
 ) -> dict[TopicPartition, Progress]:
-    """The letters that are retried or skipped. Partitions without a retry are absent."""
+    """Return which letters are retried or skipped. Partitions without a retry are absent."""
     keys = [(topic, one.index) for one in cluster.topic(topic, wait_ms=0).partitions]
     link = GroupCoordinatorLink(cluster, retry_group(topic))
     try:
@@ -109,5 +121,5 @@ def read_progress(
 
 
 def starting_at(offsets: range, offset: int) -> range:
-    """The part of `offsets` from `offset` on, inclusive."""
+    """Return the part of `offsets` from `offset` on, inclusive."""
     return range(max(offsets.start, offset), offsets.stop)

@@ -58,7 +58,11 @@ class Original:
 
 
 class Originals:
-    """`allowed_topics` are allowed besides the one that the name of a letter's topic suggests."""
+    """Restores the original records of dead letters.
+
+    A record may return to the topic that the name of its dead letter topic suggests, or to one of
+    `allowed_topics`.
+    """
 
     def __init__(self, reader: Reader, allowed_topics: Collection[str]) -> None:
         self._reader = reader
@@ -66,7 +70,10 @@ class Originals:
         self._ranges: dict[TopicPartition, range] = {}
 
     def restore(self, letter: ConsumerRecord) -> Original:
-        """Raises UnsendableError, and the errors of the client."""
+        """Return the original record of a letter.
+
+        Raises UnsendableError, and the errors of the client.
+        """
         failure = read_failure(letter.headers)
         destination = self._destination(letter, failure)
         if failure.has_whole_record:
@@ -133,7 +140,10 @@ class Selection:
     skip_unsendable: bool = False
     include_old: bool = False
     offsets: Mapping[int, Collection[int]] | None = None
-    """Only these letters, by partition."""
+    """The offsets of the selected letters, by partition.
+
+    If this is None, any offset is selected.
+    """
     matches: Callable[[ConsumerRecord], bool] | None = None
 
     def has(self, letter: ConsumerRecord) -> bool:
@@ -152,7 +162,10 @@ class Problem:
 
 @dataclass(slots=True)
 class Report:
-    """What is committed, or what a dry run would commit. `problems` has only the first ones."""
+    """What a retry has committed, or what a dry run would commit.
+
+    `problems` has only the first `PROBLEMS_MAX` problems.
+    """
 
     sent: Counter[TopicPartition] = field(default_factory=Counter)
     without_headers: int = 0
@@ -163,7 +176,7 @@ class Report:
 
 @dataclass(frozen=True, slots=True)
 class _Step:
-    """Commits `progress` for a partition of the dead letter topic."""
+    """One step of a retry, which commits `progress` for a partition of the dead letter topic."""
 
     key: TopicPartition
     progress: Progress
@@ -208,7 +221,10 @@ def retry(
 def _refuse_forgotten(
     bootstrap: str, options: ClientOptions, letters: Iterable[ConsumerRecord]
 ) -> None:
-    """Committed offsets expire. A letter that is older than their retention may be retried."""
+    """Raise OttlaError if a letter is older than the retention of committed offsets.
+
+    Committed offsets expire, so such a letter may have been retried already.
+    """
     oldest = min(letters, key=lambda letter: letter.timestamp, default=None)
     if oldest is None:
         return
@@ -296,7 +312,10 @@ def _remember(seen: OrderedDict[bytes, None], record: Original) -> bool:
 
 
 def _transactions(steps: Iterable[_Step]) -> Iterator[list[_Step]]:
-    """Collect steps first, so that no transaction stays open while letters are read."""
+    """Yield the steps of each transaction as a list.
+
+    The steps are collected first, so that no transaction stays open while letters are read.
+    """
     collected: list[_Step] = []
     size_bytes = 0
     for step in steps:
