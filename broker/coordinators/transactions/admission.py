@@ -53,6 +53,7 @@ _AS_THEY_ARE: Final = frozenset(
         ErrorCode.NONE,
         ErrorCode.INVALID_PRODUCER_ID_MAPPING,
         ErrorCode.INVALID_PRODUCER_EPOCH,
+        ErrorCode.INVALID_REQUEST,  # too many partitions, or an impossible transactional id
         ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
     }
 )

@@ -197,6 +197,8 @@ class TransactionChannel:
                 verify_only=request.verify_only,
             )
             return dict(zip(partitions, codes, strict=True))
+        if request.producer_epoch < 0:  # the call would fail, as if the broker were down
+            raise ProtocolError(ErrorCode.INVALID_PRODUCER_EPOCH, "the producer has no epoch")
         leader_id = where.leader_id
         request.receiver_id = leader_id
         response = await self._call(

@@ -5,10 +5,11 @@
     the previous one              a response was lost            served, see `may_go_on_from`
     an older one, another id      the producer was replaced      PRODUCER_FENCED,
                                                                  INVALID_PRODUCER_ID_MAPPING
-    the stored id, a later epoch  this coordinator is behind     NOT_COORDINATOR
+    the stored id, a later epoch  the log lacks its end          PRODUCER_FENCED
 
-Only a coordinator gives out epochs. So a later epoch comes from a coordinator that took over from
-this one, and a fatal code would end a healthy producer.
+A later epoch has two causes. If another coordinator has taken over, this one cannot commit the
+proof that every fatal code needs (`TransactionMachine`), and the producer looks for the other one.
+Otherwise a power cut has lost the epoch, and no retry can succeed.
 
 The log contains all of this, so the next coordinator also recognises a retry. Kafka keeps the
 previous epoch only in memory (`lastProducerEpoch`).
@@ -67,8 +68,8 @@ def may_go_on_from(stored: StoredTransaction, identity: ProducerIdentity) -> boo
 def check_producer(
     stored: StoredTransaction | None, identity: ProducerIdentity
 ) -> StoredTransaction:
-    """Returns `stored` if `identity` is its producer. Otherwise raises INVALID_PRODUCER_ID_MAPPING,
-    PRODUCER_FENCED or NOT_COORDINATOR."""
+    """Returns `stored` if `identity` is its producer. Otherwise raises INVALID_PRODUCER_ID_MAPPING
+    or PRODUCER_FENCED."""
     if stored is None or stored.producer_id != identity.producer_id:
         raise ProtocolError(
             ErrorCode.INVALID_PRODUCER_ID_MAPPING,
@@ -87,9 +88,9 @@ def not_the_producer(stored: StoredTransaction, identity: ProducerIdentity) -> P
     )
     if is_later:
         return ProtocolError(
-            ErrorCode.NOT_COORDINATOR,
-            f"producer {identity.producer_id} has epoch {identity.producer_epoch}, but this broker "
-            f"only knows epoch {stored.producer_epoch}: another broker is the coordinator",
+            ErrorCode.PRODUCER_FENCED,
+            f"producer {identity.producer_id} has epoch {identity.producer_epoch}, but the "
+            f"coordinator's log ends with epoch {stored.producer_epoch}; start the producer again",
         )
     return ProtocolError(
         ErrorCode.PRODUCER_FENCED,

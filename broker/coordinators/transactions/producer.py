@@ -9,8 +9,7 @@
     PREPARE_*   CONCURRENT_TRANSACTIONS      the same              the same
 
 After the last epoch, the producer gets a new id with epoch 0. A producer that names anything else
-was replaced. It gets PRODUCER_FENCED, or NOT_COORDINATOR for an epoch that this coordinator does
-not know yet.
+gets PRODUCER_FENCED.
 
 A producer repeats its request after CONCURRENT_TRANSACTIONS and after a lost response, with the
 same id and epoch as the first time. If the end of its own transaction has raised the epoch since,
@@ -45,7 +44,7 @@ def decide_init(
 ) -> None:
     """Decide the identity of a producer. The result is a ProducerIdentity, or NeedsProducerId.
 
-    CONCURRENT_TRANSACTIONS, PRODUCER_FENCED, NOT_COORDINATOR.
+    Raises CONCURRENT_TRANSACTIONS or PRODUCER_FENCED.
     """
     name, expected, now_ms = request.transactional_id, request.expected, turn.moment.timestamp_ms
     if stored is None:

@@ -384,6 +384,7 @@ async def test_without_verification_only_batches_that_add_themselves_ask() -> No
             ErrorCode.NOT_ENOUGH_REPLICAS,
             ErrorCode.NOT_ENOUGH_REPLICAS,
         ),
+        (ErrorCode.INVALID_REQUEST, ErrorCode.INVALID_REQUEST, ErrorCode.INVALID_REQUEST),
     ],
 )
 def test_codes_that_a_producer_knows(code: ErrorCode, old: ErrorCode, new: ErrorCode) -> None:

@@ -113,6 +113,13 @@ async def test_a_question_reaches_the_coordinator_and_waits_for_the_transaction_
 
 
 @in_loop
+async def test_a_negative_epoch_is_not_mistaken_for_an_unavailable_coordinator() -> None:
+    async with nodes() as (channel, _, _two):
+        codes = await channel.admit("tx", 7, -1, [A], verify_only=True)
+        assert codes == {A: ErrorCode.INVALID_PRODUCER_EPOCH}
+
+
+@in_loop
 async def test_who_cannot_be_reached_is_said() -> None:
     async with nodes() as (channel, _, _two):
         with pytest.raises(ProtocolError, match="broker 3 does not respond: it is not alive"):

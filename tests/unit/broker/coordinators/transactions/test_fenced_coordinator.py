@@ -33,7 +33,13 @@ COMMIT_MS = 5_000
 NEW = ProducerIdentity(900, 0)
 OLD = ProducerIdentity(100, 4)
 PRESENT = ProducerIdentity(100, 5)
+LATER = ProducerIdentity(100, 6)
+"""Either a successor gave out this epoch, or a power cut has lost it."""
 REQUESTS = [
+    ("end", EndRequest("x", LATER, True, VERSION_BUMPING), ErrorCode.PRODUCER_FENCED),
+    ("add", AddRequest("x", LATER, (("t", 0),), 2), ErrorCode.PRODUCER_FENCED),
+    ("add", AddRequest("x", LATER, (("t", 0),), 2, verify_only=True), ErrorCode.PRODUCER_FENCED),
+    ("init", InitRequest("x", 1_000, LATER), ErrorCode.PRODUCER_FENCED),
     ("end", EndRequest("new", NEW, True, VERSION_BUMPING), ErrorCode.INVALID_PRODUCER_ID_MAPPING),
     ("add", AddRequest("new", NEW, (("t", 0),), 2), ErrorCode.INVALID_PRODUCER_ID_MAPPING),
     ("add", AddRequest("x", NEW, (("t", 0),), 2), ErrorCode.INVALID_PRODUCER_ID_MAPPING),
@@ -102,10 +108,3 @@ async def test_it_does_not_tell_a_leader_that_a_transaction_lacks_its_partition(
     fenced.partition.commit()
     await turns()
     assert response.result() == [ErrorCode.INVALID_TXN_STATE]
-
-
-@in_loop
-async def test_it_does_not_refuse_an_epoch_that_its_successor_gave_out() -> None:
-    fenced = Coordinator()
-    later = EndRequest("x", ProducerIdentity(100, 6), True, VERSION_BUMPING)
-    assert code_of(fenced.ask("end", later)) is ErrorCode.NOT_COORDINATOR

@@ -28,7 +28,6 @@ FENCED = ErrorCode.PRODUCER_FENCED
 CONCURRENT = ErrorCode.CONCURRENT_TRANSACTIONS
 INVALID = ErrorCode.INVALID_TXN_STATE
 UNKNOWN = ErrorCode.INVALID_PRODUCER_ID_MAPPING
-BEHIND = ErrorCode.NOT_COORDINATOR
 
 
 def at(producer_id: int, producer_epoch: int) -> ProducerIdentity:
@@ -60,14 +59,14 @@ def holding(
 
 INIT = {
     # state: nobody named, the stored epoch 5, the one before, an older one, a later one
-    (State.EMPTY, True): (at(P, 6), at(P, 6), FENCED, FENCED, BEHIND),
-    (State.ONGOING, True): (CONCURRENT, CONCURRENT, FENCED, FENCED, BEHIND),
+    (State.EMPTY, True): (at(P, 6), at(P, 6), FENCED, FENCED, FENCED),
+    (State.ONGOING, True): (CONCURRENT, CONCURRENT, FENCED, FENCED, FENCED),
     (State.PREPARE_COMMIT, True): (CONCURRENT,) * 5,
     (State.PREPARE_ABORT, True): (CONCURRENT,) * 5,
-    (State.COMPLETE_COMMIT, True): (at(P, 6), at(P, 6), at(P, 5), FENCED, BEHIND),
-    (State.COMPLETE_ABORT, True): (at(P, 6), at(P, 6), at(P, 5), FENCED, BEHIND),
-    (State.COMPLETE_COMMIT, False): (at(P, 6), at(P, 6), FENCED, FENCED, BEHIND),
-    (State.COMPLETE_ABORT, False): (at(P, 6), at(P, 6), FENCED, FENCED, BEHIND),
+    (State.COMPLETE_COMMIT, True): (at(P, 6), at(P, 6), at(P, 5), FENCED, FENCED),
+    (State.COMPLETE_ABORT, True): (at(P, 6), at(P, 6), at(P, 5), FENCED, FENCED),
+    (State.COMPLETE_COMMIT, False): (at(P, 6), at(P, 6), FENCED, FENCED, FENCED),
+    (State.COMPLETE_ABORT, False): (at(P, 6), at(P, 6), FENCED, FENCED, FENCED),
 }
 
 
@@ -112,16 +111,13 @@ def test_end_txn_tells_a_retry_from_the_next_end(state: State, bumps: bool) -> N
 
 @pytest.mark.parametrize("state", [s for s in State if s is not State.DEAD])
 @pytest.mark.parametrize("bumps", [False, True])
-def test_an_epoch_from_a_later_coordinator_is_not_refused_for_good(
-    state: State, bumps: bool
-) -> None:
-    # Kafka returns PRODUCER_FENCED, which ends the producer that is right.
+def test_an_epoch_that_the_log_has_lost_is_fenced(state: State, bumps: bool) -> None:
     driver = holding(state, bumps=bumps)
     later = at(P, 7)
-    assert driver.end(later, commit=True, bumps=bumps) is BEHIND
-    assert driver.add(later, A) is (CONCURRENT if state.is_prepared else BEHIND)
-    assert driver.add(later, A, verify=True) is BEHIND
-    assert driver.init(expected=later) is (CONCURRENT if state.is_prepared else BEHIND)
+    assert driver.end(later, commit=True, bumps=bumps) is FENCED
+    assert driver.add(later, A) is (CONCURRENT if state.is_prepared else FENCED)
+    assert driver.add(later, A, verify=True) is FENCED
+    assert driver.init(expected=later) is (CONCURRENT if state.is_prepared else FENCED)
 
 
 def test_partitions_are_added_with_the_stored_epoch_alone() -> None:
