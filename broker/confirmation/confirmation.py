@@ -10,7 +10,7 @@ from typing import Final, Protocol
 
 from broker.confirmation import questions
 from broker.confirmation.machine import TICK_MS, ConfirmationMachine
-from broker.confirmation.verdict import Verdict
+from broker.confirmation.verdict import Survey, Verdict
 from broker.control.metadata_cache import MetadataCache
 from broker.generated.links_pb2 import RoleQuestion
 from broker.rpc.links import Transport
@@ -63,9 +63,17 @@ class Confirmation:
         heartbeat_ms: int,
         patience_ms: int,
     ) -> None:
-        self.is_isolated = False
+        self.standing: Verdict | None = None
+        """The latest responses of the other brokers, once the controller has had its time."""
+        self.survey = Survey()
+        """What `standing` means for the replicas of this broker."""
+        self.is_refusing = False
+        """Whether even the requests that need no confirmation have to consult `standing`."""
+        self.on_refusals: Callable[[], None] = lambda: None
+        """Called when `is_refusing`, or what the broker refuses, has changed."""
         self.on_isolation: Callable[[], None] = lambda: None
         """Called when `is_isolated` has changed."""
+        self._was_isolated_at_consent = False
         self.wait_count = 0
         self._node_id = node_id
         self._metadata = metadata
@@ -84,6 +92,10 @@ class Confirmation:
         self._group: asyncio.TaskGroup | None = None
 
     # ---- for requests
+
+    @property
+    def is_isolated(self) -> bool:
+        return self.survey.is_isolated
 
     def is_confirmed(self) -> bool:
         """Whether a request that has arrived may be served at once."""
@@ -119,8 +131,14 @@ class Confirmation:
 
     def assume_survivor(self) -> None:
         """An operator declares the silent brokers dead, so that this one serves reads."""
+        self._was_isolated_at_consent = self.is_isolated
         self._machine.on_consent()
         self._conclude()
+
+    def serving_reasons(self) -> Iterator[str]:
+        """Return why no new client should come. An operator's consent changes nothing here."""
+        if self.is_isolated or self._was_isolated_at_consent:
+            yield from map(str, self.problems())
 
     def problems(self) -> Iterator[Problem]:
         if self.is_isolated:
@@ -190,12 +208,20 @@ class Confirmation:
 
     def _conclude(self) -> None:
         metadata = self._metadata
-        is_isolated = self._machine.is_isolated(
-            metadata.state.brokers, metadata.applied_offset, self._patience_ms
-        )
-        if is_isolated != self.is_isolated:
-            self.is_isolated = is_isolated
-            self.on_isolation()
+        state = metadata.state
+        standing = self._machine.standing(state.brokers, metadata.applied_offset, self._patience_ms)
+        self._was_isolated_at_consent &= self._machine.has_consent
+        if standing != self.standing:  # a survey reads all partitions
+            was_isolated, was_refusing = self.is_isolated, self.is_refusing
+            self.standing = standing
+            self.survey = Survey() if standing is None else standing.survey(state)
+            self.is_refusing = standing is not None and (
+                standing.is_cut_off or self.survey.refuses_partition
+            )
+            if was_refusing or self.is_refusing:
+                self.on_refusals()
+            if self.is_isolated != was_isolated:
+                self.on_isolation()
         self._changed.fire()
 
     def _ask_controller(self) -> None:

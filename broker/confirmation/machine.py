@@ -1,4 +1,4 @@
-"""The state machine that knows whether this broker is confirmed, in doubt or isolated. Pure."""
+"""Collects the confirmations of the controller and the other brokers. Pure."""
 
 from __future__ import annotations
 
@@ -116,22 +116,22 @@ class ConfirmationMachine:
 
     # ---- conclusions. `patience_ms` is how long a node may take to respond.
 
-    def is_isolated(
+    def standing(
         self, brokers: Mapping[int, BrokerRegistration], offset: int, patience_ms: int
-    ) -> bool:
+    ) -> Verdict | None:
+        """Return the latest responses. Returns None until the controller has had its time.
+
+        They may be older than a request, so they decide only what no successor could contradict.
+        """
         if self.unconfirmed_ms < patience_ms:
-            return False
+            return None
         silent = self._silent(brokers, patience_ms)
-        reports = [
-            peer.report
-            for one, peer in self._peers.items()
-            if peer.report is not None and one not in silent
-        ]
-        if any(report.is_fenced and report.offset >= offset for report in reports):
-            return True
-        # Fenced brokers may be gone for good. If nobody responds, they may also have returned.
-        counted = silent & self._unfenced(brokers) if reports else silent
-        return not self._declared_dead and len(counted) > len(reports)
+        heard = {
+            peer_id: peer.report
+            for peer_id, peer in self._peers.items()
+            if peer.number and peer_id in brokers and peer_id not in silent
+        }
+        return self._verdict_of(heard, brokers, offset, patience_ms)
 
     def verdict(
         self,
@@ -142,32 +142,62 @@ class ConfirmationMachine:
         *,
         is_read: bool,
     ) -> Verdict | None:
-        """What the other brokers confirm. None: the request has to wait.
+        """Return the responses that confirm the ticket. Returns None if the request has to wait.
 
         A verdict that refuses something is given only once the controller has had its time.
         """
         others = brokers.keys() - {self._node_id}
-        silent = self._silent(brokers, patience_ms)
-        heard = {one: self._peers[one].report for one in others if self.has_outcome(one, ticket)}
-        if others - silent - heard.keys():
+        heard = {
+            peer: self._peers[peer].report for peer in others if self.has_outcome(peer, ticket)
+        }
+        if others - self._silent(brokers, patience_ms) - heard.keys():
             return None
-        reports = {one: report for one, report in heard.items() if report is not None}
-        dead = (others if self._declared_dead else heard.keys()) - reports.keys()
-        unfenced = self._unfenced(brokers)
-        verdict = Verdict(
-            self._node_id,
-            offset,
-            reports,
-            frozenset(dead),
-            is_survivor=2 * len(reports) < len(unfenced) or (bool(others) and not reports),
-            is_isolated=self.is_isolated(brokers, offset, patience_ms),
-        )
+        verdict = self._verdict_of(heard, brokers, offset, patience_ms)
         if verdict.is_survivor:
             is_unanimous = is_read and others <= heard.keys()
         else:
-            is_unanimous = unfenced <= heard.keys()
+            is_unanimous = self._unfenced(brokers) <= heard.keys()
         is_unanimous &= verdict.is_metadata_current
         return verdict if is_unanimous or self.unconfirmed_ms >= patience_ms else None
+
+    def is_cut_off(
+        self, brokers: Mapping[int, BrokerRegistration], offset: int, patience_ms: int
+    ) -> bool:
+        """Whether the cluster may have continued without this broker, and changed its metadata."""
+        if self.unconfirmed_ms < patience_ms:
+            return False
+        silent = self._silent(brokers, patience_ms)
+        reports = [
+            peer.report
+            for peer_id, peer in self._peers.items()
+            if peer.report is not None and peer_id not in silent
+        ]
+        if any(report.is_fenced and report.offset >= offset for report in reports):
+            return True
+        # Fenced brokers may be gone for good. If nobody responds, they may also have returned.
+        counted = silent & self._unfenced(brokers) if reports else silent
+        return len(counted - self._declared_dead) > len(reports)
+
+    def _verdict_of(
+        self,
+        heard: Mapping[int, Report | None],
+        brokers: Mapping[int, BrokerRegistration],
+        offset: int,
+        patience_ms: int,
+    ) -> Verdict:
+        reports = {peer_id: report for peer_id, report in heard.items() if report is not None}
+        is_alone = not reports and bool(brokers.keys() - {self._node_id})
+        return Verdict(
+            self._node_id,
+            offset,
+            reports,
+            dead=frozenset(heard.keys() - reports.keys()),
+            silent=frozenset(
+                self._silent(brokers, patience_ms) - heard.keys() - self._declared_dead
+            ),
+            is_survivor=is_alone or 2 * len(reports) < len(self._unfenced(brokers)),
+            is_cut_off=self.is_cut_off(brokers, offset, patience_ms),
+        )
 
     def _unfenced(self, brokers: Mapping[int, BrokerRegistration]) -> set[int]:
         return {one for one, broker in brokers.items() if not broker.fenced} - {self._node_id}

@@ -1,12 +1,15 @@
-"""What a broker may claim if only other brokers have confirmed it. Pure."""
+"""Decides for each partition whether another replica could have succeeded this leader. Pure."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Hashable, Mapping
 from dataclasses import dataclass, field
+from typing import Final, NamedTuple
 
 from controller.metadata.state import ClusterState, PartitionMetadata
 from ottla.core.identifiers import Uuid
+
+UNCONFIRMED: Final = "this broker may have been replaced, and no other node confirms its role"
 
 
 @dataclass(frozen=True, slots=True)
@@ -16,43 +19,128 @@ class Report:
     offset: int
     is_fenced: bool = False
     leader_epochs: Mapping[tuple[Uuid, int], int] = field(default_factory=dict)
-    """Of the partitions that this broker leads. Known if the other's metadata is newer."""
+    """The partitions that this broker leads. They are known if the other's metadata is newer."""
+
+
+class Survey(NamedTuple):
+    """What a verdict means for all replicas of the broker together."""
+
+    serves_partition: bool = True
+    """Whether clients can read at least one partition that the broker leads."""
+    refuses_partition: bool = False
+    """Whether the broker refuses the committed records of at least one of its replicas."""
+    is_isolated: bool = False
+    """Whether the broker may be cut off, and no other replica confirms any of its partitions."""
 
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """The responses to questions that were sent after a request had arrived."""
+    """What the other brokers have responded while no controller confirms this one."""
 
     node_id: int
     offset: int
-    """Of this broker's metadata."""
+    """The offset of this broker's metadata."""
     reports: Mapping[int, Report]
-    dead: frozenset[int]
+    dead: frozenset[int] = frozenset()
     """The brokers that refuse connections, or have no metadata."""
-    is_survivor: bool
+    silent: frozenset[int] = frozenset()
+    """The brokers that may run elsewhere, without those that an operator has declared dead."""
+    is_survivor: bool = False
     """Whether fewer than half of the other brokers respond. A firewall may then be what refuses the
     connections, so a dead broker confirms only reads."""
-    is_isolated: bool
+    is_cut_off: bool = False
+    """Whether a broker reports this one as fenced, or more brokers are silent than respond."""
 
-    @property
-    def is_metadata_current(self) -> bool:
-        return not (self.is_isolated or self._newer_reports())
+    # ---- one partition
 
     def covers(self, state: ClusterState, partition: PartitionMetadata, *, is_read: bool) -> bool:
         """Whether this broker leads the partition, and no other replica can have succeeded it."""
-        key = (partition.topic_id, partition.index)
-        if partition.leader_id != self.node_id or any(
-            report.leader_epochs.get(key) != partition.leader_epoch
-            for report in self._newer_reports()
-        ):
+        if partition.leader_id != self.node_id or self._is_contradicted(partition):
             return False
+        successors = possible_successors(state, partition)
+        if is_read:
+            return self.silent.isdisjoint(successors)
         return all(
-            one in self.reports or (one in self.dead and (is_read or not self.is_survivor))
-            for one in possible_successors(state, partition)
+            replica in self.reports or (replica in self.dead and not self.is_survivor)
+            for replica in successors
         )
 
-    def _newer_reports(self) -> list[Report]:
-        return [report for report in self.reports.values() if report.offset > self.offset]
+    def covers_committed(self, state: ClusterState, partition: PartitionMetadata) -> bool:
+        """Whether clients may stay for committed records, the first offset and `acks=all`.
+
+        A successor contradicts none of these, so one other in-sync replica is enough.
+        """
+        if partition.leader_id != self.node_id:
+            is_heard = self.silent.isdisjoint(partition.isr) or self._has_witness(partition)
+            return is_heard and self.fenced_by is None
+        return self.covers(state, partition, is_read=True) or self._has_witness(partition)
+
+    def _has_witness(self, partition: PartitionMetadata) -> bool:
+        """Whether another in-sync replica confirms the leader epoch."""
+        is_reported = any(replica in self.reports for replica in partition.isr)
+        return is_reported and not self._is_contradicted(partition)
+
+    def _is_contradicted(self, partition: PartitionMetadata) -> bool:
+        key = (partition.topic_id, partition.index)
+        return partition.leader_id == self.node_id and any(
+            report.offset > self.offset and report.leader_epochs.get(key) != partition.leader_epoch
+            for report in self.reports.values()
+        )
+
+    # ---- the whole broker
+
+    @property
+    def is_metadata_current(self) -> bool:
+        is_behind = any(report.offset > self.offset for report in self.reports.values())
+        return not (self.is_cut_off or is_behind)
+
+    @property
+    def fenced_by(self) -> int | None:
+        """A broker that reports this one as fenced. Older metadata proves nothing."""
+        for broker_id, report in self.reports.items():
+            if report.is_fenced and report.offset >= self.offset:
+                return broker_id
+        return None
+
+    @property
+    def refusal_causes(self) -> Hashable:
+        """A value that changes whenever the verdict may cover other partitions."""
+        offsets = frozenset(
+            (broker_id, report.offset) for broker_id, report in self.reports.items()
+        )
+        return self.offset, offsets, self.dead, self.silent
+
+    def agrees_with(self, broker_id: int | None) -> bool:
+        """Whether that broker responds, and knows of no change that this one has missed."""
+        report = None if broker_id is None else self.reports.get(broker_id)
+        return report is not None and report.offset <= self.offset
+
+    def waits_for_silent_replica(self, state: ClusterState) -> bool:
+        """Whether this broker refuses a read because a replica of that partition is silent."""
+        return bool(self.silent) and any(
+            not self.silent.isdisjoint(possible_successors(state, partition))
+            if partition.leader_id == self.node_id
+            else not self.covers_committed(state, partition)
+            for partition in state.partitions()
+            if self.node_id in partition.replicas
+        )
+
+    def survey(self, state: ClusterState) -> Survey:
+        """Ask the question for each replica of this broker."""
+        if self.fenced_by is not None:
+            return Survey(serves_partition=False, refuses_partition=True, is_isolated=True)
+        if self.is_metadata_current and not self.silent:
+            return Survey()
+        serves = refuses = has_witness = False
+        for partition in state.partitions():
+            if self.node_id not in partition.replicas:
+                continue
+            if not self.covers_committed(state, partition):
+                refuses = True
+            elif partition.leader_id == self.node_id:
+                serves = True
+                has_witness = has_witness or self._has_witness(partition)
+        return Survey(serves, refuses, is_isolated=self.is_cut_off and not has_witness)
 
 
 def possible_successors(state: ClusterState, partition: PartitionMetadata) -> list[int]:
@@ -60,7 +148,8 @@ def possible_successors(state: ClusterState, partition: PartitionMetadata) -> li
     eligible = (*partition.isr, *partition.elr, *partition.last_known_elr)
     is_unclean = state.unclean_election_allowed(state.topics[partition.topic_id].name)
     return [
-        one
-        for one in partition.replicas
-        if one != partition.leader_id and (is_unclean or one in eligible or state.is_active(one))
+        replica
+        for replica in partition.replicas
+        if replica != partition.leader_id
+        and (is_unclean or replica in eligible or state.is_active(replica))
     ]

@@ -12,6 +12,9 @@ LINGER_MS: Final = 5_000
 DEAD_MS_MAX: Final = 3_000
 """How long a broker counts as dead. The refusal may come from the network and not from the host, so
 after this time only the controller decides."""
+RECOVERED_MS: Final = 60_000
+"""A process that has outlived a refusal can count as dead again once it has refused nothing for
+this long. A firewall that limits its rate refuses only some connections."""
 _NOBODY: Final[frozenset[int]] = frozenset()
 
 
@@ -34,7 +37,7 @@ class Departures:
     `now_ms` is monotonic.
     """
 
-    __slots__ = ("_alive", "_dead", "_left")
+    __slots__ = ("_alive", "_dead", "_left", "_refused")
 
     def __init__(self) -> None:
         self._alive: set[int] = set()
@@ -42,6 +45,8 @@ class Departures:
         """When each broker was fenced."""
         self._dead: dict[int, tuple[int, int]] = {}
         """The broker epoch of each dead process, and until when the broker counts as dead."""
+        self._refused: dict[int, tuple[int, int]] = {}
+        """The broker epoch of each process that has refused a connection, and when it last did."""
 
     def note_metadata(self, state: ClusterState, broker_ids: Iterable[int], now_ms: int) -> None:
         """Apply the registrations of these brokers, which may have changed."""
@@ -55,8 +60,15 @@ class Departures:
                 self._left[broker_id] = now_ms
 
     def note_dead(self, broker_id: int, broker_epoch: int, now_ms: int) -> None:
-        """The process registered with `broker_epoch` refuses connections."""
-        self._dead[broker_id] = (broker_epoch, now_ms + DEAD_MS_MAX)
+        """The process with `broker_epoch` refuses connections. Only its first refusal counts."""
+        if broker_id not in self._refused or self._refused[broker_id][0] != broker_epoch:
+            self._dead[broker_id] = (broker_epoch, now_ms + DEAD_MS_MAX)
+        self._refused[broker_id] = (broker_epoch, now_ms)
+
+    def note_not_refused(self, broker_id: int, now_ms: int) -> None:
+        """The broker has accepted a connection, or has been silent."""
+        if broker_id in self._refused and now_ms - self._refused[broker_id][1] >= RECOVERED_MS:
+            del self._refused[broker_id]
 
     def lingering(self, now_ms: int) -> frozenset[int]:
         """Brokers that were fenced less than `LINGER_MS` ago and have not returned."""

@@ -32,9 +32,9 @@ class PeerCheck:
     death by then, and the controller fences the leader much later. If a response names the dead
     leader again, librdkafka retries only at its next refresh of all topics, up to a second later.
 
-    This broker therefore connects to each leader before it responds. A refused connection proves
-    that the leader is dead, as it does for the controller (controller/active/fencing.py). Silence
-    or a slow response proves nothing. If a leader is dead, the response waits briefly until the
+    This broker therefore connects to each leader before it responds. After a refused connection,
+    the leader counts as dead for a few seconds (departures.py). Silence or a slow response proves
+    nothing. If a leader is dead, the response waits briefly until the
     controller has fenced it, so that the response can name the new leader.
 
     Metadata requests are rare. If there are many, each broker is checked once in `FRESH_MS`.
@@ -118,6 +118,8 @@ class PeerCheck:
         if refused:
             self._departures.note_dead(broker_id, broker.broker_epoch, now_ms)
             self._found_ms[broker_id] = now_ms
+        else:
+            self._departures.note_not_refused(broker_id, now_ms)
 
 
 KNOWN_MS: Final = 5_000

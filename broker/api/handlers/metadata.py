@@ -59,7 +59,7 @@ from storage.process.slicing import paced, paced_sorted, pause
 
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
-    from broker.confirmation.verdict import Verdict
+    from broker.confirmation.verdict import Survey, Verdict
     from controller.metadata.state import ClusterState, PartitionMetadata, TopicMetadata
     from ottla.protocol.messages.describe_topic_partitions_response import (
         DescribeTopicPartitionsResponseTopic,
@@ -103,8 +103,9 @@ def handle(
         request.include_cluster_authorized_operations,
         needs_names=context.session.client_software.startswith("apache-kafka-java/"),
     )
-    if context.verdict is not None and not context.verdict.is_metadata_current:
-        return _referral(services, context, requested, context.verdict)
+    verdict, confirmation = context.verdict, services.confirmation
+    if verdict and confirmation and (confirmation.is_refusing or not verdict.is_metadata_current):
+        return _referral(services, context, requested, verdict, confirmation.survey)
     if requested.topics is not None:
         missing = _to_create(services, request, context.api_version, requested.topics)
         if missing:
@@ -117,14 +118,19 @@ def handle(
 
 
 def _referral(
-    services: BrokerServices, context: RequestContext, requested: _Requested, verdict: Verdict
+    services: BrokerServices,
+    context: RequestContext,
+    requested: _Requested,
+    verdict: Verdict,
+    survey: Survey,
 ) -> MetadataResponse:
     reason = "this broker's metadata may be old, so the client has to ask another broker"
-    if requested.topics is None:
+    if requested.topics is None and not verdict.is_metadata_current:
         raise CloseConnection(reason)  # a list has no way to say that it is incomplete
     response = _response(services, context, requested, {})
-    refer_to_others(response, services.metadata.state, verdict)
-    close_after_response(context.session, reason)
+    state = services.metadata.state
+    if refer_to_others(response, state, verdict, serves_partition=survey.serves_partition):
+        close_after_response(context.session, reason)
     return response
 
 

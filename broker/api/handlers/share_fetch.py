@@ -47,6 +47,7 @@ if TYPE_CHECKING:
 _BATCH_OPTIMIZED: Final = 0
 _RECORD_LIMIT: Final = 1
 _REFUSAL_DELAY_MS_MAX: Final = 5_000
+_UNCONFIRMED_DELAY_MS_MAX: Final = 100
 
 
 def handle(
@@ -72,9 +73,21 @@ def handle(
         if error.code is ErrorCode.SHARE_SESSION_LIMIT_REACHED:  # clients retry without a pause
             return asyncio.sleep(min(request.max_wait_ms, _REFUSAL_DELAY_MS_MAX) / 1000, response)
         return response
+    if context.verdict is not None:
+        results = asyncio.ensure_future(_delay_refusals(results, request.max_wait_ms))
     return respond_when_done(
         results, partial(_response, services, context, leader, group_id), _failure
     )
+
+
+async def _delay_refusals(pending: asyncio.Future[Results], wait_ms_max: int) -> Results:
+    """Delay a response that has errors and no records, since clients retry without a pause."""
+    results = await pending
+    if any(result.fetch_error for result in results.values()) and not any(
+        result.delivery for result in results.values()
+    ):
+        await asyncio.sleep(min(wait_ms_max, _UNCONFIRMED_DELAY_MS_MAX) / 1000)
+    return results
 
 
 def _budget(

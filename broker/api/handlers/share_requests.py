@@ -9,6 +9,7 @@ from broker.api.discovery.endpoints import LeaderHint, leader_hint
 from broker.api.handlers.spec import RequestContext
 from broker.api.security.access import Access, Operation, ResourceType
 from broker.api.security.permissions import Permission
+from broker.confirmation.verdict import UNCONFIRMED, Verdict
 from broker.ports.fair_share import owner_of
 from broker.shares.delivery.acknowledgements import AcknowledgementBatch
 from broker.shares.delivery.leader import ShareLeader
@@ -74,6 +75,9 @@ def share_request(
     if not services.authorizer.allows_all:
         may_read = Permission(services.authorizer, session, _READ_TOPIC)
         converted.check_topic = partial(_check_topic, services, may_read)
+    if (verdict := context.verdict) is not None:
+        converted.check_leader = partial(_check_leader, services, verdict)
+        converted.identity = (converted.identity, verdict.refusal_causes)
     return converted
 
 
@@ -92,6 +96,15 @@ def _check_topic(services: BrokerServices, may_read: Permission, topic_id: Uuid)
     may_read.check(topic.name)
 
 
+def _check_leader(services: BrokerServices, verdict: Verdict, key: ShareKey) -> None:
+    state = services.metadata.state
+    partition = state.partition(key.topic_id, key.index)
+    if partition is None and verdict.is_metadata_current:
+        return
+    if partition is None or not verdict.covers(state, partition, is_read=False):
+        raise ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER, UNCONFIRMED)
+
+
 def note_error(
     services: BrokerServices, context: RequestContext, key: ShareKey, error: ProtocolError
 ) -> LeaderHint | None:
@@ -100,4 +113,7 @@ def note_error(
     if error.code is not ErrorCode.NOT_LEADER_OR_FOLLOWER:
         return None
     state = services.metadata.state
-    return leader_hint(state, context.session.listener_name, key.topic_id, key.index)
+    hint = leader_hint(state, context.session.listener_name, key.topic_id, key.index)
+    if context.verdict is not None and hint is not None and hint.leader_id == services.node_id:
+        return None  # the client would ask this broker again, instead of asking for metadata
+    return hint

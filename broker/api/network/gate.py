@@ -5,7 +5,7 @@ other brokers respond, their verdict may leave some of the request unconfirmed:
 
     a partition            the handler finds NOT_LEADER_OR_FOLLOWER in its place
     a coordinator          the request fails with NOT_COORDINATOR
-    the topics of Metadata the handler sends the client to other brokers (discovery/referral.py)
+    the topics of Metadata the handler withholds their leaders (discovery/referral.py)
     anything else          the connection is closed, after which every client asks another broker.
                            The first requests of a client get a retriable error before that
 """
@@ -13,12 +13,14 @@ other brokers respond, their verdict may leave some of the request unconfirmed:
 from __future__ import annotations
 
 import copy
-from collections.abc import Iterator
+from collections.abc import Iterator, Set
 from typing import TYPE_CHECKING, Any, Final, assert_never, cast
 
 from broker.api.discovery.referral import close_after_response
 from broker.api.handlers.spec import CloseConnection, RequestContext
 from broker.api.network.needs import SERVED_IN_DOUBT, WRITES, Need, need_of
+from broker.confirmation.verdict import UNCONFIRMED
+from controller.metadata.state import INTERNAL_TOPICS
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
 from ottla.protocol.entities import EntityType, entities
@@ -28,10 +30,11 @@ if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
     from broker.confirmation.verdict import Verdict
     from broker.replication.partition import Partition
-    from controller.metadata.state import PartitionMetadata
+    from controller.metadata.state import ClusterState, PartitionMetadata
     from ottla.core.identifiers import Uuid
 
-UNCONFIRMED: Final = "this broker may have been replaced, and no other node confirms its role"
+_EARLIEST: Final = -2
+_GROUP_KEY, _TRANSACTION_KEY = 0, 1
 _ERRORS_BEFORE_CLOSING: Final = {
     ApiKey.FIND_COORDINATOR: ErrorCode.COORDINATOR_NOT_AVAILABLE,
     ApiKey.INIT_PRODUCER_ID: ErrorCode.COORDINATOR_LOAD_IN_PROGRESS,
@@ -45,7 +48,7 @@ def must_wait(services: BrokerServices, context: RequestContext, request: Any) -
     if (confirmation := services.confirmation) is None or confirmation.is_confirmed():
         return False
     need = _need(services, context, request)
-    return need is not Need.NOTHING and (confirmation.is_isolated or need not in SERVED_IN_DOUBT)
+    return need is not Need.NOTHING and (confirmation.is_refusing or need not in SERVED_IN_DOUBT)
 
 
 def admit(services: BrokerServices, context: RequestContext, request: Any) -> BrokerServices:
@@ -53,36 +56,60 @@ def admit(services: BrokerServices, context: RequestContext, request: Any) -> Br
 
     Raises ProtocolError with a retriable code, or CloseConnection.
     """
-    if services.confirmation is None or not must_wait(services, context, request):
+    confirmation = services.confirmation
+    if confirmation is None or not must_wait(services, context, request):
         return services
     need = _need(services, context, request)
     is_read = need not in WRITES
-    verdict = wait(services.confirmation.wait(is_read=is_read))
+    if need in SERVED_IN_DOUBT:
+        verdict = confirmation.standing
+    else:
+        verdict = wait(confirmation.wait(is_read=is_read))
     # A producer with acks=0 may close its connection at once. Any other request would be late.
     if need is not Need.LEADER_WRITE and context.session.has_left():
         raise CloseConnection("the client left while this broker was in doubt of its role")
     if verdict is None:
         return services
     state = services.metadata.state
+
+    def covers(partition: PartitionMetadata | None) -> bool:
+        return partition is not None and verdict.covers(state, partition, is_read=is_read)
+
     match need:
         case Need.COMMITTED | Need.LEADER_READ | Need.LEADER_WRITE:
+            starts = _first_offsets(request) if context.api_key is ApiKey.LIST_OFFSETS else set()
             confirmed = copy.copy(services)
-            confirmed.replicas = cast(Any, _ConfirmedReplicas(services, verdict, is_read=is_read))
+            confirmed.replicas = cast(Any, _ConfirmedReplicas(services, verdict, need, starts))
             return confirmed
         case Need.COORDINATOR_READ | Need.COORDINATOR_WRITE:
             partitions = list(_coordinating_partitions(services, context, request))
-            if not all(one and verdict.covers(state, one, is_read=is_read) for one in partitions):
+            if not all(map(covers, partitions)):
                 raise ProtocolError(ErrorCode.NOT_COORDINATOR, UNCONFIRMED)
-            is_confirmed = bool(partitions) or not verdict.is_isolated
-        case Need.ALL_READ | Need.ALL_WRITE:
-            is_confirmed = verdict.is_metadata_current and all(
-                verdict.covers(state, one, is_read=is_read)
-                for one in paced([*state.partitions()])
-                if one.leader_id == services.node_id
+            is_confirmed = bool(partitions) or not verdict.is_cut_off
+        case Need.COORDINATOR_ROUTES:
+            is_confirmed = verdict.is_metadata_current or all(
+                covers(partition) or (partition and verdict.agrees_with(partition.leader_id))
+                for partition in _sought_partitions(services, context, request)
             )
-        case Need.METADATA | Need.COMMAND:
+        case Need.ALL_COORDINATORS:
+            is_confirmed = verdict.is_metadata_current and all(
+                covers(partition)
+                for topic in filter(None, map(state.topic_named, INTERNAL_TOPICS))
+                for partition in paced(topic.partitions)
+                if partition.leader_id == services.node_id
+            )
+        case Need.MARKERS:
+            is_confirmed = all(
+                covers(partition)
+                if partition and partition.leader_id == services.node_id
+                else verdict.is_metadata_current
+                for partition in _marked_partitions(state, request)
+            )
+        case Need.METADATA:
             is_confirmed = verdict.is_metadata_current
-        case Need.NOTHING | Need.ROUTES | Need.ABSENCE:
+        case Need.COMMAND:
+            is_confirmed = not verdict.is_cut_off
+        case Need.NOTHING | Need.ROUTES | Need.ABSENCE | Need.SHARES:
             context.verdict, is_confirmed = verdict, True
         case _:
             assert_never(need)
@@ -111,32 +138,73 @@ def _coordinating_partitions(
             yield services.groups.partition_of(cast(str, key))
 
 
-class _ConfirmedReplicas:
-    """A view of the ReplicaManager that finds only the partitions which a verdict covers."""
+def _sought_partitions(
+    services: BrokerServices, context: RequestContext, request: Any
+) -> Iterator[PartitionMetadata | None]:
+    """Yield the partition behind each key of a FindCoordinator request. None is unknown."""
+    for key in paced(request.coordinator_keys if context.api_version >= 4 else [request.key]):
+        if request.key_type == _GROUP_KEY:
+            yield services.groups.partition_of(key)
+        elif request.key_type == _TRANSACTION_KEY:
+            yield services.transactions.partition_of(key)
+        else:
+            yield None
 
-    def __init__(self, services: BrokerServices, verdict: Verdict, *, is_read: bool) -> None:
+
+def _marked_partitions(state: ClusterState, request: Any) -> Iterator[PartitionMetadata | None]:
+    for marker in paced(request.markers):
+        for topic in paced(marker.topics):
+            topic_id = state.topic_ids.get(topic.name)
+            for index in paced(topic.partition_indexes):
+                yield None if topic_id is None else state.partition(topic_id, index)
+
+
+def _first_offsets(request: Any) -> set[tuple[str, int]]:
+    """Return the partitions of which a ListOffsets request asks only for the first offset."""
+    first: set[tuple[str, int]] = set()
+    others: set[tuple[str, int]] = set()
+    for topic in paced(request.topics):
+        for wanted in paced(topic.partitions):
+            keys = first if wanted.timestamp == _EARLIEST else others
+            keys.add((topic.name, wanted.partition_index))
+    return first - others
+
+
+class _ConfirmedReplicas:
+    """A view of the ReplicaManager that finds only the partitions which a verdict covers.
+
+    The partitions in `starts` need no more than committed records do.
+    """
+
+    def __init__(
+        self, services: BrokerServices, verdict: Verdict, need: Need, starts: Set[tuple[str, int]]
+    ) -> None:
         self._replicas = services.replicas
         self._metadata = services.metadata
         self._verdict = verdict
-        self._is_read = is_read
+        self._need = need
+        self._starts = starts
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._replicas, name)
 
     def partition(self, topic: str, index: int) -> Partition:
-        self._check(self._metadata.state.topic_ids.get(topic), index)
+        need = Need.COMMITTED if (topic, index) in self._starts else self._need
+        self._check(self._metadata.state.topic_ids.get(topic), index, need)
         return self._replicas.partition(topic, index)
 
     def partition_by_id(self, topic_id: Uuid, index: int) -> Partition:
-        self._check(topic_id, index)
+        self._check(topic_id, index, self._need)
         return self._replicas.partition_by_id(topic_id, index)
 
-    def _check(self, topic_id: Uuid | None, index: int) -> None:
+    def _check(self, topic_id: Uuid | None, index: int, need: Need) -> None:
         state = self._metadata.state
         partition = None if topic_id is None else state.partition(topic_id, index)
         if partition is None:
             is_confirmed = self._verdict.is_metadata_current
+        elif need is Need.COMMITTED:
+            is_confirmed = self._verdict.covers_committed(state, partition)
         else:
-            is_confirmed = self._verdict.covers(state, partition, is_read=self._is_read)
+            is_confirmed = self._verdict.covers(state, partition, is_read=need not in WRITES)
         if not is_confirmed:
             raise ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER, UNCONFIRMED)

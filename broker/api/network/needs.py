@@ -20,28 +20,33 @@ class Need(Enum):
     NOTHING = auto()
     """The request concerns only this process."""
     COMMITTED = auto()
-    """Nothing: replication proves the response. An isolated broker would serve it in vain."""
+    """Nothing: replication proves the response. An unconfirmed partition sends its clients away."""
     COMMAND = auto()
-    """Nothing: the controller decides. An isolated broker would serve it in vain."""
+    """Nothing: the controller decides. A broker that is cut off would serve it in vain."""
     LEADER_READ = auto()
     LEADER_WRITE = auto()
     """That this broker leads the partitions of the request."""
     COORDINATOR_READ = auto()
     COORDINATOR_WRITE = auto()
     """That this broker coordinates the groups or transactions of the request."""
-    ALL_READ = auto()
-    ALL_WRITE = auto()
-    """That this broker leads all its partitions, since the request does not name them."""
+    SHARES = auto()
+    """That this broker leads the partitions of the share session. The handler knows which."""
+    MARKERS = auto()
+    """That this broker leads the partitions of the transaction markers."""
+    ALL_COORDINATORS = auto()
+    """That this broker leads its partitions of the internal topics, and no further ones."""
+    COORDINATOR_ROUTES = auto()
+    """That the broker in the response coordinates the groups or transactions of the request."""
     METADATA = auto()
     """That the metadata is current."""
     ROUTES = auto()
-    """Nothing: clients check the leaders of Metadata. An isolated broker sends them away."""
+    """Nothing: clients check the leaders of Metadata. An unconfirmed leader is withheld."""
     ABSENCE = auto()
     """Like ROUTES, and that a topic does not exist."""
 
 
 SERVED_IN_DOUBT: Final = frozenset({Need.COMMITTED, Need.COMMAND, Need.ROUTES})
-WRITES: Final = frozenset({Need.LEADER_WRITE, Need.COORDINATOR_WRITE, Need.ALL_WRITE})
+WRITES: Final = frozenset({Need.LEADER_WRITE, Need.COORDINATOR_WRITE, Need.SHARES, Need.MARKERS})
 """A lone survivor serves all but these."""
 
 _APIS: Final = {
@@ -65,10 +70,12 @@ _APIS: Final = {
         CONSUMER_GROUP_HEARTBEAT STREAMS_GROUP_HEARTBEAT STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE
         SHARE_GROUP_HEARTBEAT ALTER_SHARE_GROUP_OFFSETS DELETE_SHARE_GROUP_OFFSETS
         INIT_PRODUCER_ID ADD_PARTITIONS_TO_TXN ADD_OFFSETS_TO_TXN TXN_OFFSET_COMMIT END_TXN""",
-    Need.ALL_READ: "LIST_GROUPS LIST_TRANSACTIONS",
-    Need.ALL_WRITE: "SHARE_FETCH SHARE_ACKNOWLEDGE WRITE_TXN_MARKERS",
+    Need.ALL_COORDINATORS: "LIST_GROUPS LIST_TRANSACTIONS",
+    Need.SHARES: "SHARE_FETCH SHARE_ACKNOWLEDGE",
+    Need.MARKERS: "WRITE_TXN_MARKERS",
+    Need.COORDINATOR_ROUTES: "FIND_COORDINATOR",
     Need.METADATA: """
-        FIND_COORDINATOR DESCRIBE_CLUSTER DESCRIBE_TOPIC_PARTITIONS DESCRIBE_CONFIGS
+        DESCRIBE_CLUSTER DESCRIBE_TOPIC_PARTITIONS DESCRIBE_CONFIGS
         LIST_CONFIG_RESOURCES DESCRIBE_CLIENT_QUOTAS DESCRIBE_USER_SCRAM_CREDENTIALS DESCRIBE_ACLS
         DESCRIBE_DELEGATION_TOKEN LIST_PARTITION_REASSIGNMENTS""",
     Need.ROUTES: "METADATA",

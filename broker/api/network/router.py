@@ -150,7 +150,7 @@ class Router:
         A wrapper of the handler, such as the fault of a test, must see them too.
         """
         confirmation = self._services.confirmation
-        if route.is_logged or (confirmation is not None and confirmation.is_isolated):
+        if route.is_logged or (confirmation is not None and confirmation.is_refusing):
             return None
         if route.row.spec is produce.HANDLER and route.version in direct_produce.VERSIONS:
             return DirectProduce

@@ -10,11 +10,11 @@ import asyncio
 import math
 import time
 from collections import OrderedDict
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from broker.api.network.gate import UNCONFIRMED
 from broker.api.network.listener import Server
+from broker.confirmation.verdict import UNCONFIRMED, Verdict
 from broker.generated.gateway_pb2 import (
     ConsoleSession,
     Forward,
@@ -120,13 +120,29 @@ class Gateway:
         """The session under which this broker serves a user, whose token names `groups`."""
         return self._parts()[1].session(principal, host, listener_name, groups)
 
-    async def is_current(self) -> bool:
+    async def is_current(self, *, for_registry: bool = False) -> bool:
         """Whether other nodes confirm this broker's metadata. In doubt, this waits for them."""
         confirmation = self.broker.services.confirmation
         if confirmation is None or confirmation.is_confirmed():
             return True
         verdict = await confirmation.wait(is_read=True)
-        return verdict is None or verdict.is_metadata_current
+        if verdict is None:
+            return True
+        return self._serves_registry(verdict) if for_registry else verdict.is_metadata_current
+
+    def serving_reasons(self) -> Iterator[str]:
+        """Yield a reason if this broker refuses all HTTP requests, and is not isolated."""
+        confirmation = self.broker.confirmation
+        verdict = confirmation.standing
+        if verdict and not (confirmation.is_isolated or self._serves_registry(verdict)):
+            yield "the broker refuses all HTTP requests, because its metadata may be old"
+
+    def _serves_registry(self, verdict: Verdict) -> bool:
+        """The registry uses only its topic, whose leader confirms its own role."""
+        services = self.broker.services
+        has_topic = services.settings.web.schemas_topic in services.metadata.state.topic_ids
+        is_isolated = self.broker.confirmation.is_isolated
+        return verdict.is_metadata_current or (has_topic and not is_isolated)
 
     async def forward(self, broker_id: int, session: Session, frame: bytes) -> memoryview:
         """Send a Kafka request and return its response, both without a length. QuotaExceeded."""

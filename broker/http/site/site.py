@@ -128,7 +128,7 @@ class WebSite:
                 await exchange.respond(Respond(307, {"location": location}, b"", has_more=False))
                 return
             if needs_confirmation(exchange.path):
-                await self._confirm()
+                await self._confirm(exchange)
             await exchange.find_user()
             bytes_max = LOGIN_FORM_BYTES_MAX if exchange.login is None else BODY_BYTES_MAX
             principal = None if exchange.login is None else exchange.login.principal
@@ -155,9 +155,9 @@ class WebSite:
         key = self.settings.cluster_id if principal is None else cookie or self._secret
         return hmac.digest(key.encode(), repr(principal).encode(), "sha256").hex()
 
-    async def _confirm(self) -> None:
+    async def _confirm(self, exchange: _Exchange) -> None:
         """Problem 503 unless the metadata is current. A login depends on it too."""
-        if not await self.gateway.is_current():
+        if not await self.gateway.is_current(for_registry=exchange.is_registry):
             raise Problem(
                 503,
                 f"broker {self.settings.node_id} may be cut off from its cluster, so its data may "

@@ -113,6 +113,8 @@ class _Exchange:
         request = self._request
         if request.check_topic is not None:
             request.check_topic(key.topic_id)
+        if request.check_leader is not None:
+            request.check_leader(key)
         ranges = acknowledgements_of(request.partitions[key], has_renewals=request.has_renewals)
         partition = self._loaded.find(key)
         if not ranges:

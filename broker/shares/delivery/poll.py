@@ -170,7 +170,7 @@ class Poll:
             if partition is None or not partition.stays_open():
                 left -= 1
                 try:
-                    self._check_topic(entry)
+                    self._check(entry)
                     partition = entry.partition = self._loaded.load(entry.key)
                 except ProtocolError as error:
                     partition = entry.partition = None
@@ -188,9 +188,11 @@ class Poll:
                 return False
         return True
 
-    def _check_topic(self, entry: SessionPartition) -> None:
+    def _check(self, entry: SessionPartition) -> None:
         if self._request.check_topic is not None:
             self._request.check_topic(entry.key.topic_id)
+        if self._request.check_leader is not None:
+            self._request.check_leader(entry.key)
 
     def _is_confirmed(self, partition: SharePartition) -> bool:
         return partition.stored.confirmed_round >= (self._open[partition].awaited_round or 1)
@@ -228,7 +230,7 @@ class Poll:
             self._fail(entry, partition.error)
             return
         try:
-            self._check_topic(entry)
+            self._check(entry)
             if not self._is_confirmed(partition):
                 return
             entry.awaited_round = None

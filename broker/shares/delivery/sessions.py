@@ -240,6 +240,8 @@ class ShareRequest:
     has_renewals: bool = False
     check_topic: Callable[[Uuid], None] | None = None
     """Raises ProtocolError if the client may not read a topic."""
+    check_leader: Callable[[ShareKey], None] | None = None
+    """Raises ProtocolError if another replica may have succeeded the leader of a partition."""
     budget: Budget | None = None
     forgotten: Collection[ShareKey] = ()
     min_bytes: int = 1
@@ -247,7 +249,7 @@ class ShareRequest:
     owner: str = ""
     """The user or the address for which a new session counts."""
     identity: Hashable = None
-    """What determines the client's rights, besides its principal."""
+    """What determines the results of both checks, besides the client's principal."""
 
 
 @dataclass(slots=True)

@@ -56,13 +56,13 @@ def _silent_replica_confirms() -> list[Patch]:
 
 
 def _fenced_brokers_not_counted() -> list[Patch]:
-    real = ConfirmationMachine.is_isolated
+    real = ConfirmationMachine.is_cut_off
 
-    def is_isolated(self: ConfirmationMachine, brokers: Any, *arguments: Any) -> bool:
+    def is_cut_off(self: ConfirmationMachine, brokers: Any, *arguments: Any) -> bool:
         unfenced = {one: broker for one, broker in brokers.items() if not broker.fenced}
         return real(self, unfenced, *arguments)
 
-    return [(ConfirmationMachine, "is_isolated", is_isolated)]
+    return [(ConfirmationMachine, "is_cut_off", is_cut_off)]
 
 
 def _light(**weights: Any) -> Callable[[int], Settings]:
@@ -117,7 +117,7 @@ RESPONSE_PLANTED = (
     _planted(
         "fenced brokers not counted",
         _fenced_brokers_not_counted,
-        rule="56: a broker that hears nobody is isolated, even if the others are fenced",
+        rule="56: a broker that hears nobody is cut off, even if the others are fenced",
         known_seed=2,
     ),
     _planted(

@@ -20,8 +20,8 @@ class DoubtingBroker:
     It misses all later changes of `cluster`, which the other brokers know.
     """
 
-    def __init__(self, level):
-        self.cluster = Cluster(3, level=level)
+    def __init__(self, level, broker_count):
+        self.cluster = Cluster(broker_count, level=level)
         for name, replicas in {"t": (1, 2, 3), "pair": (1, 2), "single": (1,)}.items():
             self.cluster.topic(name, replicas)
         self.state, offset = self.cluster.state.copy(), self.cluster.index
@@ -29,7 +29,7 @@ class DoubtingBroker:
         self.broker_epoch = self.cluster.epoch(1)
         self.round_trip_seconds = None
         """Of the controller. None: it is silent."""
-        self.peers = {2: "responds", 3: "responds"}
+        self.peers = dict.fromkeys(range(2, broker_count + 1), "responds")
         """Or "silent", or "dead"."""
         self.questions = 0
         self.suspended_ms = 0
@@ -83,8 +83,8 @@ class DoubtingBroker:
 
 
 @contextlib.asynccontextmanager
-async def doubting_broker(level=Level.LATEST):
-    broker = DoubtingBroker(level)
+async def doubting_broker(level=Level.LATEST, broker_count=3):
+    broker = DoubtingBroker(level, broker_count)
     running = asyncio.create_task(broker.confirmation.run())
     await asyncio.sleep(0)
     try:

@@ -13,6 +13,7 @@ from ottla.protocol.calls.call import NoArguments
 
 if TYPE_CHECKING:
     from broker.confirmation.verdict import Verdict
+    from controller.metadata.state import ClusterState
 
 logger = logging.getLogger(__name__)
 
@@ -23,7 +24,7 @@ async def serve_reads(context: CallContext, arguments: NoArguments) -> Standing:
     if (confirmation := services.confirmation) is None:
         raise ProtocolError(ErrorCode.INVALID_REQUEST, "this broker is never isolated")
     verdict = None if confirmation.is_confirmed() else await confirmation.wait(is_read=True)
-    refusal = _refusal(services.node_id, verdict)
+    refusal = _refusal(services.node_id, verdict, services.metadata.state)
     problem = next(confirmation.problems(), None)
     if not context.validate_only:
         if refusal:
@@ -39,16 +40,16 @@ async def serve_reads(context: CallContext, arguments: NoArguments) -> Standing:
     return Standing(services.node_id, refusal, problem.cause, problem.remedy)
 
 
-def _refusal(broker_id: int, verdict: Verdict | None) -> str:
-    if verdict is None or not verdict.is_isolated:
+def _refusal(broker_id: int, verdict: Verdict | None, state: ClusterState) -> str:
+    """Return why the consent would not help. It helps whenever a silent broker prevents a read."""
+    if verdict is not None and (other_id := verdict.fenced_by) is not None:
+        return (
+            f"broker {other_id} reports broker {broker_id} as fenced, so the cluster has "
+            f"continued without it; read from broker {other_id}, and repair the network "
+            f"between broker {broker_id} and the controllers"
+        )
+    if verdict is None or not (verdict.is_cut_off or verdict.waits_for_silent_replica(state)):
         return f"broker {broker_id} is not isolated, so it serves reads already"
-    for other_id, report in sorted(verdict.reports.items()):
-        if report.is_fenced and report.offset >= verdict.offset:
-            return (
-                f"broker {other_id} reports broker {broker_id} as fenced, so the cluster has "
-                f"continued without it; read from broker {other_id}, and repair the network "
-                f"between broker {broker_id} and the controllers"
-            )
     return ""
 
 

@@ -226,3 +226,39 @@ async def test_fenced_brokers_count_as_silent_only_if_no_broker_responds(second,
         broker.peers = {2: second, 3: "silent"}
         await lose_patience()
         assert broker.confirmation.is_isolated == is_isolated
+
+
+@pytest.mark.parametrize(("other", "is_isolated"), [(2, False), (4, True)])
+@on_virtual_time
+async def test_two_survivors_of_five_are_isolated_only_if_they_share_no_partition(
+    other, is_isolated
+):
+    async with doubting_broker(broker_count=5) as broker:
+        broker.peers = dict.fromkeys(broker.peers, "silent") | {other: "responds"}
+        await lose_patience()
+        assert broker.confirmation.is_isolated == is_isolated
+        assert not broker.confirmation.standing.is_metadata_current
+
+
+@on_virtual_time
+async def test_the_consent_at_one_of_two_survivors_allows_reads_and_no_writes():
+    async with doubting_broker() as broker:
+        confirmation, broker.peers[2] = broker.confirmation, "silent"
+        await lose_patience()
+        assert confirmation.is_refusing
+        assert confirmation.standing.waits_for_silent_replica(broker.state)
+        confirmation.assume_survivor()
+        assert (confirmation.is_refusing, [*confirmation.serving_reasons()]) == (False, [])
+        assert (await broker.served())[0] == ALL
+        assert (await broker.served(is_read=False))[0] == {"single"}
+
+
+@on_virtual_time
+async def test_waiting_consumers_are_woken_once_when_refusals_begin_and_once_when_they_end():
+    async with doubting_broker() as broker:
+        confirmation, changes, broker.peers[2] = broker.confirmation, [], "silent"
+        confirmation.on_refusals = lambda: changes.append(confirmation.is_refusing)
+        await asyncio.sleep(60)
+        broker.peers[2] = "responds"
+        await asyncio.sleep(60)
+        assert changes == [True, False]

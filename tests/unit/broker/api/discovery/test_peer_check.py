@@ -6,7 +6,7 @@ from typing import Any, cast
 
 import pytest
 
-from broker.api.discovery.departures import Departures
+from broker.api.discovery.departures import DEAD_MS_MAX, RECOVERED_MS, Departures
 from broker.api.discovery.peer_check import FENCE_MS_MAX, FRESH_MS, PeerCheck
 from ottla.core.clock import ManualClock
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -134,3 +134,30 @@ def test_a_registration_that_comes_during_the_dial_is_alive(fake_broker: Peers) 
     fake_broker.peers._refuses = refuses
     asyncio.run(cast(Any, waiting))
     assert fake_broker.dead == frozenset()
+
+
+def test_a_broker_that_outlives_its_refusals_is_left_to_the_controller(fake_broker: Peers) -> None:
+    fake_broker.refusing = {2}
+    fake_broker.check(2)
+    assert fake_broker.dead == {2}
+    for refusing, pause_ms in [({2}, DEAD_MS_MAX), (set(), FRESH_MS), ({2}, 10 * RECOVERED_MS)]:
+        fake_broker.refusing = refusing
+        fake_broker.clock.advance(pause_ms)
+        fake_broker.check(2)
+        assert not fake_broker.dead
+
+
+@pytest.mark.parametrize("is_restarted", [False, True])
+def test_a_refusal_counts_again_after_a_restart_or_a_repair(
+    fake_broker: Peers, is_restarted: bool
+) -> None:
+    fake_broker.refusing = {2}
+    fake_broker.check(2)
+    fake_broker.refusing = set()
+    fake_broker.clock.advance(DEAD_MS_MAX if is_restarted else RECOVERED_MS)
+    fake_broker.state.brokers[2].broker_epoch += is_restarted
+    fake_broker.check(2)
+    fake_broker.refusing = {2}
+    fake_broker.clock.advance(FRESH_MS)
+    fake_broker.check(2)
+    assert fake_broker.dead == {2}

@@ -1,19 +1,23 @@
 """Each API says which confirmation it needs, and the gate applies that."""
 
 import asyncio
+import contextlib
 from types import SimpleNamespace
 
 import pytest
 
 from broker.api.handlers import handlers
+from broker.api.handlers.share_requests import share_request
 from broker.api.handlers.spec import CloseConnection, RequestContext
 from broker.api.network import gate
 from broker.api.network.needs import NEEDS, Need
 from broker.api.security.forwarded import FORWARDED
 from broker.api.security.session import Session
+from broker.shares.state.interfaces import ShareKey
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey, api_spec
 from ottla.protocol.entities import EntityType, paths
+from ottla.protocol.messages.list_offsets_request import ListOffsetsPartition, ListOffsetsTopic
 from ottla.protocol.messages.metadata_request import MetadataRequestTopic
 from storage.process.slicing import Work
 from tests.support.broker.doubting_broker import PATIENCE_SECONDS, doubting_broker
@@ -54,13 +58,13 @@ class Request:
         )
         api = api_spec(key)
         self.context = RequestContext(key, api.max_version, 0, None, Session("1", "CLIENTS"))
-        self._body = api.request_type(**fields)
+        self.body = api.request_type(**fields)
 
     def must_wait(self):
-        return gate.must_wait(self._services, self.context, self._body)
+        return gate.must_wait(self._services, self.context, self.body)
 
     async def admit(self):
-        return await Work(lambda: gate.admit(self._services, self.context, self._body))
+        return await Work(lambda: gate.admit(self._services, self.context, self.body))
 
 
 async def silence(broker, *peers):
@@ -133,7 +137,7 @@ async def test_only_a_confirmed_coordinator_serves(key, field, others):
 async def test_an_isolated_broker_responds_to_a_first_request_before_it_closes_the_connection():
     async with doubting_broker() as broker:
         await silence(broker, 2, 3)
-        request, reasons = Request(broker, ApiKey.FIND_COORDINATOR), []
+        request, reasons = Request(broker, ApiKey.FIND_COORDINATOR, coordinator_keys=["t"]), []
         request.context.session.end = reasons.append
         with pytest.raises(ProtocolError) as refusal:
             await request.admit()
@@ -161,3 +165,60 @@ async def test_a_request_is_dropped_if_its_client_has_left_during_the_doubt_but_
         await produce.admit()
         with pytest.raises(CloseConnection):
             await commit.admit()
+
+
+async def found(request):
+    """Return the topics whose partition the handler of the request finds."""
+    replicas, names = (await request.admit()).replicas, set()
+    for name in ("t", "pair", "single"):
+        with contextlib.suppress(ProtocolError):
+            names.add(replicas.partition(name, 0))
+    return names
+
+
+def list_offsets(broker, *timestamps):
+    partitions = [ListOffsetsPartition(0, timestamp=timestamp) for timestamp in timestamps]
+    topics = [ListOffsetsTopic(name, partitions) for name in ("t", "pair", "single")]
+    return Request(broker, ApiKey.LIST_OFFSETS, topics=topics)
+
+
+@on_virtual_time
+async def test_one_other_in_sync_replica_confirms_records_and_the_first_offset_but_not_the_end():
+    async with doubting_broker() as broker:
+        await silence(broker, 2)
+        assert await found(Request(broker, ApiKey.FETCH)) == {"t", "single"}
+        assert await found(list_offsets(broker, -2)) == {"t", "single"}
+        assert await found(list_offsets(broker, -1)) == {"single"}
+        assert await found(list_offsets(broker, -2, -1)) == {"single"}
+
+
+@on_virtual_time
+async def test_a_fetch_passes_no_gate_while_a_replica_confirms_each_partition():
+    async with doubting_broker() as broker:
+        await silence(broker, 3)
+        assert not Request(broker, ApiKey.FETCH).must_wait()
+
+
+@on_virtual_time
+async def test_a_broker_that_missed_a_change_still_names_the_coordinators_that_it_runs():
+    async with doubting_broker() as broker:
+        broker.cluster.set_isr(2, 3)
+        await silence(broker)
+        await Request(broker, ApiKey.FIND_COORDINATOR, coordinator_keys=["pair"]).admit()
+        with pytest.raises(ProtocolError):
+            await Request(broker, ApiKey.FIND_COORDINATOR, coordinator_keys=["t"]).admit()
+
+
+@on_virtual_time
+async def test_a_share_request_is_checked_only_for_the_partitions_that_it_uses():
+    async with doubting_broker() as broker:
+        broker.cluster.set_isr(2, 3)
+        await silence(broker)
+        request = Request(broker, ApiKey.SHARE_FETCH, group_id="g", member_id="m")
+        services = await request.admit()
+        services.authorizer = SimpleNamespace(allows_all=True)
+        check = share_request(services, request.context, request.body).check_leader
+        check(ShareKey("g", broker.state.topic_ids["pair"], 0))
+        with pytest.raises(ProtocolError) as refusal:
+            check(ShareKey("g", broker.state.topic_ids["t"], 0))
+        assert refusal.value.code is ErrorCode.NOT_LEADER_OR_FOLLOWER

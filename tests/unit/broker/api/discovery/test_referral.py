@@ -1,0 +1,58 @@
+"""The Metadata response of a broker that no controller confirms."""
+
+import pytest
+
+from broker.api.discovery.referral import refer_to_others
+from broker.confirmation.verdict import Report, Verdict
+from ottla.protocol.messages.metadata_response import (
+    MetadataResponse,
+    MetadataResponseBroker,
+    MetadataResponsePartition,
+    MetadataResponseTopic,
+)
+from tests.support.controller.cluster_states import Cluster
+
+ALONE = Verdict(1, 10, {}, silent=frozenset({2, 3}), is_survivor=True, is_cut_off=True)
+WITH_THIRD = Verdict(1, 10, {3: Report(10)}, silent=frozenset({2}))
+
+
+def refer(verdict, requested, **replicas):
+    """Return the listed brokers, the leaders, and whether the connection is closed."""
+    cluster = Cluster(3)
+    for name, brokers in replicas.items():
+        cluster.topic(name, brokers)
+    state = cluster.state
+    response = MetadataResponse(
+        brokers=[MetadataResponseBroker(broker_id, "host", 9092) for broker_id in (1, 2, 3)],
+        topics=[
+            MetadataResponseTopic(
+                name=name,
+                topic_id=state.topic_ids[name],
+                partitions=[MetadataResponsePartition(leader_id=replicas[name][0])],
+            )
+            for name in requested
+        ],
+    )
+    serves = verdict.survey(state).serves_partition
+    is_closed = refer_to_others(response, state, verdict, serves_partition=serves)
+    leaders = [topic.partitions[0].leader_id for topic in response.topics]
+    return [broker.node_id for broker in response.brokers], leaders, is_closed
+
+
+@pytest.mark.parametrize(
+    ("requested", "leaders", "is_closed"),
+    [([], [], False), (["single"], [1], False), (["pair"], [-1], True), (["other"], [2], True)],
+)
+def test_an_isolated_broker_names_itself_if_it_serves_any_partition(requested, leaders, is_closed):
+    result = refer(ALONE, requested, single=(1,), pair=(1, 2), other=(2, 3))
+    assert result == ([1, 2, 3], leaders, is_closed)
+
+
+def test_an_isolated_broker_that_serves_no_partition_names_only_the_others():
+    assert refer(ALONE, [], pair=(1, 2)) == ([2, 3], [], True)
+
+
+def test_only_the_leader_that_no_other_replica_confirms_is_withheld():
+    replicas = {"pair": (1, 2), "full": (1, 2, 3)}
+    assert refer(WITH_THIRD, ["full"], **replicas) == ([1, 2, 3], [1], False)
+    assert refer(WITH_THIRD, ["full", "pair"], **replicas) == ([1, 2, 3], [1, -1], True)
