@@ -22,6 +22,7 @@ from tests.simulation.campaign import (
     table,
 )
 from tests.simulation.histories.settings import COPIES, HISTORIES_FROM, MISHAPS
+from tests.simulation.lasting.settings import LASTING_FAULTS, LASTING_FROM
 from tests.simulation.moves.settings import DISK_FAULTS, MOVE_FAULTS, MOVES_FROM
 from tests.simulation.settings import (
     AGEING_FROM,
@@ -38,6 +39,7 @@ FURTHER_RANGES = (
     AGEING_FROM,
     HISTORIES_FROM,
     MOVES_FROM,
+    LASTING_FROM,
 )
 
 
@@ -47,7 +49,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         "--seeds",
         type=int,
         default=100,
-        help="how many; a quarter more each: shares, mistakes, archive, ageing, clones, moves",
+        help="how many; each further range of seeds adds a quarter",
     )
     parser.add_argument("--first", type=int, default=0)
     parser.add_argument("--seed", type=int, help="this one alone, with its event log")
@@ -88,7 +90,9 @@ def _many(seeds: Sequence[int], jobs: int) -> int:
     print()
     print(table(report, time.monotonic() - start))
     missing = missing_faults(report)
-    if seeds and seeds[0] >= MOVES_FROM:
+    if seeds and seeds[0] >= LASTING_FROM:
+        missing = [kind for kind in LASTING_FAULTS if not report.faults[kind]]
+    elif seeds and seeds[0] >= MOVES_FROM:
         missing = [kind for kind in (*MOVE_FAULTS, *DISK_FAULTS) if not report.faults[kind]]
     elif seeds and seeds[0] >= HISTORIES_FROM:
         missing = [kind for kind in (*COPIES, *MISHAPS) if not report.faults[kind]]

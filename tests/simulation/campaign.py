@@ -24,6 +24,8 @@ from tests.simulation.files.world import FileWorld
 from tests.simulation.histories.planted import HISTORY_PLANTED
 from tests.simulation.histories.settings import HISTORIES_FROM, HistorySettings, draw_histories
 from tests.simulation.histories.world import HistoryWorld
+from tests.simulation.lasting.settings import LASTING_FROM, LastingSettings, draw_lasting
+from tests.simulation.lasting.world import LastingWorld
 from tests.simulation.ledger import Violation
 from tests.simulation.loop import Unhandled
 from tests.simulation.mistakes.planted import MISTAKE_PLANTED
@@ -100,12 +102,16 @@ def run_seed(
 
 
 def _draw(seed: int) -> Settings:
+    if seed >= LASTING_FROM:
+        return draw_lasting(seed)
     if seed >= MOVES_FROM:
         return draw_moves(seed)
     return draw_histories(seed) if seed >= HISTORIES_FROM else settings_of(seed)
 
 
 def _world_for(settings: Settings) -> type[World]:
+    if isinstance(settings, LastingSettings):
+        return LastingWorld
     if isinstance(settings, LineSettings):
         return LineWorld
     if isinstance(settings, MoveSettings):

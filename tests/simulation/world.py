@@ -367,10 +367,13 @@ class World:
             configs["flush.messages"] = "1"
         return configs
 
+    def new_topic(self, name: str) -> NewTopic:
+        return NewTopic(name, self.settings.partitions, 3, configs=self.topic_configs(name))
+
     async def create_topic(self, name: str) -> bytes:
         """Until it is there; its id. In the admin's process."""
         admin = self.admin
-        topic = NewTopic(name, self.settings.partitions, 3, configs=self.topic_configs(name))
+        topic = self.new_topic(name)
         while True:
             code = await admin.call(admin.chance.choice(admin.brokers), "create topic", topic, 8)
             if code in (ErrorCode.NONE, ErrorCode.TOPIC_ALREADY_EXISTS):
