@@ -29,8 +29,10 @@ async def handle(
 ) -> EndTxnResponse:
     bumps = context.api_version >= 5
     identity = ProducerIdentity(request.producer_id, request.producer_epoch)
-    check_not_late(services.transactions.connections, context, request.transactional_id, identity)
     try:
+        check_not_late(
+            services.transactions.connections, context, request.transactional_id, identity
+        )
         identity = await services.transactions.end(
             request.transactional_id,
             identity,

@@ -56,8 +56,9 @@ async def _transactional(
     transactional_id, expected = request.transactional_id or "", None
     if request.producer_id != NO_PRODUCER_ID:
         expected = ProducerIdentity(request.producer_id, request.producer_epoch)
-        check_not_late(services.transactions.connections, context, transactional_id, expected)
     try:
+        if expected is not None:
+            check_not_late(services.transactions.connections, context, transactional_id, expected)
         identity = await services.transactions.init_producer_id(
             transactional_id, request.transaction_timeout_ms, expected
         )

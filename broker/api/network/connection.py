@@ -96,6 +96,8 @@ class Connection(asyncio.BufferedProtocol):
         principal_rules: PrincipalRules | None = None,
         sasl: SaslListener | None = None,
         peer: Address | None = None,
+        *,
+        is_pooled: bool = False,
     ) -> None:
         self._host = host
         self._peer = peer
@@ -103,6 +105,7 @@ class Connection(asyncio.BufferedProtocol):
         self._loop = asyncio.get_running_loop()
         self._frames = FrameBuffer(host.pool, host.limits.request_bytes_max)
         self._session = Session(connection_id, listener_name)
+        self._session.is_pooled = is_pooled
         self._session.warn = self._log
         self._session.end = self.end
         self._session.has_left = self._has_left

@@ -75,6 +75,8 @@ class Listener:
     """The load balancers that send the PROXY protocol."""
     ipv6_loopback: bool = False
     """Whether a listener on 127.0.0.1 also accepts clients on ::1."""
+    is_pooled: bool = False
+    """Whether a proxy spreads one client's requests over several connections."""
 
 
 class Server:
@@ -393,7 +395,9 @@ class Server:
         def accept(peer: Address) -> Connection:
             self._accepted += 1
             name = f"{listener.name}-{self._accepted}"
-            return Connection(self, listener.name, name, rules, listener.sasl, peer)
+            return Connection(
+                self, listener.name, name, rules, listener.sasl, peer, is_pooled=listener.is_pooled
+            )
 
         try:
             server = await loop.create_server(

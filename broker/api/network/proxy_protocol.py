@@ -26,6 +26,7 @@ from ottla.core.errors import ConfigError, DecodeError
 from storage.process.setting_fields import setting
 
 TRUSTED_PROXIES: Final = "ottla.proxy.protocol.trusted.proxies"
+POOLS_CONNECTIONS: Final = "ottla.proxy.pools.connections"
 UNEXPECTED_HEADER: Final = (
     "a load balancer sends the PROXY protocol where none is expected: add its address to "
     f"{TRUSTED_PROXIES}, or turn the protocol off"
@@ -48,7 +49,7 @@ _WITHOUT_CLIENT: Final = (0x00, 0x12, 0x22, 0x31, 0x32)
 
 @dataclass(frozen=True, slots=True)
 class ProxySettings:
-    """Load balancers in front of client listeners."""
+    """Load balancers and proxies in front of client listeners."""
 
     trusted: tuple[str, ...] = setting(
         TRUSTED_PROXIES,
@@ -57,6 +58,17 @@ class ProxySettings:
         "the PROXY protocol. They must send it, and others must not.",
         per_listener=True,
     )
+    pools_connections: bool = setting(
+        POOLS_CONNECTIONS,
+        False,
+        "Whether a proxy spreads one client's requests over several connections. If true, "
+        "transactions behind it need no retries, but the broker cannot refuse their late requests.",
+        per_listener=True,
+    )
+
+    def is_pooled(self, own: Mapping[str, Any]) -> bool:
+        """Whether a proxy pools the connections of the listener with the settings `own`."""
+        return bool(own.get(POOLS_CONNECTIONS, self.pools_connections))
 
     def networks(self, own: Mapping[str, Any]) -> tuple[Network, ...]:
         """Of the listener with the settings `own`. Raises ConfigError for a wrong entry."""

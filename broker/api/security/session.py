@@ -91,6 +91,7 @@ class Session:
         "groups",
         "has_left",
         "host",
+        "is_pooled",
         "listener_name",
         "mechanism",
         "number",
@@ -109,6 +110,8 @@ class Session:
         self.connection_id = connection_id
         self.number = next(_numbers)
         """A later connection has a higher number, on whichever listener."""
+        self.is_pooled = False
+        """Whether the listener's settings say that a proxy pools its connections."""
         self.listener_name = listener_name
         self.host = host
         self.port = 0

@@ -8,6 +8,7 @@ that request would end or extend the next transaction (KAFKA-17754).
 from __future__ import annotations
 
 from collections import OrderedDict
+from dataclasses import dataclass
 from typing import Final
 
 from broker.coordinators.transactions.requests import ProducerIdentity
@@ -15,6 +16,18 @@ from broker.coordinators.transactions.requests import ProducerIdentity
 PRODUCERS_MAX: Final = 20_000
 """Beyond this number, the producer that has been silent longest is forgotten. Each needs about
 250 bytes."""
+LATE_REQUESTS_MAX: Final = 2
+"""A producer with more refused requests in one epoch counts as behind a pool of connections."""
+RETRIES_MAX: Final = 10
+"""How often in a row such a producer is asked to retry. That takes librdkafka up to 8 s."""
+
+
+@dataclass(slots=True)
+class _Producer:
+    producer_epoch: int
+    newest_connection: int
+    refusals: int = 0
+    refusals_in_a_row: int = 0
 
 
 class ProducerConnections:
@@ -26,19 +39,40 @@ class ProducerConnections:
     An entry outlives its connection and the leadership, because a late request can do so too.
     """
 
-    __slots__ = ("_newest",)
+    __slots__ = ("_producers",)
 
     def __init__(self) -> None:
-        self._newest: OrderedDict[int, tuple[int, int]] = OrderedDict()
-        """The producer epoch and the connection's number, least recently used first."""
+        self._producers: OrderedDict[int, _Producer] = OrderedDict()
+        """Least recently used first."""
 
     def admit(self, transactional_id: str, identity: ProducerIdentity, connection: int) -> bool:
         """Note a request. Return False if the producer has used a newer connection."""
-        # Rights are granted for the transactional id, so it is part of the key. It may have 32 KiB.
-        key = hash((transactional_id, identity.producer_id))
-        current = identity.producer_epoch, connection
-        newest = self._newest[key] = max(self._newest.pop(key, current), current)
-        if len(self._newest) > PRODUCERS_MAX:
-            self._newest.popitem(last=False)
-        newest_epoch, newest_connection = newest
-        return identity.producer_epoch < newest_epoch or connection == newest_connection
+        key = _key(transactional_id, identity)
+        producer = self._producers.pop(key, None)
+        if producer is None or producer.producer_epoch < identity.producer_epoch:
+            producer = _Producer(identity.producer_epoch, connection)
+        self._producers[key] = producer
+        if len(self._producers) > PRODUCERS_MAX:
+            self._producers.popitem(last=False)
+        if identity.producer_epoch < producer.producer_epoch:
+            return True
+        if connection < producer.newest_connection:
+            producer.refusals += 1
+            producer.refusals_in_a_row += 1
+            return False
+        producer.newest_connection, producer.refusals_in_a_row = connection, 0
+        return True
+
+    def is_pooled(self, transactional_id: str, identity: ProducerIdentity) -> bool:
+        """Whether a producer that `admit` has just refused keeps returning to older connections."""
+        return self._producers[_key(transactional_id, identity)].refusals > LATE_REQUESTS_MAX
+
+    def is_stuck(self, transactional_id: str, identity: ProducerIdentity) -> bool:
+        """Whether the retries of a producer that `admit` has just refused keep missing its newest
+        connection. The pool may have dropped that connection, or prefer another one."""
+        return self._producers[_key(transactional_id, identity)].refusals_in_a_row > RETRIES_MAX
+
+
+def _key(transactional_id: str, identity: ProducerIdentity) -> int:
+    # Rights are granted for the transactional id, so it is part of the key. It may have 32 KiB.
+    return hash((transactional_id, identity.producer_id))

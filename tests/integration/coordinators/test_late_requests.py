@@ -10,10 +10,12 @@ from collections.abc import Iterator
 import confluent_kafka as ck
 import pytest
 
+from broker.api.network.proxy_protocol import POOLS_CONNECTIONS
+from broker.coordinators.transactions.connections import LATE_REQUESTS_MAX
 from ottla.protocol.api import ApiKey
 from ottla.testing import Cluster
 from tests.support.kafka.proxy import HOST, KafkaProxy
-from tests.support.waiting import SECONDS_MAX
+from tests.support.waiting import SECONDS_MAX, wait_until
 
 
 def exchange(connection: socket.socket, frame: bytes) -> bytes:
@@ -25,14 +27,18 @@ def exchange(connection: socket.socket, frame: bytes) -> bytes:
 
 class SerialProxy(KafkaProxy):
     """Passes one request at a time. It withholds the first one with the key `delayed`, and drops
-    its client. The requests with the keys `pooled` take turns on two shared connections."""
+    its client. The requests with the keys `pooled` take turns on `size` shared connections."""
 
-    def __init__(self, broker: str, delayed: ApiKey | None = None, pooled=()) -> None:
+    def __init__(
+        self, broker: str, delayed: ApiKey | None = None, pooled=(), size: int = 2
+    ) -> None:
         super().__init__(broker)
         self._delayed, self._pooled = delayed, pooled
-        self._pool = deque(self._connect() for _ in range(2))
+        self._pool = deque(self._connect() for _ in range(size))
         self.withheld: tuple[socket.socket, bytes] | None = None
         self.refusals = 0
+        """How many pooled connections the broker has closed."""
+        self.pooled_requests = 0
 
     def _connect(self) -> socket.socket:
         self._sockets.append(connection := socket.create_connection((HOST, self._broker_port)))
@@ -60,6 +66,7 @@ class SerialProxy(KafkaProxy):
         response = exchange(connection := self._pool.popleft(), frame)
         self._pool.append(connection if response else self._connect())
         self.refusals += not response
+        self.pooled_requests += 1
         return response
 
 
@@ -127,3 +134,47 @@ def test_a_producer_behind_a_pool_of_connections_commits_everything(cluster: Clu
         assert [record.value for record in cluster.records(topic)] == values
         producer.abort_transaction(SECONDS_MAX)
     assert proxy.refusals
+
+
+TRANSACTION_APIS = (
+    ApiKey.INIT_PRODUCER_ID,
+    ApiKey.ADD_PARTITIONS_TO_TXN,
+    ApiKey.ADD_OFFSETS_TO_TXN,
+    ApiKey.TXN_OFFSET_COMMIT,
+    ApiKey.END_TXN,
+)
+
+
+def commit_through_a_pool(cluster: Cluster, count: int) -> SerialProxy:
+    """Commit records and offsets through four pooled connections, and check that they count."""
+    topic, values = cluster.fresh_topic(partitions=1), [f"v{index}" for index in range(count)]
+    consumer = ck.Consumer({"bootstrap.servers": cluster.bootstrap, "group.id": topic})
+    with SerialProxy(cluster.bootstrap, pooled=TRANSACTION_APIS, size=4) as proxy:
+        producer = start_producer(proxy, topic)
+        for offset, value in enumerate(values, start=1):
+            begin(producer, topic, value)
+            producer.send_offsets_to_transaction(
+                [ck.TopicPartition(topic, 0, offset)],
+                consumer.consumer_group_metadata(),
+                SECONDS_MAX,
+            )
+            producer.commit_transaction(SECONDS_MAX)
+        wait_until(lambda: [record.value for record in cluster.records(topic)] == values)
+    assert consumer.committed([ck.TopicPartition(topic, 0)], SECONDS_MAX)[0].offset == count
+    consumer.close()
+    return proxy
+
+
+def test_a_pool_keeps_its_connections_and_the_log_names_the_setting(cluster: Cluster) -> None:
+    # Each close doubles librdkafka's pause before it connects again, by default up to 10 s.
+    assert commit_through_a_pool(cluster, 4).refusals <= 2 * LATE_REQUESTS_MAX
+    assert f"listener.name.plaintext.{POOLS_CONNECTIONS}=true" in cluster.log(1)
+
+
+def test_a_listener_for_a_pool_needs_no_retries() -> None:
+    settings = {f"listener.name.plaintext.{POOLS_CONNECTIONS}": True}
+    with Cluster(brokers=1, settings=settings) as cluster:
+        proxy = commit_through_a_pool(cluster, 30)
+        assert proxy.refusals == 0
+        assert proxy.pooled_requests < 30 * len(TRANSACTION_APIS)
+        assert "may be late" not in cluster.log(1)

@@ -17,9 +17,13 @@ from broker.api.handlers import (
 )
 from broker.api.handlers.spec import CloseConnection, RequestContext
 from broker.api.security.session import Session
-from broker.coordinators.transactions.connections import ProducerConnections
+from broker.coordinators.transactions.connections import (
+    LATE_REQUESTS_MAX,
+    RETRIES_MAX,
+    ProducerConnections,
+)
 from broker.coordinators.transactions.requests import ProducerIdentity
-from ottla.core.errors import ErrorCode
+from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.messages.add_offsets_to_txn_request import AddOffsetsToTxnRequest
 from ottla.protocol.messages.add_partitions_to_txn_request import (
     AddPartitionsToTxnRequest,
@@ -27,7 +31,11 @@ from ottla.protocol.messages.add_partitions_to_txn_request import (
 )
 from ottla.protocol.messages.end_txn_request import EndTxnRequest
 from ottla.protocol.messages.init_producer_id_request import InitProducerIdRequest
-from ottla.protocol.messages.txn_offset_commit_request import TxnOffsetCommitRequest
+from ottla.protocol.messages.txn_offset_commit_request import (
+    TxnOffsetCommitRequest,
+    TxnOffsetCommitRequestPartition,
+    TxnOffsetCommitRequestTopic,
+)
 from tests.support.coordinators.transaction_handlers import TOPICS, Broker
 from tests.support.in_loop import in_loop, turns
 
@@ -62,9 +70,9 @@ class Coordinators(Broker):
         self.decided.append("init")
         return ProducerIdentity(7, 1)
 
-    async def serve(self, session: Session, handler: Any, request: Any, version: int = 3) -> None:
+    async def serve(self, session: Session, handler: Any, request: Any, version: int = 3) -> Any:
         context = RequestContext(handler.HANDLER.api_key, version, 1, None, session)
-        await handler.handle(self, context, request)
+        return await handler.handle(self, context, request)
 
 
 @pytest.fixture
@@ -125,3 +133,62 @@ async def test_a_broker_that_verifies_a_partition_replaces_no_connection() -> No
     await broker.serve(broker.new, add_partitions_to_txn, request, version=4)
     await broker.serve(broker.old, *REQUESTS["end"])
     assert broker.decided == ["add", "end"]
+
+
+async def reveal_pool(broker: Coordinators, handler: Any, request: Any) -> None:
+    await broker.serve(broker.new, handler, request)
+    for _ in range(LATE_REQUESTS_MAX):
+        with pytest.raises(CloseConnection):
+            await broker.serve(broker.old, handler, request)
+
+
+@pytest.mark.parametrize("late", REQUESTS)
+@in_loop
+async def test_behind_a_pool_a_late_request_must_be_retried_and_changes_nothing(late: str) -> None:
+    broker, warnings = Coordinators(), list[str]()
+    broker.old.warn = warnings.append
+    await reveal_pool(broker, *REQUESTS["end"])
+    assert not warnings
+    try:
+        code = (await broker.serve(broker.old, *REQUESTS[late])).error_code
+    except ProtocolError as error:  # dispatch writes the response
+        code = error.code
+    assert code == ErrorCode.CONCURRENT_TRANSACTIONS
+    assert broker.decided == ["end"]
+    assert "listener.name.l.ottla.proxy.pools.connections=true" in warnings[0]
+
+
+@pytest.mark.usefixtures("slow_admissions")
+@in_loop
+async def test_behind_a_pool_late_offsets_get_a_code_of_group_coordinators() -> None:
+    broker = Coordinators()
+    await reveal_pool(broker, *OFFSETS)
+    broker.metadata.state.topic_named = lambda name: None
+    topic = TxnOffsetCommitRequestTopic("t", partitions=[TxnOffsetCommitRequestPartition(0, 5)])
+    request = TxnOffsetCommitRequest("x", "g", 7, 0, topics=[topic])
+    response = await broker.serve(broker.old, txn_offset_commit, request)
+    assert response.topics[0].partitions[0].error_code == ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
+    assert broker.decided == ["offsets"]
+
+
+@in_loop
+async def test_a_pool_that_never_uses_the_newest_connection_loses_its_old_ones() -> None:
+    broker = Coordinators()
+    await reveal_pool(broker, *REQUESTS["end"])
+    for _ in range(2):
+        await broker.serve(broker.new, *REQUESTS["end"])
+        for _ in range(RETRIES_MAX):
+            response = await broker.serve(broker.old, *REQUESTS["end"])
+            assert response.error_code == ErrorCode.CONCURRENT_TRANSACTIONS
+    for _ in range(2):
+        with pytest.raises(CloseConnection):
+            await broker.serve(broker.old, *REQUESTS["end"])
+
+
+@in_loop
+async def test_a_listener_for_a_pool_compares_no_connections() -> None:
+    broker = Coordinators()
+    broker.old.is_pooled = broker.new.is_pooled = True
+    for session in (broker.new, broker.old):
+        await broker.serve(session, *REQUESTS["end"])
+    assert broker.decided == ["end", "end"]
