@@ -31,6 +31,10 @@ VOTER_CONNECTIONS_MAX: Final = 256
 """Connections to the Raft listener. Each other voter needs one, and sometimes a second one."""
 CALL_SECONDS_MAX: Final = 15.0
 """How long a call with one request and one response may take on a channel that was replaced."""
+PADDING: Final = bytes(9 * 1024)
+"""Fills the response that precedes a session or a replication stream. It exceeds a jumbo frame, and
+fits into TCP's initial window. A path that loses only large packets (an MTU black hole) therefore
+fails like a closed port. Otherwise each new connection would work until it carries data."""
 
 _PING_TIMEOUTS: Final = ("grpc.http2.ping_timeout_ms", "grpc.keepalive_timeout_ms")
 _BOTH_ENDS: Final = (

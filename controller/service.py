@@ -31,6 +31,7 @@ from controller.active.time_service import TimeService
 from controller.active.voter_watch import VoterWatch
 from controller.active.voters import VoterCalls, bounded_timeout
 from controller.callers import Caller, check_sender
+from controller.channels import PADDING
 from controller.decisions.additions import Proposer
 from controller.decisions.commands import COMMANDS, Sender, add_to_command, check_bounds
 from controller.decisions.upgrades import Software, finalize_fault
@@ -174,6 +175,9 @@ class ControllerService(control_pb2_grpc.ControlServicer):
     async def Locate(  # noqa: N802
         self, request: pb.LocateRequest, context: object
     ) -> pb.LocateResponse:
+        has_successors = rules_of(self.image.state) >= Level.SUCCESSORS
+        if has_successors and self._is_from_broker(request, cast(Caller, context)):
+            self.active.searches.note(request.broker_id, self._clock.now_ms())
         may_take_office = self.active.leader_id in (None, self._settings.node_id)
         if may_take_office and self.active.controller_epoch is None:
             with contextlib.suppress(TimeoutError):
@@ -187,6 +191,14 @@ class ControllerService(control_pb2_grpc.ControlServicer):
             controller_epoch=controller_epoch or 0,
             leader_id=self.active.leader_id,
             controllers=self._voters.controllers(),
+            padding=PADDING if has_successors and controller_epoch is not None else b"",
+        )
+
+    def _is_from_broker(self, request: pb.LocateRequest, caller: Caller) -> bool:
+        return (
+            request.HasField("broker_id")
+            and request.cluster_id == self._settings.cluster_id
+            and caller.fault_as(request.broker_id) is None
         )
 
     # ---- voters

@@ -135,7 +135,11 @@ class ControllerClient:
         self._time = TimeReceiver(identity.broker_id, clock)
         self._delay = UsualDelay()
         self._locator = Locator(
-            identity.cluster_id, settings, channels or open_channel(credentials), rng
+            identity.cluster_id,
+            settings,
+            channels or open_channel(credentials),
+            rng,
+            identity.broker_id,
         )
         self.commands = Commands(identity.cluster_id, settings, clock, rng)
         self._admin = TopicAdmin(

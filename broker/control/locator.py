@@ -75,6 +75,7 @@ class Locator:
     broker that has never met its own cluster, and finds another one at every address, has wrong
     settings.
 
+    Each request names `broker_id`, so that the voters learn which of them this broker reaches.
     `close` closes the channels."""
 
     def __init__(
@@ -83,7 +84,9 @@ class Locator:
         settings: ControlSettings,
         open_channel: OpenChannel,
         rng: random.Random,
+        broker_id: int | None = None,
     ) -> None:
+        self._request = pb.LocateRequest(cluster_id=cluster_id, broker_id=broker_id)
         self._cluster_id = cluster_id
         self._settings = settings
         self._open_channel = open_channel
@@ -155,7 +158,7 @@ class Locator:
         async def ask(address: str) -> KnownController:
             try:
                 response = await self._stub(address).Locate(
-                    pb.LocateRequest(cluster_id=self._cluster_id), timeout=COMPARE_MS_MAX / 1000
+                    self._request, timeout=COMPARE_MS_MAX / 1000
                 )
             except grpc.aio.AioRpcError:
                 return found
@@ -218,10 +221,7 @@ class Locator:
         """Ask one controller. If it is not active or does not respond, pause and return None."""
         stub = self._stub(address)
         try:
-            response = await stub.Locate(
-                pb.LocateRequest(cluster_id=self._cluster_id),
-                timeout=self._settings.locate_ms / 1000,
-            )
+            response = await stub.Locate(self._request, timeout=self._settings.locate_ms / 1000)
         except grpc.aio.AioRpcError as error:
             if error.details() == NAMELESS and not self._has_met_own:
                 raise ConfigError(

@@ -169,20 +169,24 @@ class StreamWelcome(_message.Message):
     PROTOCOL_VERSION_FIELD_NUMBER: _builtins.int
     LEADER_ID_FIELD_NUMBER: _builtins.int
     HEARTBEAT_INTERVAL_MS_FIELD_NUMBER: _builtins.int
+    PADDING_FIELD_NUMBER: _builtins.int
     protocol_version: _builtins.int
     leader_id: _builtins.int
     heartbeat_interval_ms: _builtins.int
     """The leader sends at least one message per interval."""
+    padding: _builtins.bytes
+    """From level 31 on: see PADDING in controller/channels.py."""
     def __init__(
         self,
         *,
         protocol_version: _builtins.int = ...,
         leader_id: _builtins.int = ...,
         heartbeat_interval_ms: _builtins.int = ...,
+        padding: _builtins.bytes = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["heartbeat_interval_ms", b"heartbeat_interval_ms", "leader_id", b"leader_id", "protocol_version", b"protocol_version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["heartbeat_interval_ms", b"heartbeat_interval_ms", "leader_id", b"leader_id", "padding", b"padding", "protocol_version", b"protocol_version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

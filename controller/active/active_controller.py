@@ -6,6 +6,8 @@ lease and dials it (SAFETY.md, rule 12). From then on it reacts to these events:
 
     a broker is quiet for a moment    → ping it
     a lease expires                   → fence the broker
+    most brokers reach only another
+      voter                           → hand over to that voter instead (succession.py)
     a stream is reset                 → dial the broker; if it refuses, fence it, else wait for the
                                         lease to expire
     a fenced broker is ready and has
@@ -30,6 +32,7 @@ from controller.active import confirmations
 from controller.active.fencing import REDIAL_PAUSES_MS, Refuses, Responds
 from controller.active.leases import LONGER_MAX, Leases
 from controller.active.sessions import BrokerSession, Sessions
+from controller.active.succession import Searches, Succession, Successor
 from controller.generated import metadata_pb2 as pb
 from controller.image import MetadataImage, Signal
 from controller.metadata.rules import rules_of
@@ -42,6 +45,7 @@ from controller.quorum.metadata_log import (
     NotLeader,
     ProposalLost,
     QuorumBusy,
+    ResigningVoter,
 )
 from controller.settings import ControllerSettings
 from ottla.core.clock import Clock
@@ -57,6 +61,8 @@ STALL_MS: Final = 4 * TICK_MS
 """Only this much of the time between two ticks counts. For the rest, the process stood still."""
 PROPOSAL_MS: Final = 5_000
 RETRY_MS: Final = 50
+RESIGN_MS: Final = 1_000
+"""How long fencing waits for a successor to take over. A long line extends the time."""
 
 
 class ActiveController:
@@ -82,6 +88,10 @@ class ActiveController:
         self.changed = Signal()
         """Fires when this node becomes the active controller, and when it stops being it."""
         self.confirmations = confirmations.Confirmations(settings.lease_ms)
+        self.searches = Searches()
+        self._succession = Succession(patience_ms=settings.lease_ms // 2)
+        self._voter = log if isinstance(log, ResigningVoter) else None
+        self._is_resigning = False
         self._log = log
         self._image = image
         self._sessions = sessions
@@ -247,14 +257,23 @@ class ActiveController:
         if rules_of(self._image.state) >= Level.CONFIRMATIONS:
             self.confirmations.on_active(self._image.state.brokers, now_ms)
         handovers = self.confirmations.waiting_handovers(now_ms)
+        self._succession.restart()
+        was_asked = self._voter is not None and self._voter.was_asked_to_lead(term)
         for broker in self._image.state.brokers.values():
+            # A predecessor that has handed over is alive, even if a firewall refuses its port.
+            is_alive = (
+                was_asked
+                and broker.broker_id == predecessor_id
+                and not broker.in_controlled_shutdown
+            )
             if broker.fenced:
                 self._must_reach[broker.broker_id] = self._image.offset
-                if broker.broker_id in handovers:
+                if broker.broker_id in handovers and not is_alive:
                     self._spawn(self._is_dead(broker))
             else:
                 self._leases.renew(broker.broker_id, broker.broker_epoch, now_ms)
-                self._spawn(self._fence_if_refused(broker, (0,)))
+                if not is_alive:
+                    self._spawn(self._fence_if_refused(broker, (0,)))
                 if broker.broker_id == predecessor_id != self._settings.node_id:
                     self._leases.ping(broker.broker_id, now_ms)
                     self._spawn(self._ping_by_dialing(broker))
@@ -408,15 +427,60 @@ class ActiveController:
         now_ms = self._clock.now_ms()
         gap_ms, self._ticked_ms = now_ms - self._ticked_ms, now_ms
         self._leases.note_own_delay(gap_ms - TICK_MS, now_ms)
+        searching = self.searches.broker_ids(now_ms)
+        if self._voter is not None:
+            self._voter.report_searching(searching)
         if self.controller_epoch is None:
             return
         if gap_ms > STALL_MS:
             self._leases.extend(gap_ms - STALL_MS, now_ms)
+            self._succession.restart()
         for broker_id in self._leases.due_for_ping(now_ms):
             self._ping(broker_id, now_ms)
-        for broker_id, broker_epoch, why in self._leases.expired(now_ms, distance.silence_ms_min()):
-            if broker_id not in self._busy:
+        expired = self._leases.expired(now_ms, distance.silence_ms_min())
+        self._maybe_resign(searching, now_ms, is_fencing_due=bool(expired) or self._leases.is_deaf)
+        for broker_id, broker_epoch, why in expired:
+            if broker_id not in self._busy and not self._is_resigning:
                 self._spawn(self._fence(broker_id, broker_epoch, why.value))
+
+    def _maybe_resign(
+        self, searching: frozenset[int], now_ms: int, *, is_fencing_due: bool
+    ) -> None:
+        """Hand over if most brokers reach only another voter (succession.py)."""
+        if self._voter is None or self._is_resigning:
+            return
+        if not (reports := self._voter.searching_elsewhere()):
+            self._succession.restart()
+            return
+        leased = self._leases.broker_ids()
+        heard = {broker_id for broker_id in leased if self._leases.is_heard(broker_id, now_ms)}
+        heard.update(
+            session.broker_id
+            for session in self._sessions.all()
+            if session.broker_id not in leased
+            and 2 * (now_ms - session.heard_ms) < self._settings.lease_ms
+        )
+        successor = self._succession.choose(
+            reports, now_ms, heard=heard | searching, leased=leased, is_fencing_due=is_fencing_due
+        )
+        if successor is not None:
+            self._is_resigning = True
+            self._spawn(self._resign(self._voter, successor))
+
+    async def _resign(self, voter: ResigningVoter, successor: Successor) -> None:
+        logger.warning(
+            "brokers %s reach controller %d but not this one, so it hands over: check the network "
+            "and the firewalls in front of this node's internal listener",
+            ", ".join(map(str, sorted(successor.lost_broker_ids))),
+            successor.voter_id,
+        )
+        try:
+            timeout_ms = max(RESIGN_MS, distance.silence_ms_min())
+            if not await voter.resign(timeout_ms, successor.voter_id):
+                logger.warning("controller %d did not take over", successor.voter_id)
+                self._succession.on_failed(successor.voter_id)
+        finally:
+            self._is_resigning = False
 
     async def _restore_preferred_leaders(self) -> None:
         settings = self._settings

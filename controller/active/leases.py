@@ -11,6 +11,10 @@ than `lease_ms`.
 Both times grow with the usual delay of the broker and of this process (timeouts.py), up to
 LONGER_MAX leases. Time in which this process itself stood still does not count, because messages
 from that time may still be unread in its sockets.
+
+If all brokers fall silent together, the controller is *deaf*: the fault is probably on its side.
+Fencing would shrink every ISR to one member, and no broker could take over. So no lease expires for
+up to LONGER_MAX leases, and all leases restart when the first broker is heard again.
 """
 
 from __future__ import annotations
@@ -63,12 +67,15 @@ class Leases:
         self._own_delay = UsualDelay()
         self._safe_until_ms = 0
         """No lease expires before this time."""
+        self._deaf_until_ms: int | None = None
+        """Set from the moment at which all brokers are silent until one is heard."""
 
     def renew(self, broker_id: int, broker_epoch: int, now_ms: int) -> None:
         """Renew the lease after a message. Messages of an older incarnation do not count."""
         lease = self._leases.get(broker_id)
         if lease is not None and lease.broker_epoch > broker_epoch:
             return
+        self._end_deafness(now_ms)
         if lease is not None and lease.broker_epoch == broker_epoch:
             late_ms = now_ms - lease.renewed_at_ms - self._heartbeat_ms
             self._delays[broker_id].of_heartbeats.note(late_ms, now_ms)
@@ -87,6 +94,34 @@ class Leases:
 
     def clear(self) -> None:
         self._leases.clear()
+        self._deaf_until_ms = None
+
+    def _end_deafness(self, now_ms: int) -> None:
+        """Restart all leases. Brokers reconnect at different times, so none is pinged at first."""
+        if self._deaf_until_ms is None:
+            return
+        self._deaf_until_ms = None
+        for lease in self._leases.values():
+            lease.renewed_at_ms, lease.pinged_at_ms = now_ms, None
+            lease.alive_at_ms = now_ms + self._lease_ms
+
+    # ---- who is heard
+
+    @property
+    def is_deaf(self) -> bool:
+        return self._deaf_until_ms is not None
+
+    def broker_ids(self) -> set[int]:
+        return set(self._leases)
+
+    def is_heard(self, broker_id: int, now_ms: int) -> bool:
+        """Whether the broker has a lease, and has used less than half of both time-outs."""
+        lease = self._leases.get(broker_id)
+        return (
+            lease is not None
+            and 2 * (now_ms - lease.renewed_at_ms) < self._lease_ms
+            and (lease.pinged_at_ms is None or 2 * (now_ms - lease.pinged_at_ms) < self._ping_ms)
+        )
 
     # ---- pings
 
@@ -109,7 +144,9 @@ class Leases:
         lease = self._leases.get(broker_id)
         if lease is None or lease.broker_epoch != broker_epoch or lease.pinged_at_ms is None:
             return
-        self._delays[broker_id].of_pongs.note(now_ms - lease.pinged_at_ms, now_ms)
+        if not self.is_deaf:
+            self._delays[broker_id].of_pongs.note(now_ms - lease.pinged_at_ms, now_ms)
+        self._end_deafness(now_ms)
         lease.pinged_at_ms = None
         lease.alive_at_ms = now_ms
 
@@ -150,7 +187,16 @@ class Leases:
                 found.append((broker_id, lease.broker_epoch, Expiry.NO_HEARTBEAT))
             elif self._is_over(lease.pinged_at_ms, self._ping_ms, delays.of_pongs, now_ms):
                 found.append((broker_id, lease.broker_epoch, Expiry.NO_PONG))
-        return found
+        return [] if found and self._doubts_itself(now_ms) else found
+
+    def _doubts_itself(self, now_ms: int) -> bool:
+        """Whether this controller hears none of several brokers, and still waits for one."""
+        if self._deaf_until_ms is None:
+            if len(self._leases) < 2 or any(self.is_heard(key, now_ms) for key in self._leases):
+                return False
+            renewed_ms = max(lease.renewed_at_ms for lease in self._leases.values())
+            self._deaf_until_ms = renewed_ms + LONGER_MAX * self._lease_ms
+        return now_ms < self._deaf_until_ms
 
     def _earliest_end_ms(self, lease: _Lease) -> int:
         end_ms = lease.renewed_at_ms + self._lease_ms

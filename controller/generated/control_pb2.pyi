@@ -44,17 +44,23 @@ class LocateRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     CLUSTER_ID_FIELD_NUMBER: _builtins.int
+    BROKER_ID_FIELD_NUMBER: _builtins.int
     cluster_id: _builtins.str
+    broker_id: _builtins.int
+    """The broker that searches. It counts from level 31 on (controller/active/succession.py)."""
     def __init__(
         self,
         *,
         cluster_id: _builtins.str = ...,
+        broker_id: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_broker_id", b"_broker_id", "broker_id", b"broker_id"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_broker_id", b"_broker_id", "broker_id", b"broker_id", "cluster_id", b"cluster_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__broker_id: _TypeAlias = _typing.Literal["broker_id"]  # noqa: Y015
+    _WhichOneofArgType__broker_id: _TypeAlias = _typing.Literal["_broker_id", b"_broker_id"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__broker_id) -> _WhichOneofReturnType__broker_id | None: ...
 
 Global___LocateRequest: _TypeAlias = LocateRequest  # noqa: Y015
 
@@ -68,6 +74,7 @@ class LocateResponse(_message.Message):
     CONTROLLER_EPOCH_FIELD_NUMBER: _builtins.int
     LEADER_ID_FIELD_NUMBER: _builtins.int
     CONTROLLERS_FIELD_NUMBER: _builtins.int
+    PADDING_FIELD_NUMBER: _builtins.int
     node_id: _builtins.int
     cluster_id: _builtins.str
     active: _builtins.bool
@@ -75,6 +82,8 @@ class LocateResponse(_message.Message):
     controller_epoch: _builtins.int
     leader_id: _builtins.int
     """The node that leads the quorum, as far as this one knows."""
+    padding: _builtins.bytes
+    """From the active controller, from level 31 on: see PADDING in controller/channels.py."""
     @_builtins.property
     def controllers(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """host:port of the internal listeners of voters that were added by command."""
@@ -88,10 +97,11 @@ class LocateResponse(_message.Message):
         controller_epoch: _builtins.int = ...,
         leader_id: _builtins.int | None = ...,
         controllers: _abc.Iterable[_builtins.str] | None = ...,
+        padding: _builtins.bytes = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_leader_id", b"_leader_id", "leader_id", b"leader_id"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_leader_id", b"_leader_id", "active", b"active", "cluster_id", b"cluster_id", "controller_epoch", b"controller_epoch", "controllers", b"controllers", "leader_id", b"leader_id", "node_id", b"node_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_leader_id", b"_leader_id", "active", b"active", "cluster_id", b"cluster_id", "controller_epoch", b"controller_epoch", "controllers", b"controllers", "leader_id", b"leader_id", "node_id", b"node_id", "padding", b"padding"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__leader_id: _TypeAlias = _typing.Literal["leader_id"]  # noqa: Y015
     _WhichOneofArgType__leader_id: _TypeAlias = _typing.Literal["_leader_id", b"_leader_id"]  # noqa: Y015

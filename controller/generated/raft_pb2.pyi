@@ -471,6 +471,7 @@ class AppendResult(_message.Message):
     RESET_FIELD_NUMBER: _builtins.int
     SUCCESS_FIELD_NUMBER: _builtins.int
     SENT_MS_FIELD_NUMBER: _builtins.int
+    SEARCHING_BROKER_IDS_FIELD_NUMBER: _builtins.int
     term: _builtins.int
     next_index: _builtins.int
     reset: _builtins.bool
@@ -479,6 +480,10 @@ class AppendResult(_message.Message):
     """The receiver's log equals the sender's below next_index."""
     sent_ms: _builtins.int
     """The sent_ms of the latest AppendEntries of this term. 0: unknown."""
+    @_builtins.property
+    def searching_broker_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """From level 31 on: the brokers that ask the sender for the active controller."""
+
     def __init__(
         self,
         *,
@@ -487,10 +492,11 @@ class AppendResult(_message.Message):
         reset: _builtins.bool = ...,
         success: _builtins.bool = ...,
         sent_ms: _builtins.int = ...,
+        searching_broker_ids: _abc.Iterable[_builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["next_index", b"next_index", "reset", b"reset", "sent_ms", b"sent_ms", "success", b"success", "term", b"term"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["next_index", b"next_index", "reset", b"reset", "searching_broker_ids", b"searching_broker_ids", "sent_ms", b"sent_ms", "success", b"success", "term", b"term"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -199,10 +199,10 @@ class GuardedSyncObj(SyncObj):  # type: ignore[misc]
         """Whether this voter is elected. It may not have applied its no-op yet."""
         return bool(self._isLeader())
 
-    def try_transfer(self) -> None:
-        """Ask a voter that has the whole log to hold an election now. Does nothing if there is
-        none."""
-        self.transferLeadership()
+    def try_transfer(self, successor_id: int | None = None) -> None:
+        """Ask this voter, or else any, to hold an election now. Does nothing unless that voter has
+        the whole log."""
+        self.transferLeadership(None if successor_id is None else Node(successor_id))
 
     def turn(self) -> float:
         """Do everything that is due. Returns the seconds until the next turn if nothing arrives

@@ -93,6 +93,8 @@ class Describe:
 @dataclass(frozen=True, slots=True)
 class Resign:
     wanted: bool
+    successor_id: int | None = None
+    """None stands for any voter that has the whole log."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -41,6 +41,7 @@ def encode_message(message: Message) -> raft_pb2.Message:
                     reset=message["reset"],
                     success=message["success"],
                     sent_ms=message.get("sent_ms", 0),
+                    searching_broker_ids=message.get("searching", ()),
                 )
             )
         case "request_vote":
@@ -107,6 +108,7 @@ def decode_message(message: raft_pb2.Message) -> Message:
             return _decode_append(message.append_entries)
         case "append_result":
             result = message.append_result
+            searching = result.searching_broker_ids
             return {
                 "type": "next_node_idx",
                 "term": result.term,
@@ -114,6 +116,7 @@ def decode_message(message: raft_pb2.Message) -> Message:
                 "reset": result.reset,
                 "success": result.success,
                 **_stamp(result.sent_ms),
+                **({"searching": frozenset(searching)} if searching else {}),
             }
         case "request_vote":
             return _decode_request("request_vote", message.request_vote)

@@ -188,6 +188,33 @@ class WatchedVoter(Protocol):
         ...
 
 
+@runtime_checkable
+class ResigningVoter(Protocol):
+    """A metadata log whose leader can hand over to a voter that more brokers reach
+    (active/succession.py). Methods are called on the broker's asyncio loop."""
+
+    def report_searching(self, broker_ids: frozenset[int]) -> None:
+        """Report the brokers that search here to the leader. A report expires unless repeated."""
+        ...
+
+    def searching_elsewhere(self) -> dict[int, frozenset[int]]:
+        """Return the current reports of the voters that follow this one, without empty ones."""
+        ...
+
+    def was_asked_to_lead(self, term: int) -> bool:
+        """Whether the previous leader has handed over to this voter for `term`."""
+        ...
+
+    async def resign(self, timeout_ms: int, successor_id: int | None = None) -> bool:
+        """Ask that voter to take over, or else the one with the longest log. Commands are refused
+        meanwhile.
+
+        Returns True once this voter does not lead. Returns False if no other voter took over in
+        time, or if there is no other voter.
+        """
+        ...
+
+
 class QuorumAdmin(Protocol):
     """Shows the voters, and changes them on the leader. Methods are called on the broker's asyncio
     loop.

@@ -40,6 +40,7 @@ from ottla.core.errors import ErrorCode, InvariantError, OttlaError, ProtocolErr
 from ottla.core.health.ok_to_stop import VoterState
 from ottla.core.health.problems import Problem
 from ottla.core.identifiers import Uuid
+from ottla.core.system.operating_system import elapsed_ms
 from storage.vfs import Vfs
 
 _log = logging.getLogger(__name__)
@@ -53,8 +54,8 @@ report why the change is late, which says more than a missing response."""
 
 
 class RaftMetadataLog:
-    """See `metadata_log.MetadataLog`, `WatchedVoter` and `QuorumAdmin`. `listen` and `voters` are
-    addresses of Raft listeners. `voters` applies until the log contains a set of voters.
+    """See `metadata_log.MetadataLog`, `WatchedVoter`, `ResigningVoter` and `QuorumAdmin`. `listen`
+    and `voters` are addresses of Raft listeners. `voters` applies until the log contains a set.
     `internal` is where brokers reach this node. With `auto_join`, it becomes a voter by itself."""
 
     def __init__(
@@ -191,17 +192,22 @@ class RaftMetadataLog:
             )
             self._end(None)
 
-    async def resign(self, timeout_ms: int) -> bool:
-        """Ask the voter with the longest log to take over, and refuse commands meanwhile.
+    def report_searching(self, broker_ids: frozenset[int]) -> None:
+        self._voter.searches.report(broker_ids, elapsed_ms())
 
-        Returns True once this voter does not lead. Returns False if no other voter took over in
-        time, or if there is no other voter.
-        """
+    def searching_elsewhere(self) -> dict[int, frozenset[int]]:
+        return self._voter.searches.of_others(elapsed_ms())
+
+    def was_asked_to_lead(self, term: int) -> bool:
+        return self._voter.transferred_term == term
+
+    async def resign(self, timeout_ms: int, successor_id: int | None = None) -> bool:
+        """See `ResigningVoter.resign`."""
         if not self._voter.is_leading:
             return True
         if self._voter.is_alone:
             return False
-        self._voter.post(Resign(True))
+        self._voter.post(Resign(True, successor_id))
         changed = asyncio.Event()
 
         def listener(_: Leadership) -> None:

@@ -23,6 +23,8 @@ class Resignation:
     def __init__(self) -> None:
         self.is_requested = False
         """Whether the event loop has asked this voter to resign. It then refuses commands."""
+        self.successor_id: int | None = None
+        """The voter that the request names."""
         self.probe: DiskProbe | None = None
         """Set when the voter starts."""
         self._resign_at = float("-inf")
@@ -57,6 +59,6 @@ class Resignation:
         now = library.now()
         if now >= self._resign_at:
             self._resign_at = now + RESIGN_RETRY_SECONDS
-            engine.try_transfer()
+            engine.try_transfer(self.successor_id if self.is_requested else None)
             return 0.0  # the next turn sends it
         return self._resign_at - now

@@ -48,6 +48,7 @@ from controller.quorum.metadata_log import Leadership, Progress, StateMachine
 from controller.quorum.outcomes import Refused
 from controller.quorum.peers import Peers
 from controller.quorum.resignation import Resignation
+from controller.quorum.search_reports import SearchReports
 from controller.quorum.snapshot_store import SnapshotStore
 from controller.quorum.status_calls import StatusCalls
 from controller.quorum.timings import Timings
@@ -108,6 +109,9 @@ class VoterThread:
         self._has_successor = False
         self.peers = Peers(node_id, voters, internal, lambda: self.published)
         self._contacts = Contacts(node_id)
+        self.searches = SearchReports()
+        self.transferred_term = 0
+        """The term for which a leader last asked this voter to take over."""
         self.state = AppliedState(state_machine)
         self.published = Leadership(None, 0, False)
 
@@ -305,7 +309,7 @@ class VoterThread:
             journal,
             self.state,
             snapshots,
-            lambda peer_id, one: transport.send(peer_id, self._contacts.stamped(one, elapsed_ms())),
+            lambda peer_id, message: transport.send(peer_id, self._as_sent(message)),
             is_founder=mark.is_founder,
             timings=timings,
             source=random.Random(),
@@ -323,6 +327,10 @@ class VoterThread:
             self._node_id, self._voters, self._join_policy, engine, self._status_calls, self.post
         )
         return engine, transport
+
+    def _as_sent(self, message: Message) -> Message:
+        now_ms = elapsed_ms()
+        return self.searches.attached(self._contacts.stamped(message, now_ms), now_ms)
 
     def _run(self, engine: GuardedSyncObj, resources: contextlib.ExitStack) -> None:
         failure: BaseException | None = None
@@ -433,8 +441,9 @@ class VoterThread:
                 describe(
                     replace(found, voter_set=self.peers.with_current_addresses(found.voter_set))
                 )
-            case Resign(wanted):
+            case Resign(wanted, successor_id):
                 self._resignation.is_requested = wanted
+                self._resignation.successor_id = successor_id
             case Received() | Stop():
                 pass  # `_take_events` handles them
 
@@ -450,6 +459,9 @@ class VoterThread:
         try:
             for message in event.messages:
                 self._contacts.on_received(peer_id, message)
+                self.searches.on_received(peer_id, message, elapsed_ms())
+                if message["type"] == "timeout_now":
+                    self.transferred_term = message["term"] + 1
                 needs_turn |= engine.receive(peer_id, message)
         except ForeignLeader as error:
             _log.error("the messages of voter %d are ignored: %s", peer_id, error)

@@ -65,6 +65,8 @@ class Quorum:
         """What each voter stated when it started last."""
         self.next_index = 1
         self.elections = 0
+        self.transfers = 0
+        """The elections for which the previous leader has asked."""
         self.lost_proposals = 0
         self.log: Callable[..., None] = lambda *_: None
         self._committed = committed
@@ -222,6 +224,8 @@ class Voter:
         self._alone_since: float | None = None
         self._contact = 0, 0.0
         """The term and the time at which this voter last led a majority."""
+        self._searching: frozenset[int] = frozenset()
+        self._transferred_term = 0
         self._restore()
         quorum.voters[node_id] = self
         if quorum.leader_id == node_id:
@@ -296,6 +300,41 @@ class Voter:
 
     async def stop(self) -> None:
         pass
+
+    # ---- ResigningVoter
+
+    def report_searching(self, broker_ids: frozenset[int]) -> None:
+        self._searching = broker_ids
+
+    def searching_elsewhere(self) -> dict[int, frozenset[int]]:
+        quorum = self._quorum
+        return {
+            node_id: other._searching
+            for node_id, other in quorum.voters.items()
+            if other._searching
+            and other is not self
+            and quorum.leader_id == self.node_id
+            and quorum._reaches(self, other)
+        }
+
+    def was_asked_to_lead(self, term: int) -> bool:
+        return self._transferred_term == term
+
+    async def resign(self, timeout_ms: int, successor_id: int | None = None) -> bool:
+        quorum = self._quorum
+        await asyncio.sleep(0.002 + quorum.chance.random() * 0.05)
+        if quorum.leader_id != self.node_id:
+            return True
+        for node_id, other in quorum.voters.items():
+            is_wanted = other is not self and successor_id in (None, node_id)
+            if is_wanted and quorum._reaches(self, other) and quorum.has_majority(other):
+                quorum.transfers += 1
+                quorum._install(other)
+                other._transferred_term = quorum.term
+                self.believe(node_id, quorum.term)
+                return True
+        await asyncio.sleep(timeout_ms / 1000)
+        return False
 
     # ---- the quorum's side
 

@@ -109,6 +109,9 @@ class Level:
     """Brokers report the folders with committed records that they have set aside."""
 
     # 0.7.0
+    SUCCESSORS: Final = 31
+    """An active controller that brokers cannot reach hands over. A leader can resign in favour of
+    an eligible leader replica. The first response on a connection between nodes is padded."""
 
     LATEST: Final = 31
     """The highest level that this release supports."""

@@ -11,8 +11,10 @@ def test_a_lease_ends_when_nothing_is_heard() -> None:
     leases.renew(1, 5, 0)
     leases.renew(2, 6, 0)
     leases.renew(1, 5, 50)
+    leases.renew(3, 7, 90)
     assert leases.expired(99) == []
     assert leases.expired(100) == [(2, 6, STUCK)]
+    leases.renew(3, 7, 140)
     assert leases.expired(150) == [(1, 5, STUCK), (2, 6, STUCK)]
     leases.end(2)
     leases.end(7)
@@ -82,6 +84,7 @@ def test_a_broker_with_late_heartbeats_gets_up_to_three_leases_also_after_a_fenc
     leases.end(1)
     leases.renew(1, 5, 15_000)
     leases.renew(2, 6, 15_000)
+    leases.renew(3, 7, 23_500)
     assert leases.expired(23_999) == [(2, 6, STUCK)]
     assert (1, 5, STUCK) in leases.expired(24_000)
 
@@ -108,3 +111,51 @@ def test_a_slow_controller_waits_longer_but_a_paused_one_does_not() -> None:
 def test_a_raised_session_timeout_also_applies_to_pings() -> None:
     assert ControllerSettings(1, "c").ping_ms < 1_000
     assert ControllerSettings(1, "c", lease_ms=20_000).ping_ms == 20_000
+
+
+def deaf_leases() -> Leases:
+    """Three brokers have responded to no ping since time 0."""
+    leases = Leases(3_000, ping_ms=750, heartbeat_ms=500)
+    for broker_id in (1, 2, 3):
+        leases.renew(broker_id, 5, 0)
+        leases.ping(broker_id, 250)
+    assert leases.expired(1_000) == []
+    return leases
+
+
+def test_a_controller_that_hears_no_broker_fences_them_only_after_three_leases() -> None:
+    leases = deaf_leases()
+    assert leases.expired(8_999) == []
+    assert len(leases.expired(9_000)) == 3
+
+
+def test_all_leases_restart_when_a_deaf_controller_hears_a_broker() -> None:
+    leases = deaf_leases()
+    leases.pong(1, 5, 4_000)
+    leases.renew(1, 5, 6_500)
+    leases.renew(2, 5, 6_500)
+    assert leases.expired(6_999) == []
+    assert leases.expired(7_000) == [(3, 5, STUCK)]
+
+
+def test_a_deaf_controller_does_not_learn_that_brokers_are_slow() -> None:
+    leases = deaf_leases()
+    leases.pong(1, 5, 2_500)
+    for broker_id in (1, 2, 3):
+        leases.renew(broker_id, 5, 3_000)
+        leases.ping(broker_id, 3_250)
+    assert leases.expired(4_000) == []
+    leases.pong(1, 5, 5_500)
+    leases.renew(1, 5, 6_000)
+    leases.ping(1, 6_250)
+    leases.renew(2, 5, 6_500)
+    assert leases.expired(7_000) == [(1, 5, SILENT)]
+
+
+def test_most_brokers_are_fenced_without_delay_while_one_is_heard() -> None:
+    leases = Leases(3_000, ping_ms=750, heartbeat_ms=500)
+    for broker_id in (1, 2, 3):
+        leases.renew(broker_id, 5, 0)
+        leases.ping(broker_id, 250)
+    leases.pong(3, 5, 260)
+    assert leases.expired(1_000) == [(1, 5, SILENT), (2, 5, SILENT)]

@@ -1,0 +1,114 @@
+"""Decides when the active controller hands over to a voter that more brokers reach. Pure.
+
+A broker *searches* while it has no session, or while a response is overdue: it asks every
+controller for the active one, about ten times a second. Each controller notes who searches, and
+reports that to the leader of the quorum with its Raft responses. A report therefore proves two
+things: these brokers are alive, and they reach that voter.
+
+The active controller has *lost* a broker that it does not hear, but that another voter reports. It
+hands over if it has lost more brokers than it hears. Dead brokers count on neither side. The
+successor hears more brokers than its predecessor, so a lasting fault causes one handover.
+
+The handover happens only where a broker would be fenced, or has been. A machine or a line that is
+slow but causes no fencing causes no handover either.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Set
+from typing import Final, NamedTuple
+
+SEARCH_MS: Final = 1_000
+"""A broker searches if it asks twice within this time. The second request shows that it has
+received the first response."""
+SEARCHES_MAX: Final = 1_000
+PAUSE_MS_MIN: Final = 2_000
+PAUSE_MS_MAX: Final = 64_000
+"""The pause after a handover doubles up to this time, in case a changing fault makes them circle.
+It is short again after twice this time without a handover."""
+
+
+class Searches:
+    """The brokers that ask this controller for the active one."""
+
+    def __init__(self) -> None:
+        self._asked_ms: dict[int, int] = {}
+        self._repeated_ms: dict[int, int] = {}
+
+    def note(self, broker_id: int, now_ms: int) -> None:
+        if now_ms - self._asked_ms.get(broker_id, now_ms - SEARCH_MS) < SEARCH_MS:
+            self._repeated_ms[broker_id] = now_ms
+        if broker_id in self._asked_ms or len(self._asked_ms) < SEARCHES_MAX:
+            self._asked_ms[broker_id] = now_ms
+
+    def broker_ids(self, now_ms: int) -> frozenset[int]:
+        """Return the brokers that search, and forget those that have stopped."""
+        for times_ms in (self._asked_ms, self._repeated_ms):
+            for broker_id in [key for key, ms in times_ms.items() if now_ms - ms >= SEARCH_MS]:
+                del times_ms[broker_id]
+        return frozenset(self._repeated_ms)
+
+
+class Successor(NamedTuple):
+    voter_id: int
+    lost_broker_ids: frozenset[int]
+
+
+class Succession:
+    """Chooses the successor and the moment. Its back-off outlives a controller epoch.
+
+    If no fencing is due, the lost brokers are fenced already or not yet registered. They then have
+    `patience_ms` to reach this controller.
+    """
+
+    def __init__(self, patience_ms: int) -> None:
+        self._patience_ms = patience_ms
+        self._outnumbered_since_ms: int | None = None
+        self._pause_ms = 0
+        self._tried_ms = 0
+        self._failed_voter_id: int | None = None
+
+    def restart(self) -> None:
+        """Begin the patience again, because this controller has not been listening."""
+        self._outnumbered_since_ms = None
+
+    def choose(
+        self,
+        reports: Mapping[int, Set[int]],
+        now_ms: int,
+        *,
+        heard: Set[int],
+        leased: Set[int],
+        is_fencing_due: bool,
+    ) -> Successor | None:
+        """Return the voter to which this controller must hand over now, if there is one.
+
+        `reports` has the searching brokers by voter. The leases of `leased` are still running.
+        """
+        candidates = [
+            Successor(voter_id, lost)
+            for voter_id, searching in sorted(reports.items())
+            if len(lost := frozenset(searching - heard)) > len(heard)
+        ]
+        if not is_fencing_due:
+            candidates = [found for found in candidates if found.lost_broker_ids - leased]
+        if not candidates:
+            self.restart()
+            return None
+        if self._outnumbered_since_ms is None:
+            self._outnumbered_since_ms = now_ms
+        is_patient = not is_fencing_due and now_ms - self._outnumbered_since_ms < self._patience_ms
+        if is_patient or now_ms - self._tried_ms < self._pause_ms:
+            return None
+        if now_ms - self._tried_ms >= 2 * PAUSE_MS_MAX:
+            self._pause_ms = 0
+        self._pause_ms = min(max(2 * self._pause_ms, PAUSE_MS_MIN), PAUSE_MS_MAX)
+        self._tried_ms = now_ms
+        return max(
+            candidates,
+            key=lambda found: (found.voter_id != self._failed_voter_id, len(found.lost_broker_ids)),
+        )
+
+    def on_failed(self, voter_id: int) -> None:
+        """Prefer another voter next time, because this one did not take over."""
+        self._failed_voter_id = voter_id

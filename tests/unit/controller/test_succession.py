@@ -1,0 +1,110 @@
+from __future__ import annotations
+
+import pytest
+
+from controller.active.succession import (
+    PAUSE_MS_MAX,
+    SEARCH_MS,
+    SEARCHES_MAX,
+    Searches,
+    Succession,
+)
+from controller.quorum.messages import decode_message, encode_message
+from controller.quorum.search_reports import REPORT_MS_MAX, SearchReports
+
+PATIENCE_MS = 1_500
+RESPONSE = {"type": "next_node_idx", "term": 1, "next_node_idx": 2, "reset": False, "success": True}
+
+
+def successor_id(
+    succession: Succession,
+    reports: dict[int, set[int]],
+    now_ms: int = 0,
+    *,
+    heard: tuple[int, ...] = (1,),
+    leased: tuple[int, ...] = (1, 2, 3),
+    is_fencing_due: bool = True,
+) -> int | None:
+    found = succession.choose(
+        reports, now_ms, heard=set(heard), leased=set(leased), is_fencing_due=is_fencing_due
+    )
+    return None if found is None else found.voter_id
+
+
+@pytest.mark.parametrize(
+    ("reports", "heard", "expected"),
+    [
+        ({2: {2, 3}}, (1,), 2),
+        ({2: {2, 3}, 3: {2, 3, 4}}, (1,), 3),
+        ({2: {2}}, (), 2),
+        ({2: {2}}, (1, 3), None),
+        ({2: {2}, 3: {3}}, (1,), None),
+        ({2: {1, 2, 3}}, (1, 2), None),
+        ({}, (), None),
+    ],
+)
+def test_a_successor_reaches_more_lost_brokers_than_the_controller_hears(
+    reports: dict[int, set[int]], heard: tuple[int, ...], expected: int | None
+) -> None:
+    assert successor_id(Succession(PATIENCE_MS), reports, heard=heard) == expected
+
+
+def test_brokers_that_are_slow_but_keep_their_leases_cause_no_handover() -> None:
+    succession = Succession(PATIENCE_MS)
+    for now_ms in range(0, 60_000, 50):
+        assert successor_id(succession, {2: {2, 3}}, now_ms, is_fencing_due=False) is None
+
+
+def test_fenced_brokers_cause_a_handover_once_they_have_had_time_to_connect() -> None:
+    succession = Succession(PATIENCE_MS)
+    chosen = [
+        successor_id(succession, {2: {2, 3}}, now_ms, leased=(1,), is_fencing_due=False)
+        for now_ms in (0, PATIENCE_MS - 1, PATIENCE_MS)
+    ]
+    assert chosen == [None, None, 2]
+
+
+def test_handovers_back_off_and_are_prompt_again_after_a_quiet_time() -> None:
+    succession = Succession(PATIENCE_MS)
+
+    def handover_seconds(first: int, end: int) -> list[int]:
+        return [s for s in range(first, end) if successor_id(succession, {2: {2, 3}}, 1000 * s)]
+
+    assert handover_seconds(0, 200) == [0, 2, 6, 14, 30, 62, 126, 190]
+    later = 190 + 2 * PAUSE_MS_MAX // 1000
+    assert handover_seconds(later, later + 3) == [later, later + 2]
+
+
+def test_another_voter_is_asked_after_one_did_not_take_over() -> None:
+    succession, reports = Succession(PATIENCE_MS), {2: {2, 3}, 3: {2, 3}}
+    assert successor_id(succession, reports) == 2
+    succession.on_failed(2)
+    assert successor_id(succession, reports, 2_000) == 3
+
+
+def test_a_broker_searches_only_while_it_repeats_its_request() -> None:
+    searches = Searches()
+    searches.note(1, 0)
+    searches.note(2, 0)
+    searches.note(2, 100)
+    assert searches.broker_ids(100) == {2}
+    searches.note(1, SEARCH_MS)
+    assert searches.broker_ids(100 + SEARCH_MS) == set()
+
+
+def test_the_number_of_searches_is_bounded() -> None:
+    searches = Searches()
+    for broker_id in [*range(2 * SEARCHES_MAX)] * 2:
+        searches.note(broker_id, 0)
+    assert len(searches.broker_ids(0)) == SEARCHES_MAX
+
+
+def test_a_report_travels_with_a_response_and_expires_at_both_ends() -> None:
+    follower, leader = SearchReports(), SearchReports()
+    follower.report(frozenset({2, 3}), 0)
+    leader.on_received(2, decode_message(encode_message(follower.attached(RESPONSE, 0))), 0)
+    assert leader.of_others(0) == {2: {2, 3}}
+    assert leader.of_others(REPORT_MS_MAX) == {}
+    assert follower.attached(RESPONSE, REPORT_MS_MAX) == RESPONSE
+    leader.on_received(2, RESPONSE, 1)
+    assert leader.of_others(1) == {}
