@@ -24,8 +24,9 @@ received the first response."""
 SEARCHES_MAX: Final = 1_000
 PAUSE_MS_MIN: Final = 2_000
 PAUSE_MS_MAX: Final = 64_000
-"""The pause after a handover doubles up to this time, in case a changing fault makes them circle.
-It is short again after twice this time without a handover."""
+"""The pause after a handover doubles up to this time, in case a changing fault makes them circle."""
+QUIET_MS: Final = 20_000
+"""If no handover is needed for this long after a pause, the next pause is short again."""
 
 
 class Searches:
@@ -100,7 +101,7 @@ class Succession:
         is_patient = not is_fencing_due and now_ms - self._outnumbered_since_ms < self._patience_ms
         if is_patient or now_ms - self._tried_ms < self._pause_ms:
             return None
-        if now_ms - self._tried_ms >= 2 * PAUSE_MS_MAX:
+        if now_ms - self._tried_ms >= self._pause_ms + QUIET_MS:
             self._pause_ms = 0
         self._pause_ms = min(max(2 * self._pause_ms, PAUSE_MS_MIN), PAUSE_MS_MAX)
         self._tried_ms = now_ms

@@ -4,6 +4,7 @@ import pytest
 
 from controller.active.succession import (
     PAUSE_MS_MAX,
+    QUIET_MS,
     SEARCH_MS,
     SEARCHES_MAX,
     Searches,
@@ -71,7 +72,7 @@ def test_handovers_back_off_and_are_prompt_again_after_a_quiet_time() -> None:
         return [s for s in range(first, end) if successor_id(succession, {2: {2, 3}}, 1000 * s)]
 
     assert handover_seconds(0, 200) == [0, 2, 6, 14, 30, 62, 126, 190]
-    later = 190 + 2 * PAUSE_MS_MAX // 1000
+    later = 190 + (PAUSE_MS_MAX + QUIET_MS) // 1000
     assert handover_seconds(later, later + 3) == [later, later + 2]
 
 
