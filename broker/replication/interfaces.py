@@ -139,6 +139,7 @@ def view_of(info: PartitionMetadata) -> PartitionView:
         info.isr,
         info.adding_replicas,
         info.full_replicas,
+        info.elr,
     )
 
 

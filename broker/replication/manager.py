@@ -129,7 +129,9 @@ class ReplicaManager:
         self._throttle_moves = Throttle(settings.log_dirs_rate)
         self.log_moves = LogMoves(log_manager, self._partitions.get, self._throttle_moves, clock)
         self._log_starts = LogStartCommit(log_manager, self._log_start_saved)
-        self._service = ReplicationService(self.partition_by_id, settings, clock)
+        self._service = ReplicationService(
+            self.partition_by_id, settings, clock, lambda: self.level
+        )
         self._peers = PeerWatch(
             metadata,
             self._partitions,

@@ -31,8 +31,9 @@ from ottla.core.levels import Level
 def alter_partitions(state: ClusterState, command: pb.AlterPartitions) -> Decision:
     """Change ISRs as their leader proposes, with a result for each partition (SAFETY.md, rule 5).
 
-    A leader that its followers do not reach resigns by proposing one of them as the whole ISR. A
-    leader with a slow disk proposes all other members.
+    A leader that its followers do not reach resigns by proposing one of them as the whole ISR. From
+    level 31 on, that may be an eligible leader replica. A leader with a slow disk proposes all
+    other members.
 
     Codes of a partition: UNKNOWN_TOPIC_ID, UNKNOWN_TOPIC_OR_PARTITION, FENCED_LEADER_EPOCH,
     INVALID_UPDATE_VERSION (the partition has changed since), INELIGIBLE_REPLICA, INVALID_REQUEST.
@@ -112,7 +113,10 @@ def _alter(
 
 
 def _is_resignation(state: ClusterState, partition: PartitionMetadata, members: list[int]) -> bool:
-    """Whether an ISR without the leader names its successors: other members of the ISR."""
+    """Whether an ISR without the leader names its successors: other members of the ISR, or a single
+    eligible leader replica. Each of them has all committed records."""
+    if rules_of(state) >= Level.SUCCESSORS and len(members) == 1 and members[0] in partition.elr:
+        return True
     return (
         rules_of(state) >= Level.RESIGNATIONS
         and bool(members)

@@ -13,6 +13,7 @@ import logging
 import random
 from collections.abc import Callable, Iterator
 from functools import partial
+from itertools import count
 from typing import NoReturn
 
 from google.protobuf.message import DecodeError as ProtobufDecodeError
@@ -26,6 +27,7 @@ from broker.generated.replication_pb2 import (
 from broker.replication.follower.follower_session import FollowerSession, PartitionKey
 from broker.replication.partition import Partition
 from broker.replication.settings import ReplicationSettings
+from broker.replication.stream import frames
 from broker.replication.stream.sender import Sender, run_ticks
 from broker.replication.stream.transport import PROTOCOL_VERSION, Dial, ReplicaStream
 from broker.replication.throttle import Throttle
@@ -217,15 +219,30 @@ class FollowerStream:
             partition_credit_bytes=partition_credit_bytes,
         )
         try:
-            async with asyncio.timeout(settings.handshake_ms_max / 1000):
+            async with asyncio.timeout(settings.handshake_ms_max / 1000) as waiting:
+                stream.on_transit = partial(self._on_welcome_part, stream, waiting, count())
                 await stream.write(hello.SerializeToString())
                 first = await stream.read()
         except TimeoutError as error:
             raise StreamClosed("no answer in time") from error
+        finally:
+            stream.on_transit = None
         try:
             StreamWelcome.FromString(bytes(first))
         except ProtobufDecodeError as error:
             raise StreamClosed("the answer is no welcome") from error
+
+    def _on_welcome_part(
+        self, stream: ReplicaStream, waiting: asyncio.Timeout, parts: Iterator[int]
+    ) -> None:
+        """Keep both ends waiting while the padded welcome crosses a slow line (SAFETY rule 52).
+        The first part proves nothing, since it may be the only packet that is small enough."""
+        if not next(parts) or waiting.expired():
+            return
+        self._is_heard = True
+        now = asyncio.get_running_loop().time()
+        waiting.reschedule(now + self._settings.handshake_ms_max / 1000)
+        stream.try_write([frames.frame(frames.HEARTBEAT, 0)])
 
     async def _pump(self, session: FollowerSession, stream: ReplicaStream, sender: Sender) -> None:
         """Run the session until the stream ends, then raise StreamClosed."""

@@ -16,13 +16,15 @@ This broker reacts to silence as follows:
 - Connections can fail in one direction only: broker B is silent as a leader, but still replicates
   from this broker. This broker then does not add B to the ISR of a partition whose preferred leader
   is B. Otherwise B would be elected, be unreachable for its followers and give up the leadership,
-  again and again.
+  again and again. B stays silent until it responds, even if it is fenced or restarts meanwhile.
 
 Silence is measured per broker, not per partition, and excludes time in which this process is paused
 or overloaded. The time-out restarts when the peer registers again, and a follower's time-out also
 restarts with each new leader epoch.
 
 Silence changes ISRs only from metadata.version 27 on: older followers send nothing while idle.
+From level 31 on, a connection that loses only large packets is silent too, because the handshake is
+padded (controller/channels.py).
 """
 
 from __future__ import annotations
@@ -101,7 +103,7 @@ class PeerWatch:
         for peer in sorted(self._silent_leaders):
             broker = self._metadata.state.brokers.get(peer)
             silent_ms = self._counted_ms - self._leader_heard_ms[peer]
-            if broker is None or silent_ms <= self._silence_ms_max:
+            if broker is None or not broker.active or silent_ms <= self._silence_ms_max:
                 continue
             address = Address(broker.internal_host, broker.internal_port)
             yield Problem(
@@ -146,7 +148,7 @@ class PeerWatch:
     def _watch_leaders(self) -> bool:
         """Update the set of silent leaders, and return whether it has changed."""
         now_ms, is_opening = self._counted_ms, self._is_opening()
-        silent = set()
+        silent = {peer for peer in self._silent_leaders if peer in self._metadata.state.brokers}
         for peer in self._broker_epochs:
             # Keep a stream even without partitions: to notice when a silent broker is back, and so
             # that leaders do not consider this broker silent while it opens its logs.
@@ -154,6 +156,7 @@ class PeerWatch:
                 self._streams.keep_open(peer)
             if not self._streams.take_silence(peer):
                 self._leader_heard_ms[peer] = now_ms
+                silent.discard(peer)
             # Half the limit, so that this broker notices before the silent leader resigns.
             if now_ms - self._leader_heard_ms[peer] > self._silence_ms_max // 2:
                 silent.add(peer)
@@ -161,7 +164,7 @@ class PeerWatch:
         return silent != before
 
     def _watch_followers(self) -> bool:
-        """Update the set of silent followers, and return whether it has a new member."""
+        """Update the set of silent followers, and return whether it has changed."""
         is_enabled = rules_of(self._metadata.state) >= Level.RESIGNATIONS
         heard = self._service.take_heard()
         silent = set()
@@ -179,7 +182,7 @@ class PeerWatch:
                     peer,
                     self._silence_ms_max,
                 )
-        return not silent <= before
+        return silent != before
 
     def _take_settled_leaderships(self) -> list[PartitionKey]:
         """Remove and return the partitions whose grace period (`on_leader`) has expired."""
@@ -199,4 +202,6 @@ class PeerWatch:
         partition.machine.on_unreachable(self._silent_leaders)
         if key not in self._new_leaderships:
             partition.machine.on_silent(self._silent_followers)
+            if rules_of(self._metadata.state) >= Level.SUCCESSORS:
+                partition.machine.on_silent_brokers(self._silent_followers)
         partition.tick()

@@ -41,9 +41,11 @@ from broker.replication.throttle import Throttle
 from broker.rpc.server import CallContext, GrpcServer
 from broker.rpc.stream import StreamClosed
 from controller.callers import Caller
+from controller.channels import PADDING
 from ottla.core.clock import Clock
 from ottla.core.errors import DecodeError
 from ottla.core.identifiers import Uuid
+from ottla.core.levels import Level
 
 logger = logging.getLogger(__name__)
 
@@ -58,6 +60,7 @@ class ReplicationService:
     """Accepts and serves the replication streams that followers open to this broker.
 
     `find(topic_id, index)` returns this broker's replica of a partition, or raises ProtocolError.
+    `level` returns the cluster's level of metadata.version.
     """
 
     def __init__(
@@ -65,7 +68,9 @@ class ReplicationService:
         find: Callable[[Uuid, int], Partition],
         settings: ReplicationSettings,
         clock: Clock,
+        level: Callable[[], int] = lambda: Level.LATEST,
     ) -> None:
+        self._level = level
         self._find = find
         self._settings = settings
         self._clock = clock
@@ -225,6 +230,7 @@ class ReplicationService:
             protocol_version=PROTOCOL_VERSION,
             leader_id=settings.node_id,
             heartbeat_interval_ms=settings.keepalive_ms,
+            padding=PADDING if self._level() >= Level.SUCCESSORS else b"",
         )
         await stream.write(welcome.SerializeToString())
         return hello

@@ -20,8 +20,11 @@ members are left out for two reasons:
 - An ISR of one is below min.insync.replicas, so no new record can be committed (SAFETY rule 6). The
   members that left, including the old leader, therefore still have every committed record. One of
   them can be elected if the successor turns out to be dead.
-- A leader that is alone in its ISR cannot resign. Leadership therefore does not keep moving when
-  all brokers are cut off from each other.
+- The successor cannot resign to a member of its ISR in turn.
+
+The followers may have left the ISR before they fell silent, for example because they were fenced.
+From level 31 on, the successor is then an eligible leader replica (ELR). If all brokers are cut off
+from each other, such resignations could circle, so they back off (resignation_pause.py).
 """
 
 from __future__ import annotations
@@ -58,6 +61,10 @@ class IsrFacts:
     own_disk: DiskDelay = NO_DELAY
     slow: int | None = None
     """The ISR member to remove because of its slow disk, if any."""
+    silent_brokers: frozenset[int] = frozenset()
+    """The live brokers that do not respond as followers at present. Empty below level 31."""
+    electable: tuple[int, ...] = ()
+    """The eligible leader replicas to which the leader may resign now."""
 
 
 def decide_isr_change(
@@ -78,6 +85,8 @@ def decide_isr_change(
             left = _successor(facts, followers, brokers) or left
             removed = frozenset(members).difference(left)
         return PendingShrink(members, removed, _change(facts, left, followers, brokers))
+    if facts.electable and (left := _eligible_successor(facts, followers, brokers)):
+        return PendingShrink(members, frozenset(members), _change(facts, left, followers, brokers))
     if facts.slow is not None:
         left = tuple(member for member in members if member != facts.slow)
         change = _change(facts, left, followers, brokers)
@@ -134,6 +143,30 @@ def _successor(
     if len(silent) < facts.required_in_sync:
         return ()
     return tuple(replica for replica in silent if replica in facts.members)[:1]
+
+
+def _eligible_successor(
+    facts: IsrFacts, followers: Mapping[int, FollowerProgress], brokers: Mapping[int, BrokerView]
+) -> tuple[int, ...]:
+    """Choose an eligible leader replica that takes over, under the conditions of `_successor`.
+
+    The search begins after the leader, so that repeated resignations try every replica. Return ()
+    if the leader should stay, for example because enough followers can still rejoin its ISR.
+    """
+    position = facts.replicas.index(facts.node_id)
+    live = [
+        replica
+        for replica in facts.replicas[position + 1 :] + facts.replicas[:position]
+        if replica in brokers and brokers[replica].eligible
+    ]
+    silent = [
+        replica
+        for replica in live
+        if replica in facts.silent_brokers and followers[replica].broker_epoch is None
+    ]
+    if not 1 + len(live) - len(silent) < facts.required_in_sync <= len(silent):
+        return ()
+    return tuple(replica for replica in silent if replica in facts.electable)[:1]
 
 
 def _may_join(

@@ -32,12 +32,14 @@ from broker.replication.state.isr import (
     HighWatermarkMoved,
     IsrChange,
     IsrState,
+    PendingShrink,
     ProposeIsr,
     WaitersFailed,
     WaitersReleased,
 )
 from broker.replication.state.isr_change import IsrFacts, decide_isr_change, is_too_slow
 from broker.replication.state.progress import BrokerView, FollowerProgress, PartitionView
+from broker.replication.state.resignation_pause import NO_PAUSE
 from ottla.core import checked
 from ottla.core.checks import check
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -47,6 +49,7 @@ REFUSAL_PAUSE_MS = 500
 """After the controller refuses an ISR change, the leader proposes no other for this long, so that
 newer broker metadata can arrive."""
 _UNKNOWN = FollowerProgress()
+_NOBODY: frozenset[int] = frozenset()
 
 
 class Role(Enum):
@@ -70,9 +73,12 @@ class PartitionMachine:
     __slots__ = (
         "_brokers",
         "_counted",
+        "_elr",
         "_full_replicas",
         "_own_disk",
         "_quiet_until_ms",
+        "_resignation_pause",
+        "_silent_brokers",
         "_slow_since_ms",
         "_unreachable",
         "_waiters",
@@ -128,7 +134,10 @@ class PartitionMachine:
         self.epoch_start_offset = 0
         self.followers: dict[int, FollowerProgress] = {}
         self._brokers = brokers
-        self._unreachable: frozenset[int] = frozenset()
+        self._unreachable: frozenset[int] = _NOBODY
+        self._silent_brokers: frozenset[int] = _NOBODY
+        self._elr: tuple[int, ...] = ()
+        self._resignation_pause = NO_PAUSE
         ids = count(1)
         self._waiters = OffsetWaiters(ids)
         self._write_waiters = OffsetWaiters(ids)
@@ -199,6 +208,10 @@ class PartitionMachine:
         return None if isinstance(state, CommittedIsr) else state.change
 
     @property
+    def _is_resigning(self) -> bool:
+        return isinstance(self.isr_state, PendingShrink) and self.node_id in self.isr_state.removed
+
+    @property
     def has_slow_disk(self) -> bool:
         """Whether an ISR member has a slow disk. The caller then runs `on_tick` more often, so that
         the member is removed promptly."""
@@ -232,6 +245,11 @@ class PartitionMachine:
             return ()
         effects: list[Effect] = []
         new_epoch = view.leader_epoch > self.leader_epoch
+        if not view.elr:
+            self._resignation_pause = NO_PAUSE
+        elif new_epoch and self._is_resigning:
+            self._resignation_pause = self._resignation_pause.doubled(now_ms)
+        self._elr = view.elr
         self.leader_id = view.leader_id
         self.leader_epoch = view.leader_epoch
         self.partition_epoch = view.partition_epoch
@@ -247,6 +265,7 @@ class PartitionMachine:
             self.counted_end = log_end_offset if counted_end is None else counted_end
             self._forget_followers()
             self._quiet_until_ms = self._slow_since_ms = None
+            self._silent_brokers = _NOBODY
             if view.leader_id == self.node_id and not self.is_suspended:
                 self.role = Role.LEADER
                 self.epoch_start_offset = log_end_offset if queued_end is None else queued_end
@@ -509,6 +528,11 @@ class PartitionMachine:
             if replica in replicas and follower.broker_epoch is None:  # else it is subscribed
                 follower.silent = True
 
+    def on_silent_brokers(self, broker_ids: frozenset[int]) -> None:
+        """Record which live brokers do not respond as followers at present. If the ISR is too small
+        without them, `on_tick` resigns in favour of one that is an eligible leader replica."""
+        self._silent_brokers = broker_ids
+
     def on_unreachable(self, replicas: frozenset[int]) -> None:
         """Record which brokers do not respond when this broker connects to follow their partitions.
 
@@ -690,6 +714,9 @@ class PartitionMachine:
         facts = self._facts()
         if is_slow:
             facts = replace(facts, slow=self._find_slow(facts, now_ms))
+        if self._elr and self._silent_brokers and self._resignation_pause.is_over(now_ms):
+            electable = tuple(r for r in self._elr if r not in self._full_replicas)
+            facts = replace(facts, silent_brokers=self._silent_brokers, electable=electable)
         pending = decide_isr_change(facts, self.followers, self._brokers, now_ms)
         if pending is not None:
             self._set_isr(pending)

@@ -19,6 +19,7 @@ class PartitionView:
     adding_replicas: tuple[int, ...] = ()
     full_replicas: tuple[int, ...] = ()
     """The replicas whose disk is full."""
+    elr: tuple[int, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -69,6 +69,27 @@ def test_a_leader_that_resigned_to_followers_without_power_leads_again() -> None
     assert cluster.partition().leader_id == 1
 
 
+def test_a_leader_that_is_alone_in_sync_resigns_only_to_an_eligible_replica() -> None:
+    cluster = cluster_with_topic()
+    cluster.set_isr(1, 2)
+    cluster.set_isr(1)
+    assert cluster.set_isr(3).error_code == ErrorCode.INVALID_REQUEST
+    cluster.fence(2)
+    assert cluster.set_isr(2).error_code == ErrorCode.INELIGIBLE_REPLICA
+    cluster.unfence(2)
+    assert cluster.set_isr(2).error_code == 0
+    after = cluster.partition()
+    assert (after.leader_id, after.isr, after.elr, after.leader_epoch) == (2, (2,), (1,), 1)
+
+
+def test_no_leader_resigns_to_an_eligible_replica_before_level_31() -> None:
+    cluster = Cluster(3, level=30)
+    cluster.topic("t", [1, 2, 3])
+    cluster.set_isr(1)
+    assert cluster.partition().elr == (2, 3)
+    assert cluster.set_isr(2).error_code == ErrorCode.INVALID_REQUEST
+
+
 def test_a_leader_cannot_resign_to_a_replica_that_is_out_of_sync() -> None:
     cluster = cluster_with_topic()
     cluster.set_isr(1, 2)

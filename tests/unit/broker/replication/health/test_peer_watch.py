@@ -12,7 +12,7 @@ from broker.control.metadata_cache import MetadataCache
 from broker.replication.health.peer_watch import TICK_MS, PeerWatch
 from broker.replication.partition import Partition
 from broker.replication.settings import ReplicationSettings
-from broker.replication.state.progress import BrokerView
+from broker.replication.state.progress import BrokerView, PartitionView
 from controller.metadata.rules import RULES_FEATURE
 from controller.metadata.state import BrokerRegistration
 from ottla.core.health.problems import ProblemKind
@@ -32,7 +32,7 @@ class Broker:
         self.kept_open: set[int] = set()
         self.is_opening = False
         self.partitions: dict[Any, Partition] = {}
-        metadata = MetadataCache()
+        metadata = self.metadata = MetadataCache()
         metadata.state.features[RULES_FEATURE] = level
         for peer in (1, 2, 3):
             metadata.state.brokers[peer] = BrokerRegistration(
@@ -122,6 +122,58 @@ def test_a_successor_that_nobody_reaches_keeps_the_partition() -> None:
     broker.lead(isr=(1,))
     broker.responding = set()
     broker.watch_for(10 * SILENCE_MS)
+    assert broker.proposed == []
+
+
+def elect(broker: Broker, partition: Partition, leader_id: int, elr: tuple[int, ...]) -> None:
+    """Make this replica the leader and the whole ISR."""
+    machine = partition.machine
+    epochs = machine.leader_epoch + 1, machine.partition_epoch + 1
+    partition.apply(PartitionView(leader_id, *epochs, (1, 2, 3), (leader_id,), elr=elr))
+    if leader_id == 1:
+        broker.watch.on_leader(partition)
+
+
+@pytest.mark.parametrize(
+    ("level", "responding", "proposed"), [(31, set(), [(3,)]), (31, {2}, []), (30, set(), [])]
+)
+def test_a_leader_that_is_alone_resigns_to_an_eligible_replica_if_no_follower_can_rejoin(
+    level: int, responding: set[int], proposed: list[tuple[int, ...]]
+) -> None:
+    broker = Broker(level)
+    elect(broker, broker.lead(), 1, elr=(3,))
+    broker.responding = responding
+    broker.watch_for(2 * SILENCE_MS)
+    assert broker.proposed == proposed
+
+
+def test_resignations_to_eligible_replicas_back_off() -> None:
+    broker = Broker(31)
+    partition = broker.lead()
+    broker.responding = set()
+    waited_seconds = []
+    for _ in range(4):
+        elect(broker, partition, 1, elr=(2, 3))
+        broker.watch_for(2 * SILENCE_MS)
+        waited_seconds.append(0)
+        while partition.machine.pending_change is None and waited_seconds[-1] < 100:
+            waited_seconds[-1] += 1
+            broker.host.clock.advance(1_000)
+            partition.tick()
+        elect(broker, partition, 2, elr=(1, 3))
+    assert waited_seconds == [0, 10, 20, 40]
+
+
+def test_a_broker_stays_unreachable_although_it_was_fenced_meanwhile() -> None:
+    broker = Broker()
+    broker.reachable = {3}
+    broker.watch_for(SILENCE_MS)
+    brokers = broker.metadata.state.brokers
+    for is_fenced in (True, False):
+        brokers[2] = replace(brokers[2], fenced=is_fenced)
+        broker.watch_for(TICK_MS)
+        assert [*broker.watch.problems()] == []
+    subscribe(broker.lead(replicas=(2, 1, 3), isr=(1,)), 2)
     assert broker.proposed == []
 
 
