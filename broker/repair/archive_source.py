@@ -72,7 +72,7 @@ async def _read(store: Store, topic: Topic | None, log: Log, read: Read) -> Copy
         copy = await asyncio.to_thread(cut, data, offset, end_offset, compacts=log.config.compacts)
     except (DamagedObject, DecodeError) as error:
         return Copy(outcome=DAMAGED, end_offset=end_offset, reason=f"is damaged too ({error})")
-    # A gap may be an object that the archive has lost, which is no reason to give records up here.
+    # A gap may be an object that the archive has lost. That is no reason to give up records here.
     return copy if data and (copy.outcome == INTACT or copy.batches) else missing(copy.end_offset)
 
 

@@ -26,7 +26,7 @@ WRITE_BYTES: Final = 16 << 20
 
 
 class RangeChanged(Exception):
-    """The range is another one by now, or the log is busy. The attempt is repeated soon."""
+    """The damaged range has changed, or the log is busy. The attempt is repeated soon."""
 
 
 @dataclass(slots=True)
@@ -82,7 +82,7 @@ class Attempt:
     async def run(
         self, brokers: Collection[int], distrusted: Collection[int], resent: bytes | None
     ) -> Failure | None:
-        """Return None if something was written. Raises RangeChanged.
+        """Try to repair the range. Returns None if something was written. Raises RangeChanged.
 
         `resent` is a batch that its producer has sent again.
         """
@@ -140,7 +140,9 @@ class Attempt:
         return lacking
 
     async def _write_gap(self, lacking: list[Responses]) -> bool:
-        """Repair the first part in which compaction had left nothing. False if there is none."""
+        """Repair the first part in which compaction left no batch. Returns False if there is no
+        such part.
+        """
         log, damage = self._log, self._damage
         if not log.config.compacts or damage.size > WRITE_BYTES:
             return False
@@ -151,7 +153,7 @@ class Attempt:
         for part in lacking:
             first, end = part.base_offset, part.end_offset
             if (
-                end < in_segment.stop  # a batch always ends there
+                end < in_segment.stop  # a batch always ends at the end of the segment
                 # The log start may lie inside a batch whose last offset is damaged.
                 and not damage.base_offset < first <= log.log_start_offset
                 and len(damaged) == damage.size
@@ -201,7 +203,10 @@ class Attempt:
             raise RangeChanged
 
     def _check_unchanged(self) -> None:
-        """After a truncation, the same offsets may belong to another history."""
+        """Raise RangeChanged if the range has changed or the log was truncated.
+
+        After a truncation, the same offsets may belong to another history.
+        """
         log, damage = self._log, self._damage
         if log.truncations != self._truncations or log.damage.at(damage.base_offset) != damage:
             raise RangeChanged

@@ -1,4 +1,4 @@
-"""Decides whether the batches of another log can stand for damaged ones. Pure."""
+"""Decides whether the batches of another log can replace damaged batches. Does no I/O."""
 
 from __future__ import annotations
 
@@ -22,16 +22,19 @@ _CRC: Final = slice(CRC_POSITION, ATTRIBUTES_POSITION)
 
 
 def epoch_ends(entries: Sequence[tuple[int, int]], log_end_offset: int) -> dict[int, int]:
-    """The exclusive end offset of each leader epoch, from (leader epoch, start offset)."""
+    """Return the exclusive end offset of each leader epoch.
+
+    `entries` are pairs of leader epoch and start offset.
+    """
     ends = [*(start_offset for _, start_offset in entries), log_end_offset]
     return dict(zip([NO_EPOCH, *(epoch for epoch, _ in entries)], ends, strict=True))
 
 
 def shared_end(ours: Mapping[int, int], theirs: Mapping[int, int]) -> int:
-    """The offset below which two logs have one history, by their `epoch_ends`.
+    """Return the offset below which two logs have the same history, from their `epoch_ends`.
 
-    One leader writes in an epoch, so logs agree as far as both have that epoch. The newest common
-    epoch decides, since a compacted log may lack older ones.
+    Only one leader writes in an epoch, so logs agree as far as both have that epoch. The newest
+    common epoch decides, since a compacted log may lack older epochs.
     """
     common = (min(end, theirs[epoch]) for epoch, end in ours.items() if epoch in theirs)
     return max(common, default=0)
@@ -46,14 +49,16 @@ def missing(end_offset: int) -> Copy:
 
 
 def best_copy(copies: Iterable[Copy]) -> Copy:
-    """An intact copy, else a possible one, else the one whose lack of records ends first."""
+    """Choose a copy. Intact copies come first and missing copies last, then the lowest end offset
+    decides.
+    """
     return min(
         copies, key=lambda one: (one.outcome != INTACT, one.outcome == MISSING, one.end_offset)
     )
 
 
 def cut(data: bytes, base_offset: int, end_offset: int, *, compacts: bool) -> Copy:
-    """The longest copy from `base_offset` on that is either all intact or all empty.
+    """Return the longest copy from `base_offset` on that is either all intact or all empty.
 
     `data` has all batches of a source in [`base_offset`, `end_offset`), and maybe others. A gap is
     intact only if the topic `compacts`. Raises DecodeError.
@@ -101,11 +106,11 @@ def check_received(copy: Copy, read: Read) -> None:
 
 
 def find_originals(batches: bytes, damaged: bytes) -> bytes | None:
-    """Those of `batches` that `damaged` consisted of, or None unless all are found.
+    """Return the batches in `batches` that `damaged` consisted of, or None unless all are found.
 
-    Compaction may have removed the others. A batch is recognised by its CRC, or by all that the CRC
-    covers. Equal batches differ in their offset, so that may be wrong only in one bit, and only if
-    nothing else is.
+    Compaction may have removed the other batches. A batch is recognised by its CRC, or by all bytes
+    that the CRC covers. Only the offset distinguishes equal batches. The offset may therefore be
+    wrong in only one bit, and only if the rest of the batch is intact.
     """
     found = bytearray()
     for position, header in iter_headers(batches):

@@ -58,7 +58,7 @@ class GivingUp:
     async def run(
         self, replica: Partition, request: GiveUp, *, may_forward: bool
     ) -> list[Responses]:
-        """Return the parts that were given up. Raises ProtocolError."""
+        """Give up the parts that have no copy, and return them. Raises ProtocolError."""
         log = replica.usable_log
         truncations = log.truncations
         lost = await self.find_lost(replica, request)
@@ -84,7 +84,7 @@ class GivingUp:
 
     async def _notify(self, broker_id: int, log: Log, part: Responses) -> None:
         offsets = Offsets(base_offset=part.base_offset, end_offset=part.end_offset)
-        with contextlib.suppress(ProtocolError):  # its own repair finds the empty batches later
+        with contextlib.suppress(ProtocolError):  # that broker's own repair copies them later
             await self._sources.call(broker_id, log, Request(given_up=offsets), NOTIFY_MS_MAX)
 
 

@@ -1,8 +1,9 @@
-"""Keeps a log that is to be deleted until the leader does not need it.
+"""Delays the deletion of a log until the leader does not need the log.
 
-The log may be the only intact copy of a batch, so the leader checks its own log first. This applies
-to an outdated replica that is to be copied anew, and at level 28 to one that a move removes.
-If the reassignment has added a replica, that one has read the leader's log and found its damage.
+The log may have the only intact copy of a batch, so the leader checks its own log first. This
+applies to an outdated replica that is to be copied again, and at level 28 to a replica that a move
+removes. If the reassignment has added a replica, the new replica has already read the leader's log
+and found any damage.
 """
 
 from __future__ import annotations
@@ -33,13 +34,13 @@ CHECK_BYTES: Final = 4 << 20
 CALLS_MAX: Final = 4
 RETRY_MS: Final = 500
 STALLED_MS_MAX: Final = 60_000
-"""After so long without progress, the log is set aside as stray."""
+"""After this time without progress, the log is set aside as stray."""
 CHECKED_MS: Final = 10_000
-"""How long the leader's check counts. An outdated follower asks once a second."""
+"""How long the leader's check stays valid. An outdated follower asks once a second."""
 
 
 class Handovers:
-    """The side of the broker that leaves."""
+    """Runs the handovers on the broker that leaves a partition."""
 
     def __init__(
         self, leaving: LeavingLogs, metadata: MetadataCache, sources: Sources, clock: Clock
@@ -95,7 +96,9 @@ class Handovers:
 
 
 async def take_over(repairer: Repairer, replica: Partition, request: HandOver) -> HandOverProgress:
-    """The leader's side. Raises ProtocolError while it may need the sender's log."""
+    """Serve a handover on the leader. Raises ProtocolError while the leader may need the sender's
+    log.
+    """
     log = replica.usable_log
     if request.HasField("unchecked"):
         end_offset = log.written_end_offset

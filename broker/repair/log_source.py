@@ -17,9 +17,11 @@ if TYPE_CHECKING:
     from storage.log.log import Log, LogSlice
 
 PIECE_BYTES: Final = 1 << 20
-"""The size of a copy, unless its only batch is larger."""
+"""The largest size of a copy, unless its only batch is larger."""
 READS_MAX: Final = 8
-"""A read is repeated if it finds damage, or if the log changes meanwhile."""
+"""The most reads for one copy. A read is repeated if it finds damage, or if the log changes
+meanwhile.
+"""
 
 
 async def read_copy(log: Log, read: Read) -> Copy:
@@ -34,7 +36,8 @@ async def read_copy(log: Log, read: Read) -> Copy:
         except OSError as error:
             log.reader.fail_reading(error)
         if truncations == log.truncations:
-            # If a compaction has run meanwhile, the older and the newer value are the safe ones.
+            # If compaction ran meanwhile, the older clean offset and the newer removed offset are
+            # the safe values.
             copy.clean_offset, copy.removed_offset = (
                 clean_offset,
                 log.rewrites.compacted.removed_offset,
@@ -78,6 +81,8 @@ async def _read_once(log: Log, read: Read) -> Copy:
 
 
 def _find(log: Log, offset: int, end_offset: int) -> LogSlice | None:
-    """If no batch ends by `end_offset`, the next one proves that there is a gap."""
+    """Read the batches that end by `end_offset`. If there are none, read the next batch, which
+    proves that there is a gap.
+    """
     found = log.read(offset, PIECE_BYTES, end_offset=end_offset)
     return found or log.read(offset, 1, end_offset=log.written_end_offset)

@@ -46,10 +46,10 @@ class _Range:
 
 @dataclass(slots=True)
 class _Work:
-    """A replica with damage."""
+    """The repair state of one damaged replica."""
 
     ranges: dict[tuple[int, int], _Range] = field(default_factory=dict)
-    """By base offset and end offset."""
+    """The damaged ranges, by base offset and end offset."""
     changed: asyncio.Event = field(default_factory=asyncio.Event)
 
 
@@ -64,7 +64,7 @@ class Repairer:
         self, replicas: ReplicaManager, metadata: MetadataCache, sources: Sources, clock: Clock
     ) -> None:
         self.counts: defaultdict[str, RepairCounts] = defaultdict(RepairCounts)
-        """By the path of the log directory."""
+        """The counts of repairs, by the path of the log directory."""
         self._replicas = replicas
         self._metadata = metadata
         self._sources = sources
@@ -194,7 +194,7 @@ class Repairer:
         one.failure = failure
         if before is None or before.state is not failure.state:
             logger.error("%s cannot be repaired now: %s", name, failure)
-        # Not at once: the other replicas may first need this log for their own repairs.
+        # The log is not replaced at once: other replicas may first need it for their own repairs.
         needs_new_log = one.backoff.is_at_max and (
             failure.is_too_large or any(part.are_ahead_of(log) for part in failure.lacking)
         )

@@ -81,7 +81,7 @@ class RepairService:
         """Give up the damaged range with `offset` on all replicas, and return the lost offsets.
 
         Parts that have a copy are repaired instead, also in a trial. Raises ProtocolError if a
-        source that may have one is absent, unless `force` is set. `marker` is "commit" or
+        source that may have a copy is unavailable, unless `force` is set. `marker` is "commit" or
         "abort": the outcome of transactions whose lost marker no replica has seen.
         """
         replica = self._replicas.partition(topic, index)

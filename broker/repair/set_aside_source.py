@@ -31,7 +31,9 @@ class SetAsideSource:
         self._logs = logs
 
     async def read(self, topic_id: Uuid, partition: int, read: Read) -> Copy:
-        """The `reason` of a copy with batches is the path of its folder."""
+        """Return the best copy in the set-aside folders. If the copy has batches, its `reason` is
+        the path of its folder.
+        """
         return await asyncio.to_thread(self._read_all, topic_id, partition, read)
 
     def _read_all(self, topic_id: Uuid, partition: int, read: Read) -> Copy:
@@ -69,7 +71,7 @@ def _epoch_at(read: Read, offset: int) -> int | None:
 
 
 def _whole_prefix(headers: Sequence[BatchHeader]) -> list[BatchHeader]:
-    """The first batches, as far as each of their offsets has a record."""
+    """Return the leading batches in which every offset has a record."""
     whole: list[BatchHeader] = []
     offset = headers[0].base_offset
     for header in headers:

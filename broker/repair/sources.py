@@ -36,7 +36,9 @@ if TYPE_CHECKING:
 
 ARCHIVE: Final = -1
 SET_ASIDE: Final = -2
-"""The numbers of the archive and of all folders that are set aside. Other sources are brokers."""
+"""ARCHIVE and SET_ASIDE are the source ids of the archive and of all set-aside folders. Every other
+source id is a broker id.
+"""
 REPLICA_MS_MAX: Final = 10_000
 ARCHIVE_MS_MAX: Final = 60_000
 ARCHIVE_AFTER_MS: Final = 1_000
@@ -65,7 +67,10 @@ class Responses:
         return [source for source, copy in sorted(self.copies.items()) if copy.outcome == outcome]
 
     def best(self, *, waits: bool) -> int | None:
-        """The source to copy. If `waits`, empty batches count only once all sources respond."""
+        """Return the source to copy from, or None if there is none.
+
+        If `waits` is set, empty batches count only after all sources have responded.
+        """
         if intact := self.having(INTACT):
             return intact[-1]
         if waits and self.having(UNAVAILABLE):
@@ -73,8 +78,11 @@ class Responses:
         return max(self.having(EMPTY), default=None)
 
     def are_ahead_of(self, log: Log) -> bool:
-        """Whether all replicas that may have a copy have removed deletions that `log` has yet to
-        apply. Waiting does not help then, since a damaged log is not compacted."""
+        """Whether all replicas that may have a copy have removed deletions that `log` has not
+        applied yet.
+
+        Waiting does not help then, since a damaged log is not compacted.
+        """
         reached = max(self.base_offset, *log.rewrites.compacted)
         refused = [self.copies[one] for one in self.having(UNAVAILABLE) if is_broker(one)]
         return bool(refused) and all(
@@ -87,7 +95,7 @@ class Responses:
 
 
 class Sources:
-    """The other brokers and the archive, as this broker reaches them."""
+    """Sends this broker's repair requests to the other brokers and the archive."""
 
     def __init__(
         self,
@@ -129,7 +137,9 @@ class Sources:
         brokers: Collection[int],
         distrusted: Collection[int],
     ) -> Responses:
-        """Return at the first intact copy, so that a slow source delays nothing."""
+        """Ask the sources for the offsets. Returns at the first intact copy, so that a slow source
+        delays nothing.
+        """
         ends = epoch_ends(log.epochs.entries, log.log_end_offset)
         read = Read(base_offset=base_offset, end_offset=end_offset, epoch_ends=ends)
         responses = Responses(base_offset, end_offset)
@@ -161,7 +171,7 @@ class Sources:
         return responses
 
     async def _read_set_aside(self, log: Log, read: Read, damage: Damage) -> Copy:
-        """The best copy in the set-aside folders of all live brokers."""
+        """Return the best copy in the set-aside folders of all live brokers."""
         state = self._metadata.state
         copies = [missing(read.end_offset)]
 
@@ -181,7 +191,7 @@ class Sources:
                 copies.append(copy)
 
         await asyncio.gather(*map(ask, filter(state.is_active, state.brokers)))
-        # A move drops the replica of a stopped broker without a proof.
+        # Below this level, a move drops the replica of a stopped broker without a proof.
         if rules_of(state) < Level.PROOFS:
             for broker_id in sorted(state.brokers.keys() - self.other_replicas(log)):
                 if not state.is_active(broker_id):
@@ -239,7 +249,9 @@ def compacted_of(copy: Copy) -> Compacted:
 
 
 async def originals_in(batches: bytes, log: Log, damage: Damage) -> bytes | None:
-    """Return what the whole range provably held before its damage, if `batches` include that."""
+    """Return the original batches of the whole damaged range if `batches` provably include them, or
+    else None.
+    """
     if len(batches) < damage.size:
         return None
     try:

@@ -34,10 +34,12 @@ class RangeStatus:
 
 @dataclass(slots=True)
 class RepairCounts:
-    """The ranges of one log directory since the start. Each part of a range counts."""
+    """Counts the ranges of one log directory since the broker started. Each part of a range counts
+    separately.
+    """
 
     repaired: int = 0
     repaired_bytes: int = 0
     from_archive: int = 0
-    """Those of `repaired` that needed the archive."""
+    """How many of the repaired ranges needed the archive."""
     given_up: int = 0

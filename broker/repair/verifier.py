@@ -46,7 +46,7 @@ PIECE_BYTES: Final = 4 << 20
 PAUSE_MS_MIN: Final = 100
 PAUSE_MS_MAX: Final = 2_000
 REMOVALS_MAX: Final = 250
-"""In one command."""
+"""The most removals in one command."""
 FAILURES_MIN: Final = 5
 """A proof that fails so many times in a row is reported. The attempts take about two seconds."""
 FAILURE_LENGTH_MAX: Final = 200
@@ -118,7 +118,9 @@ class Verifier:
             yield from each([*self._moving], self._note_again, PARTITIONS_PER_RECORD // 4)
 
     def _note_again(self, key: PartitionKey) -> None:
-        """Which replicas leave also depends on min.insync.replicas and on the level."""
+        """Check a moving partition again, since min.insync.replicas and the level also decide which
+        replicas leave.
+        """
         self._moving.discard(key)
         if (info := self._metadata.state.partition(*key)) is not None:
             self._note(info)
@@ -169,7 +171,7 @@ class Verifier:
     async def _examine(self, replica: Partition, info: PartitionMetadata) -> None:
         replica.serving.check_leader(
             info.leader_epoch, may_follow=True
-        )  # or its own log is in doubt
+        )  # otherwise this broker's own log is in doubt
         key, log = (info.topic_id, info.index), replica.usable_log
         leaving = releasable_replicas(self._metadata.state, info)
         offsets = await self._offsets_of_others(log, info)
@@ -181,7 +183,7 @@ class Verifier:
         if needed is None:
             needed = await self._needed_for_damage(replica, leaving, offsets)
         if needed is not None:
-            # A give-up names these offsets, so they must span all that it can lose.
+            # A request to give up names these offsets, so they must cover all that can be lost.
             needed.end_offset = max([needed.end_offset, *(d.end_offset for d in log.damage.ranges)])
             self.needed[key] = needed
             return
@@ -202,7 +204,10 @@ class Verifier:
             self._has_proofs.set()
 
     async def _offsets_of_others(self, log: Log, info: PartitionMetadata) -> dict[int, Offsets]:
-        """By broker, for those that respond. A replica without its directory knows nothing."""
+        """Return the offsets of each other replica that responds, by broker id.
+
+        A replica that has lost its directory is not asked, since it knows nothing.
+        """
         found = {}
         for broker_id in self._sources.other_replicas(log):
             if (
@@ -238,7 +243,10 @@ class Verifier:
         await log.damage.settled()
 
     async def _make_durable(self, key: PartitionKey, log: Log) -> None:
-        """A read through an open file does not notice that somebody has removed or replaced it."""
+        """Sync the log, and check that its files are in its folder. Raises ProtocolError if not.
+
+        A read through an open file does not notice that the file was removed or replaced.
+        """
 
         def is_ours() -> bool:
             return self._replicas.log_manager.get_log(*key) is log
@@ -282,8 +290,11 @@ class Verifier:
 def _needed_for_start(
     log: Log, info: PartitionMetadata, leaving: Sequence[int], offsets: Mapping[int, Offsets]
 ) -> NeededReplicas | None:
-    """The leaving replicas that may have records before the start of all target replicas that are
-    in sync, unless a deletion of these records is recorded."""
+    """Return the leaving replicas that may have records before the start of all in-sync target
+    replicas.
+
+    Returns None if there are no such replicas, or if a deletion of these records is recorded.
+    """
     starts = [
         offsets[b].base_offset for b in info.target_replicas if b in offsets and b in info.isr
     ]
