@@ -1,4 +1,4 @@
-"""Where a node listens and dials, as its settings say it.
+"""Parses and checks the addresses that a node listens on and dials.
 
     NAME://host:port    a listener of clients
     host:port           any other address
@@ -30,7 +30,7 @@ _LABEL_LENGTH_MAX: Final = 63
 
 @dataclass(frozen=True, slots=True)
 class ListenerAddress:
-    """One ``NAME://host:port``; `security_protocol` is one of SECURITY_PROTOCOLS."""
+    """One ``NAME://host:port``. `security_protocol` is one of SECURITY_PROTOCOLS."""
 
     name: str
     address: Address
@@ -46,7 +46,10 @@ class ListenerAddress:
 
 
 def parse_listener(text: str, setting_name: str, protocol_map: Iterable[str]) -> ListenerAddress:
-    """``NAME://host:port``; `protocol_map`: NAME:PROTOCOL of names that are no protocols."""
+    """Parse ``NAME://host:port``. Raises ConfigError.
+
+    `protocol_map` has a ``NAME:PROTOCOL`` entry for each name that is not itself a protocol.
+    """
     name, separator, where = text.partition("://")
     if not separator or not _NAME.fullmatch(name):
         raise ConfigError(f"{setting_name}: expected NAME://host:port, not '{text}'{_hint(text)}")
@@ -59,7 +62,7 @@ def parse_listener(text: str, setting_name: str, protocol_map: Iterable[str]) ->
 
 
 def parse_address(text: str, setting_name: str) -> Address:
-    """``host:port`` or ``[ipv6]:port``."""
+    """Parse ``host:port`` or ``[ipv6]:port``. Raises ConfigError."""
     return _parse(text, setting_name, text, "host:port")
 
 
@@ -80,7 +83,7 @@ def _parse(where: str, setting_name: str, text: str, expected: str) -> Address:
 
 
 def _hint(text: str) -> str:
-    """What probably happened to a value that is no address at all."""
+    """Return advice for a value that is not an address because it has quotes or a placeholder."""
     if text[:1] in ("'", '"') or text[-1:] in ("'", '"'):
         return "; remove the quotes, which a shell or a compose file has kept"
     if has_placeholder(text):
@@ -107,12 +110,15 @@ def _protocol_fault(name: str, protocol: str) -> str:
 
 
 def has_placeholder(text: str) -> bool:
-    """Whether `text` has a part like ``${NAME}`` that something should have replaced."""
+    """Return whether `text` contains a placeholder such as ``${NAME}``."""
     return _PLACEHOLDER.search(text) is not None
 
 
 def host_fault(host: str) -> str | None:
-    """Why no machine can have this name or address; None if one may. Empty is every interface."""
+    """Return why `host` is not a valid name or address, or None if it is valid.
+
+    An empty host is valid, and means every interface.
+    """
     if not host:
         return None
     if has_placeholder(host):
@@ -123,7 +129,7 @@ def host_fault(host: str) -> str | None:
         return f"'{host}' is neither a host name nor an IPv6 address"
     labels = host.removesuffix(".").split(".")
     if len(labels) > 1 and all(label.isdecimal() for label in labels):
-        # Some systems would make an address of 10.0.0 or 010.0.0.1, and each another one.
+        # Some systems accept 10.0.0 or 010.0.0.1, and they disagree on which address it means.
         return f"'{host}' is no IPv4 address"
     odd = next((one for one in host if not (one.isalnum() or one in "-._")), None)
     if odd is not None:
@@ -136,8 +142,8 @@ def host_fault(host: str) -> str | None:
 
 
 def ip_address(host: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
-    """The address that `host` stands for; None for a name other than localhost."""
-    known = {"localhost": "127.0.0.1", "0": "0.0.0.0"}  # the second as the system reads it
+    """Return the IP address that `host` means, or None for a name other than localhost."""
+    known = {"localhost": "127.0.0.1", "0": "0.0.0.0"}  # the system reads "0" as 0.0.0.0
     try:
         return ipaddress.ip_address(known.get(host, host))
     except ValueError:
@@ -145,7 +151,7 @@ def ip_address(host: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | Non
 
 
 def is_wildcard(host: str) -> bool:
-    """Whether `host` stands for every interface: a node can bind it, but nobody can dial it."""
+    """Return whether `host` means every interface. A node can bind it, but no peer can dial it."""
     if not host:
         return True
     address = ip_address(host)
@@ -153,6 +159,6 @@ def is_wildcard(host: str) -> bool:
 
 
 def is_loopback(host: str) -> bool:
-    """Whether only this machine can reach `host`; names other than localhost count as beyond."""
+    """Return whether only this machine can reach `host`. Names other than localhost give False."""
     address = ip_address(host)
     return address is not None and address.is_loopback

@@ -13,22 +13,23 @@ from typing import Final, Generic, TypeVar
 T = TypeVar("T")
 
 LEAD_MAX: Final = 2
-"""An owner that has only this many more than a newcomer loses nothing. Otherwise, owners with equal
-needs would displace each other in turns."""
+"""An owner that has at most this many more items than a newcomer loses none. Otherwise, owners with
+equal needs would displace each other in turns.
+"""
 
 
 def owner_of(principal: str | None, host: str) -> str:
-    """Whose share a client uses: that of its user, or without a login that of its address."""
+    """Return the owner whose share a client uses: its user, or its address if it has no login."""
     return host if principal in (None, "User:ANONYMOUS") else str(principal)
 
 
 class Holders(Generic[T]):
-    """Items by their owners. Each operation takes constant time."""
+    """Tracks which owner has which items. Each operation takes constant time."""
 
     def __init__(self) -> None:
         self._owners: dict[T, str] = {}
         self._items: dict[str, dict[T, None]] = {}
-        """The oldest first."""
+        """The items of each owner, the oldest first."""
         self._by_count: dict[int, dict[str, None]] = {}
         self._count_max = 0
 
@@ -55,13 +56,16 @@ class Holders(Generic[T]):
             self._recount(owner, len(items) + 1, len(items))
 
     def of_largest_owner(self) -> Collection[T]:
-        """The items of the owner that has the most, the oldest first. Valid until a change."""
+        """Return the items of the owner that has the most, the oldest first.
+
+        The result is valid until the next change.
+        """
         if not self._count_max:
             return ()
         return self._items[next(iter(self._by_count[self._count_max]))].keys()
 
     def displaced_by(self, owner: str) -> T | None:
-        """The item that yields to a new one of `owner`, or None if `owner` has its share."""
+        """Return the item to evict for a new item of `owner`, or None if `owner` has its share."""
         if self._count_max <= len(self._items.get(owner, ())) + LEAD_MAX:
             return None
         return next(iter(self.of_largest_owner()))
@@ -78,10 +82,11 @@ class Holders(Generic[T]):
 
 
 class Budget:
-    """An amount of which each owner may have at most twice as much as stays free.
+    """Shares a resource among owners. One owner may use at most twice the amount that is still
+    free.
 
-    One owner can have `limit` (inclusive), and all together half as much again. Nobody is refused
-    while the total stays within `limit`. The rule is that of shared buffers in network switches
+    One owner can use `limit` (inclusive), and all together 1.5 times `limit`. No owner is refused
+    while the total stays within `limit`. Network switches share their buffers by the same rule
     (Choudhury and Hahne, dynamic thresholds).
     """
 
@@ -97,7 +102,9 @@ class Budget:
         return self.amount_of(owner) + amount <= 3 * self.limit - 2 * (self.total + amount)
 
     def add(self, owner: str, amount: int = 1) -> None:
-        """Count an amount, whether it is allowed or not. A negative one is returned."""
+        """Add `amount` to the owner's use, whether it is allowed or not. A negative amount
+        releases.
+        """
         self.total += amount
         if left := self._amounts.pop(owner, 0) + amount:
             self._amounts[owner] = left

@@ -22,7 +22,7 @@ class Backlog:
     is overloaded, callers give up and connect again faster than that. The node then accepts only
     abandoned connections, and stays unreachable.
 
-    `listening` does not block.
+    `listening` must be a non-blocking socket.
     """
 
     def __init__(self, listening: socket.socket) -> None:
@@ -30,7 +30,7 @@ class Backlog:
         self._accepted = 0
 
     async def accept(self) -> tuple[socket.socket, Any]:
-        """The next connection, which does not block, and its address. OSError."""
+        """Return the next connection as a non-blocking socket, and its address. Raises OSError."""
         self._accepted += 1
         if self._accepted % ACCEPTS_PER_TURN_MAX == 0:
             await asyncio.sleep(0)
@@ -43,11 +43,11 @@ class Backlog:
 
 
 async def hosts_to_bind(host: str) -> str | list[str] | None:
-    """The `host` argument of `create_server`. An empty `host` means every interface.
+    """Return the `host` argument for `create_server`. An empty `host` means every interface.
 
     A name can also resolve to addresses that this machine lacks: in a container without IPv6,
-    `localhost` is 127.0.0.1 and ::1. uvloop would fail at such an address, so it is left out.
-    If no address remains, `create_server` reports the error. OSError if the name is unknown.
+    `localhost` is 127.0.0.1 and ::1. uvloop would fail at such an address, so it is left out. If no
+    address remains, `create_server` reports the error. Raises OSError if the name is unknown.
     """
     if not host:
         return None
@@ -91,7 +91,10 @@ def _is_missing(family: int, address: tuple[Any, ...]) -> bool:
 
 
 def bind_fault(host: str, port: int, error: OSError, setting: str) -> str:
-    """`host` empty: every interface; `setting` is where the address can be corrected."""
+    """Describe a failed bind, with advice.
+
+    An empty `host` means every interface. `setting` names the setting that contains the address.
+    """
     where = f"{host or '*'}:{port}"
     if isinstance(error, socket.gaierror) or error.errno == errno.EADDRNOTAVAIL:
         return f"{where} is no address of this machine: correct {setting}"
