@@ -28,14 +28,15 @@ T = TypeVar("T")
 
 PIECE_BYTES: Final = 512 << 10
 PIECES_MAX: Final = 16
-_DISK_SHARE: Final = 32  # on a small disk, the ballast takes at most one part in so many
+_DISK_SHARE: Final = 32  # on a small disk, the ballast uses at most 1/32 of the space
 
 
 def with_ballast(vfs: Vfs, directory: str, work: Callable[[], T], *, is_routine: bool = False) -> T:
-    """Call `work`. While the disk is full, remove a piece of the ballast and call it again.
+    """Call `work`. While the disk is full, remove a piece of the ballast and call `work` again.
 
     `work` must be safe to repeat, so it must not sync data that it does not write again. Work that
-    `is_routine` recurs on a full disk, and leaves half of the pieces for the way out.
+    `is_routine` recurs on a full disk, so it leaves half of the pieces for the steps that free
+    space.
     """
     numbers = _removable(vfs, directory, is_routine=is_routine)
     while True:
@@ -66,7 +67,7 @@ def fill_ballast(vfs: Vfs, directory: str, *, reserve_bytes: int = 0) -> None:
 
 
 def spare_bytes(vfs: Vfs, directory: str) -> int:
-    """How much routine work may still free. Blocks. 0 if the disk fails."""
+    """Return how many bytes routine work may still free, or 0 if the disk fails. Blocks."""
     with contextlib.suppress(OSError):
         numbers = _removable(vfs, directory, is_routine=True)
         return PIECE_BYTES * sum(vfs.exists(_path(directory, number)) for number in numbers)
@@ -74,13 +75,19 @@ def spare_bytes(vfs: Vfs, directory: str) -> int:
 
 
 def free_spare(vfs: Vfs, directory: str) -> None:
-    """Free `spare_bytes` at once, for work that cannot be repeated cheaply. Blocks. OSError."""
+    """Free `spare_bytes` at once, for work that cannot be repeated cheaply.
+
+    Blocks. Raises OSError.
+    """
     for number in _removable(vfs, directory, is_routine=True):
         _remove(vfs, directory, number)
 
 
 def _removable(vfs: Vfs, directory: str, *, is_routine: bool) -> Iterator[int]:
-    """A generator, so that work that succeeds costs no further system call."""
+    """Yield the numbers of the pieces that may be removed.
+
+    This is a generator, so that successful work costs no further system call.
+    """
     kept = _piece_count(vfs, directory) // 2 if is_routine else 0
     yield from reversed(range(kept, PIECES_MAX))
 
@@ -90,7 +97,7 @@ def _piece_count(vfs: Vfs, directory: str) -> int:
 
 
 def _is_whole(vfs: Vfs, path: str) -> bool:
-    """Pieces are not synced, so a power cut may shorten them."""
+    """Whether a piece has its full size. Pieces are not synced, so a power cut may shorten them."""
     if not vfs.exists(path):
         return False
     with contextlib.closing(vfs.open(path, OpenMode.READ)) as file:

@@ -73,9 +73,11 @@ class LogConfig:
     max_compaction_lag_ms: int = NEVER
     segment_jitter_ms: int = 0
     is_backed_up: bool = True
-    """It has an effect only if the cluster has an archive."""
+    """Whether the topic is backed up. This has an effect only if the cluster has an archive."""
     is_tiered: bool = False
-    """A tiered topic is never compacted, whatever the default of all topics says."""
+    """Whether the topic is tiered. A tiered topic is never compacted, whatever the default policy
+    is.
+    """
     is_copy_disabled: bool = False
     local_retention_ms: int | None = 7 * _DAY_MS
     local_retention_bytes: int | None = None
@@ -92,7 +94,9 @@ class LogConfig:
     has_flush_limit: bool = field(init=False, compare=False)
     """Whether `flush.messages` or `flush.ms` is set."""
     unread_ahead_ms_max: float = field(init=False, compare=False)
-    """The records of a batch are read if its timestamp is further ahead (message_rules.py)."""
+    """The records of a batch are read if the batch's timestamp is more than this far ahead
+    (message_rules.py).
+    """
 
     def __post_init__(self) -> None:
         codec = None

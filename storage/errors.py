@@ -11,7 +11,9 @@ from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
 
 DISK_FULL = frozenset({errno.ENOSPC, errno.EDQUOT})
 NO_DESCRIPTOR = frozenset({errno.EMFILE, errno.ENFILE})
-"""Too many files are open. The disk is fine, nothing was changed, and a retry may succeed."""
+"""The errors for too many open files. The disk is fine, nothing was changed, and a retry may
+succeed.
+"""
 
 
 def is_shortage(error: OSError) -> bool:
@@ -23,7 +25,7 @@ def is_shortage(error: OSError) -> bool:
 
 
 class NewerFormat(ConfigError):
-    """A newer release wrote the file. That is no damage, so the caller must change nothing."""
+    """A newer release wrote the file. That is not damage, so the caller must change nothing."""
 
     def __init__(self, path: str, found: int | str, known: int | str) -> None:
         super().__init__(
@@ -61,7 +63,9 @@ class NoFolder(ProtocolError):
 
 
 class DamagedBatch(OSError):
-    """A read returned other bytes than were written. The log knows, and examines them."""
+    """A read returned bytes that differ from what was written. The log is notified and examines
+    them.
+    """
 
 
 class IndexesNotSaved(OSError):
