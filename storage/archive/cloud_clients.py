@@ -33,12 +33,13 @@ _RETRIES: Final = {
 
 
 def create_client(bucket: Bucket, *, is_basic: bool = False) -> Client:
-    """Sends no request. Errors other than StoreError may contain credentials.
+    """Create the client for a bucket, without sending a request.
 
-    A basic client omits what some S3 servers lack: checksums of uploads, and bulk deletion.
+    Errors other than StoreError may contain credentials. A basic client omits what some S3 servers
+    lack: checksums of uploads, and bulk deletion.
     """
     variables = os.environ
-    # CloudStore bounds each call, by its size.
+    # CloudStore sets a time limit for each call, which depends on the call's size.
     options: dict[str, Any] = {"connect_timeout": "5s", "timeout": "1h"}
     kind: Any
     if bucket.scheme == "s3":

@@ -54,7 +54,10 @@ _AZURE_SECRETS: Final = {
     "sas_token": ("AZURE_STORAGE_SAS_KEY", "AZURE_STORAGE_SAS_TOKEN"),
     "client_secret": ("AZURE_STORAGE_CLIENT_SECRET", "AZURE_CLIENT_SECRET"),
 }
-"""By precedence. Each key is both a setting of obstore and a value of its `credential_type`."""
+"""The variables for Azure's secrets, in order of precedence.
+
+Each key is both a setting of obstore and a value of its `credential_type`.
+"""
 _AZURE_APPLICATION: Final = {
     "client_id": ("AZURE_STORAGE_CLIENT_ID", "AZURE_CLIENT_ID"),
     "tenant_id": (
@@ -82,8 +85,11 @@ _SET_GOOGLE_FILE: Final = "set GOOGLE_APPLICATION_CREDENTIALS to the key file of
 
 
 def aws_settings(variables: Variables) -> dict[str, str]:
-    """Precedence: keys in variables, a profile that a variable names, the pod, the default profile,
-    the container, the machine."""
+    """Return obstore's settings for S3.
+
+    Precedence: keys in variables, a profile that a variable names, the pod, the default profile,
+    the container, the machine.
+    """
     has_keys = bool(first_value(variables, *_AWS_SESSION))
     name = first_value(variables, "AWS_PROFILE", "AWS_DEFAULT_PROFILE") or "default"
     section = name if name == "default" else f"profile {name}"
@@ -114,7 +120,7 @@ def _section(named: str | None, default: str, name: str, *, is_needed: bool) -> 
     except OSError as error:
         if is_needed and (named or os.path.exists(path)):
             raise StoreError(f"cannot read the AWS profiles in {path}: {error.strerror}") from None
-    except (configparser.Error, UnicodeDecodeError):  # its text has the line, which may be a key
+    except (configparser.Error, UnicodeDecodeError):  # the error may quote a key
         raise StoreError(f"{path} is not a valid file of AWS profiles") from None
     return dict(parser[name]) if parser.has_section(name) else {}
 
@@ -158,8 +164,11 @@ def _aws_identity(variables: Variables) -> dict[str, str]:
 
 
 def azure_settings(variables: Variables) -> dict[str, str]:
-    """Precedence: the connection string, `_AZURE_SECRETS`, Azure's command line, the pod, the
-    machine. AZURE_CREDENTIAL_TYPE overrides it."""
+    """Return obstore's settings for Azure.
+
+    Precedence: the connection string, `_AZURE_SECRETS`, Azure's command line, the pod, the machine.
+    AZURE_CREDENTIAL_TYPE overrides this order.
+    """
     connection = _connection_string(variables)
     account = connection.get("accountname") or first_value(
         variables, "AZURE_STORAGE_ACCOUNT", "AZURE_STORAGE_ACCOUNT_NAME"
@@ -209,7 +218,10 @@ def _azure_identity(variables: Variables) -> str:
 
 
 def google_settings(variables: Variables) -> dict[str, str]:
-    """Precedence: a token, a key or file that a variable names, gcloud's file, the machine."""
+    """Return obstore's settings for GCS.
+
+    Precedence: a token, a key or file that a variable names, gcloud's file, the machine.
+    """
     inline = ("GOOGLE_BEARER_TOKEN", "GOOGLE_SERVICE_ACCOUNT_KEY")
     _refuse_empty(variables, *inline)
     names = [name for name in _GOOGLE_FILES if name in variables]

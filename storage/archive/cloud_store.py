@@ -21,13 +21,17 @@ if TYPE_CHECKING:
     from obstore import GetOptions
 
 CALL_SECONDS_MAX: Final = 30.0
-"""For a request and its retries, plus the time for its bytes at BYTES_PER_SECOND_MIN."""
+"""The time limit of a request and its retries. The time for its bytes at BYTES_PER_SECOND_MIN is
+added.
+"""
 BYTES_PER_SECOND_MIN: Final = 256 * 1024
 _CHUNK_BYTES: Final = 4 * 1024 * 1024
-"""The most that the event loop copies in one step."""
+"""The most bytes that the event loop copies in one step."""
 _KEYS_PER_REQUEST: Final = 1000
 _DELETIONS_PER_REQUEST: Final = 100
-"""S3 allows 1,000, but a busy server needs more than CALL_SECONDS_MAX for them."""
+"""The most deletions in one request. S3 allows 1,000, but a busy server needs more than
+CALL_SECONDS_MAX for that many.
+"""
 _DELETIONS_AT_ONCE: Final = 16
 
 _STATUS: Final = re.compile(r"(?:status code:|[Ss]tatus|\(code:) (\d{3})")
@@ -81,13 +85,17 @@ class _Failure(StoreError):
 
     @property
     def may_lack_checksums(self) -> bool:
-        """False for a checksum that does not match, such as BadDigest."""
+        """Whether the server may not support checksums. A mismatch, such as BadDigest, does not
+        count.
+        """
         codes = (None, "InvalidArgument", "InvalidRequest", "NotImplemented")
         return self.status == "501" or (self.status == "400" and self.code in codes)
 
 
 class CloudStore:
-    """Each put is one request, so a crash leaves no unfinished multipart upload.
+    """Stores the archive's objects in a bucket.
+
+    Each put is one request, so a crash leaves no unfinished multipart upload.
 
     If an S3 server rejects a checksum or a bulk deletion, the store tries the basic request. It
     keeps that choice only if the request succeeds.
@@ -102,7 +110,7 @@ class CloudStore:
         self.url = f"{bucket.scheme}://{bucket.name}/{bucket.prefix}".removesuffix("/")
         self._bucket = bucket
         self._clients: dict[bool, Client] = {}
-        """By `is_basic`."""
+        """The clients that were created, by `is_basic`."""
         self._sends_checksums = self._deletes_in_bulk = bucket.scheme == "s3"
 
     async def put(self, key: str, parts: Sequence[Buffer]) -> None:
@@ -114,7 +122,8 @@ class CloudStore:
         except _Failure as failure:
             if self._bucket.scheme != "s3" or not failure.may_lack_checksums:
                 raise
-            # In both directions: a bucket can get its lock while the broker runs.
+            # Switch checksums on as well as off: a bucket can get Object Lock while the broker
+            # runs.
             try:
                 await self._put(key, data, has_checksum=not has_checksum)
             except _Failure as second:
@@ -122,7 +131,10 @@ class CloudStore:
             self._sends_checksums = not has_checksum
 
     async def _put(self, key: str, data: Buffer, *, has_checksum: bool) -> None:
-        """A write-once bucket refuses a repeated put, as after a lost response or a restart."""
+        """Write an object. A refusal counts as success if the object exists with the same content.
+
+        A write-once bucket refuses a repeated put, as after a lost response or a restart.
+        """
         try:
             async with self._request(
                 f"write {key}", len(data), is_basic=not has_checksum
@@ -135,7 +147,7 @@ class CloudStore:
                 stored = await self.get(key)
             except (StoreError, MissingObject):
                 raise failure from None
-            # `==` compares a memoryview byte by byte, which would hold the event loop.
+            # `==` compares a memoryview byte by byte, which would block the event loop.
             if len(stored) != len(data) or not stored.startswith(data):
                 message = f"{failure}; the object exists with other content"
                 raise _Failure(message, failure.status, failure.code) from None
@@ -164,7 +176,9 @@ class CloudStore:
         return (await _joined(chunks))[:size]
 
     async def delete(self, keys: Sequence[str]) -> None:
-        """The first refusal ends the call. Other keys may or may not be deleted then."""
+        """Delete the objects. The first refusal ends the call, and the other objects may or may not
+        be deleted.
+        """
         for first in range(0, len(keys), _DELETIONS_PER_REQUEST):
             some = keys[first : first + _DELETIONS_PER_REQUEST]
             for key in some:
@@ -174,7 +188,8 @@ class CloudStore:
                 self._deletes_in_bulk = False
 
     async def _delete_in_bulk(self, keys: Sequence[str]) -> bool:
-        """Return False if the server lacks the request, or reports a missing key as an error.
+        """Delete the objects with one request. Returns False if the server does not support the
+        request, or reports a missing key as an error.
 
         obstore raises only the first error of a response, so a missing key could hide a refusal.
         """
@@ -213,8 +228,9 @@ class CloudStore:
                     yield listed
 
     async def _is_folder_marker(self, listed: Listed, prefix: str) -> bool:
-        """Consoles and copying tools mark a folder with `NAME/`, `NAME_$folder$` or `NAME/.keep`.
+        """Whether a listed object only marks a folder.
 
+        Consoles and copying tools mark a folder with `NAME/`, `NAME_$folder$` or `NAME/.keep`.
         obstore lists `NAME/` without its slash. An object of the archive that has lost its bytes
         looks the same, and must stay in the list as evidence of damage.
         """
@@ -264,7 +280,7 @@ class CloudStore:
 
 
 async def _joined(parts: Sequence[Buffer]) -> bytes:
-    """A large join releases the GIL, so a thread takes it off the event loop."""
+    """Join the parts. A large join runs in a thread, since it releases the GIL."""
     if len(parts) > 1 and sum(map(len, parts)) > _CHUNK_BYTES:
         return await asyncio.to_thread(b"".join, parts)
     return b"".join(parts)
@@ -281,7 +297,10 @@ def _code(error: BaseException) -> str | None:
 
 
 def _is_missing(error: BaseException) -> bool:
-    """A missing bucket is a fault of the store. It must not look like a lost object."""
+    """Whether the error reports a missing object.
+
+    A missing bucket is a fault of the store, and must not look like a lost object.
+    """
     is_not_found = isinstance(error, FileNotFoundError | NotFoundError)
     return is_not_found and _code(error) not in _NO_BUCKET
 

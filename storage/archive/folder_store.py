@@ -27,14 +27,15 @@ _FILES_PER_CALL: Final = 500
 
 
 class FolderStore:
-    """Each object is a file whose path is its key. Names that begin with a dot are no objects.
+    """Stores each object as a file whose path is its key. Names that begin with a dot are ignored.
 
     A put writes and syncs `.incomplete/SECONDS-UNIQUE`, renames it, and syncs the folders of the
     key. It also removes what a crash left in `.incomplete` more than an hour ago.
 
     The store never creates the root, and never removes a folder. An unmounted file system leaves an
-    empty root behind, so the store remembers a folder that it has seen, and fails while that one is
-    absent. It has its own threads: a mount that hangs must not occupy those of the broker.
+    empty root behind. The store therefore remembers a folder that it has seen, and fails while that
+    folder is absent. The store has its own threads, so that a hanging mount does not occupy the
+    broker's threads.
     """
 
     object_bytes_max = 16 * 1024 * 1024
@@ -75,7 +76,7 @@ class FolderStore:
         def checked() -> T:
             self._check_present()
             result = work()
-            self._check_present()  # or "no such file" might mean that the mount has just ended
+            self._check_present()  # otherwise an unmount could look like a missing file
             return result
 
         try:
@@ -121,7 +122,8 @@ class FolderStore:
             is_refused = isinstance(error, PermissionError | FileExistsError)
             if not is_refused or self._get(key, 0, None) != b"".join(parts):
                 raise
-        # Every level, since another broker may have created a folder and not yet synced its name.
+        # Sync every level, since another broker may have created a folder and not yet synced its
+        # name.
         folder = self._path(key)
         while folder != self.url:
             folder = os.path.dirname(folder)
@@ -129,7 +131,10 @@ class FolderStore:
         self._note_seen(key)
 
     def _remove_incomplete(self, before: int) -> None:
-        """If a clock is wrong and the file is still being written, that put fails at its rename."""
+        """Remove the incomplete files that were begun before the time `before`, in seconds.
+
+        If a clock is wrong and a file is still being written, its put fails at the rename.
+        """
         for name in self._vfs.listdir(self._path(INCOMPLETE)):
             if name < f"{before:012d}":
                 with contextlib.suppress(OSError):

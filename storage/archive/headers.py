@@ -17,7 +17,7 @@ from storage.process.slicing import FREE_STEPS, pause
 from storage.vfs import Buffer
 
 STEP_BYTES: Final = 32 * 1024
-"""A walk may pause after this many bytes. They have at most 540 batches."""
+"""A walk may pause after this many bytes, which contain at most 540 batches."""
 # Length, magic.
 _SIZE: Final = Struct(">8xi4xb")
 # Base offset, length, magic, last offset delta, record count.
@@ -35,7 +35,10 @@ class Run(NamedTuple):
 
 
 def batch_positions(data: Buffer) -> array[int]:
-    """The position of each batch, and then the end of the last one. Raises DecodeError."""
+    """Return the position of each batch, followed by the end of the last batch.
+
+    Raises DecodeError.
+    """
     positions, position, size = array("I", [0]), 0, len(data)
     unpack, append = _SIZE.unpack_from, positions.append
     while position < size:
@@ -77,9 +80,10 @@ def iter_runs(data: Buffer, offset: int) -> Iterator[Run]:
 
 
 def step_end_from(data: Buffer, position: int) -> int:
-    """Where the step that begins at `position` ends. Each position before that has a whole header.
+    """Return the end of the step that begins at `position`.
 
-    Raises DecodeError if `position` has none.
+    A whole header fits at each position before that end. Raises DecodeError if no header fits at
+    `position`.
     """
     last_header = len(data) - HEADER_SIZE
     if position > last_header:

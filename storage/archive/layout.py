@@ -26,7 +26,7 @@ from storage.archive.store import ArchiveError, DamagedObject
 M = TypeVar("M", bound=Message)
 
 VERSION: Final = 2
-"""Only manifests have version 2, and only from metadata.version 28 on."""
+"""The newest envelope version. Only manifests have version 2, from metadata.version 28 on."""
 MESSAGE_BYTES_MAX: Final = 1 << 30
 MEMBERS: Final = "clusters/"
 _MAGIC: Final = b"OTTLAARC"
@@ -62,7 +62,7 @@ def pins_prefix(cluster_id: str) -> str:
 
 
 def owner_of(key: str) -> str:
-    """The ID of a key that begins with one."""
+    """Return the cluster id with which a key begins."""
     return key.partition("/")[0]
 
 
@@ -76,7 +76,7 @@ def may_be_object(key: str) -> bool:
 
 
 def generation_of(key: str) -> int | None:
-    """The generation of a data object, a manifest or a head. None for any other key."""
+    """Return the generation of a data object, a manifest or a head, or None for any other key."""
     _, _, rest = key.partition("/")
     kind, _, name = rest.partition("/")
     digits = name.partition("-")[0]
@@ -90,7 +90,10 @@ def encode(message: Message) -> bytes:
 
 
 def decode(kind: type[M], key: str, data: bytes) -> M:
-    """Raises DamagedObject, or ArchiveError if a newer release wrote the object."""
+    """Decode an object.
+
+    Raises DamagedObject, or ArchiveError if a newer release wrote the object.
+    """
     if len(data) < _ENVELOPE.size or not data.startswith(_MAGIC):
         raise DamagedObject(key, "is not in Ottla's format")
     _, version, crc = _ENVELOPE.unpack_from(data)

@@ -20,15 +20,15 @@ if TYPE_CHECKING:
 def lost_abort_markers(
     log: Log, extent: Extent, leader_epoch_at: Callable[[int], int], id_bits: int = 0
 ) -> bytes:
-    """The markers to append once `log` has all batches that are left of `extent`.
+    """Return the markers to append once `log` has all remaining batches of `extent`.
 
-    `id_bits` are set in the log's producer ids, but not in those of the extent.
+    `id_bits` are set in the log's producer ids, but not in the extent's producer ids.
     """
     batches, end_offset = bytearray(), log.log_end_offset
     for aborted in extent.aborted:
         producer_id, offset = aborted.producer_id | id_bits, aborted.last_offset
         producer = log.producers.get(producer_id)
-        # The marker of a transaction that is lost whole would abort the transaction before it.
+        # If a whole transaction is lost, its marker would abort the previous transaction.
         if producer is not None and aborted.first_offset < end_offset <= offset:
             marker = end_transaction_batch(
                 producer_id,

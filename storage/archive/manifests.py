@@ -19,7 +19,7 @@ M = TypeVar("M", bound=Message)
 
 _AT_ONCE_BYTES_MAX: Final = 64 * 1024
 _UNPUBLISHED_MAX: Final = 2
-"""Generations without a head: one that is committed, and a repair that follows it."""
+"""The most generations without a head: a committed generation, and a repair that follows it."""
 
 
 async def read_message(store: Store, kind: type[M], key: str) -> M:
@@ -37,7 +37,7 @@ async def write_message(store: Store, key: str, message: Message) -> None:
 
 
 async def read_location(store: Store, location: Location) -> bytes:
-    """Return the bytes, if they are what was written."""
+    """Return the bytes at `location`. Raises DamagedObject if their size or CRC is wrong."""
     data = await store.get(location.key, location.position, location.size)
     if len(data) != location.size:
         raise DamagedObject(location.key, f"ends before byte {location.position + location.size}")
@@ -75,10 +75,13 @@ async def highest_head(store: Store, cluster_id: str) -> int:
 async def latest_manifest(
     store: Store, cluster_id: str, faults: list[DamagedObject] | None = None
 ) -> tuple[str, Manifest] | None:
-    """The key and content of the newest manifest that can be read. `faults` receives the reason for
-    each newer one. If no head leads to a manifest, the result may never have been committed."""
+    """Return the key and content of the newest readable manifest, or None.
+
+    `faults` receives the reason why each newer manifest cannot be read. If no head leads to a
+    manifest, the result may never have been committed.
+    """
     prefix = layout.manifests_prefix(cluster_id)
-    # Before the heads, since a running cluster adds both.
+    # List the manifests before the heads, since a running cluster adds both.
     stored = [] if faults is None else await _newest_first(store, prefix)
     faults = [] if faults is None else faults
     heads = await _newest_first(store, layout.heads_prefix(cluster_id))

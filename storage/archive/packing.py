@@ -32,7 +32,7 @@ from storage.producers.markers import read_marker
 from storage.vfs import Buffer
 
 EXTENT_BYTES_MAX: Final = 4 * 1024 * 1024
-"""Unless one batch is larger. A reader downloads a whole extent."""
+"""The largest size of an extent, unless one batch is larger. A reader downloads a whole extent."""
 PAGE_EXTENTS: Final = 32
 PUT_ATTEMPTS: Final = 3
 _SPARE_SECONDS: Final = 5.0
@@ -41,10 +41,10 @@ _SCANNED: Final = Struct(">qiibIhi8xq")
 
 
 class Scanner:
-    """Describes the batches of one partition, in the order of their offsets. Pure.
+    """Describes the batches of one partition, in the order of their offsets. Does no I/O.
 
-    `partition` begins empty at `offset`, and grows with each `add`. Transactions are followed from
-    `known_offset` on, where those of `open_transactions` are open.
+    `partition` begins empty at `offset`, and grows with each `add`. Transactions are tracked from
+    `known_offset` on. `open_transactions` are the transactions that are open at that offset.
     """
 
     def __init__(
@@ -63,9 +63,9 @@ class Scanner:
 
     def add(self, batches: Buffer, timestamp_ms: int, *, is_checked: bool = False) -> Extent:
         """Append the extent of one or more whole batches, and return it without a location.
-        `is_checked`: the caller has compared their CRCs.
 
-        DecodeError: a batch is damaged or out of order. The scanner is then of no more use.
+        Set `is_checked` if the CRCs are already checked. Raises DecodeError if a batch is damaged
+        or out of order. The scanner cannot be used after that.
         """
         partition = self.partition
         extent = partition.extents.add(base_offset=partition.end_offset, records_bytes=len(batches))
@@ -111,7 +111,7 @@ class Scanner:
             raise _out_of_order(base_offset)
 
     def _note_transactional(self, extent: Extent, batches: Buffer, position: int) -> None:
-        pause()  # a step of markers alone would be long
+        pause()  # otherwise a step with only markers would take long
         header = read_header(batches, position)
         producer_id = header.producer_id
         if header.is_control:
@@ -144,7 +144,9 @@ def note_first_aborted(extent: Extent) -> None:
 
 
 def batches_below(extent: Extent, batches: bytes, offset: int) -> Extent | None:
-    """The first part of an extent, with those of its `batches` that end at or below `offset`."""
+    """Return the part of an extent whose `batches` end at or below `offset`, or None if there is no
+    such batch.
+    """
     size = 0
     for position, header in paced(iter_headers(batches)):
         if header.next_offset <= offset:
@@ -161,8 +163,10 @@ def batches_below(extent: Extent, batches: bytes, offset: int) -> Extent | None:
 
 
 def without_deleted(extent: Extent, batches: bytes, start_offset: int) -> bytes:
-    """Let an extent begin at `start_offset`, and return those of its `batches` that it keeps. The
-    caller stores them, and sets the location."""
+    """Move the start of an extent to `start_offset`, and return the `batches` that it keeps.
+
+    The caller stores these batches, and sets the location.
+    """
     if extent.base_offset >= start_offset:
         return batches
     kept = [one for one in paced(iter_headers(batches)) if one[1].next_offset > start_offset]
@@ -175,13 +179,15 @@ def without_deleted(extent: Extent, batches: bytes, start_offset: int) -> bytes:
 
 
 def _new_buffer(size: int) -> mmap.mmap:
-    """A buffer that begins at a page. Only the pages that are written take memory."""
+    """Return a page-aligned buffer. Only the pages that are written use memory."""
     return mmap.mmap(-1, size, mmap.MAP_PRIVATE)
 
 
 class SpareBuffers:
-    """The memory of stored objects, for the next ones. The kernel needs five times as long to
-    provide new memory as to copy into it."""
+    """Keeps the buffers of stored objects for reuse.
+
+    The kernel needs five times as long to provide new memory as to copy into it.
+    """
 
     def __init__(self) -> None:
         self._buffers: list[mmap.mmap] = []
@@ -195,7 +201,7 @@ class SpareBuffers:
         return buffer
 
     def keep(self, buffer: mmap.mmap) -> None:
-        """Nothing else may use the buffer any more."""
+        """Keep a buffer for reuse. Nothing else may use the buffer afterwards."""
         self._buffers = [*self._buffers[-1:], buffer]
         if self._expiry is not None:
             self._expiry.cancel()
@@ -212,7 +218,7 @@ class Packer:
         self, store: Store, new_key: Callable[[], str], spare: SpareBuffers | None = None
     ) -> None:
         self.size = 0
-        """Of the object that is filling."""
+        """The size of the object that is being filled."""
         self._store = store
         share_bytes = budget.bytes_for(Use.ARCHIVE_UPLOADS) // 4  # two packers, two objects each
         self._object_bytes_max = min(store.object_bytes_max, share_bytes)
@@ -227,7 +233,9 @@ class Packer:
         return self.add_reserved(len(data), crc32c(data))
 
     async def reserve(self, size: int) -> memoryview:
-        """The place of the next bytes. Fill it and call `add_reserved`, or forget it."""
+        """Return the memory for the next `size` bytes. Fill it and call `add_reserved`, or discard
+        it.
+        """
         if self.size + size > self._object_bytes_max:
             await self.end_object()
         if self._buffer is None:
@@ -261,7 +269,8 @@ class Packer:
 
     async def _put(self, key: str, buffer: mmap.mmap, size: int) -> None:
         attempts = await put(self._store, key, [memoryview(buffer)[:size]])
-        # An attempt that timed out may still be writing. Other bytes would damage the object.
+        # An attempt that timed out may still be writing. Reusing the buffer would damage the
+        # object.
         if attempts == 1 and self._spare is not None:
             self._spare.keep(buffer)
 

@@ -13,11 +13,15 @@ from storage.generated.archive_pb2 import Extent, Location, Manifest, Partition,
 
 _READS_AT_ONCE: Final = 16
 _OTHER_KEYS_MAX: Final = 10_000
-"""A wrong URL may name a huge folder that is no archive."""
+"""The most unrelated keys that are listed. A wrong URL may name a huge folder that is not an
+archive.
+"""
 
 
 async def chosen_clusters(store: Store, cluster_id: str | None) -> list[str]:
-    """This cluster, or else all that the archive has: at least one."""
+    """Return `cluster_id` alone, or all clusters of the archive if it is None. The result is never
+    empty.
+    """
     found = await cluster_ids(store)
     if not found or cluster_id not in (None, *found):
         await check_complete(store, cluster_id)
@@ -29,7 +33,9 @@ async def chosen_clusters(store: Store, cluster_id: str | None) -> list[str]:
 
 
 async def check_complete(store: Store, cluster_id: str | None) -> None:
-    """Raise if a half-made copy explains why this cluster, or any, seems to have no backup."""
+    """Raise if an incomplete copy explains why this cluster, or any cluster, seems to have no
+    backup.
+    """
     for fault in await incomplete_histories(store):
         if cluster_id is None or fault.key == layout.member_key(cluster_id):
             raise fault
@@ -51,7 +57,10 @@ async def incomplete_histories(store: Store) -> list[DamagedObject]:
 
 
 async def _written_ids(store: Store) -> set[str]:
-    """The histories that have a head or a manifest. It lists the whole store."""
+    """Return the ids of the histories that have a head or a manifest.
+
+    This lists the whole store.
+    """
     found, other_count = set(), 0
     async for key, _ in store.list(""):
         if layout.generation_of(key) is None:

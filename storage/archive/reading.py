@@ -25,7 +25,7 @@ from storage.segments.search import Found
 from storage.segments.slices import MemorySlice
 
 AHEAD_EXTENTS_MAX: Final = 6
-_PAGES_SHARE: Final = 16  # one part in so many of the cache is for pages
+_PAGES_SHARE: Final = 16  # pages get 1/16 of the cache
 _END: Final = attrgetter("end_offset")
 _LAST: Final = attrgetter("last_offset")
 
@@ -106,9 +106,9 @@ class ArchivedRecords:
         self._end_offset = end_offset
 
     def read(self, offset: int, max_bytes: int) -> MemorySlice | None:
-        """Whole batches of one extent from `offset` on: as many as fit, and at least one.
+        """Return whole batches of one extent from `offset` on: as many as fit, and at least one.
 
-        None if compaction has removed all records from there on.
+        Returns None if compaction has removed all records from there on.
         """
         cache = self._reader.extents
         for extent in self._extents(self._entries, offset, self._end_offset):
@@ -145,7 +145,8 @@ class ArchivedRecords:
                     return
 
     def aborted_transactions(self, offset: int, end_offset: int) -> list[AbortedTransaction]:
-        """Those with records in [`offset`, `end_offset`), in the order of their markers.
+        """Return the aborted transactions with records in [`offset`, `end_offset`), in marker
+        order.
 
         A marker may lie anywhere after the records, also beyond the offsets of this object.
         """
@@ -173,7 +174,9 @@ class ArchivedRecords:
         return None
 
     def find_max_timestamp(self, known: Found | None) -> Found | None:
-        """The first record with the largest timestamp, of these and the later record `known`."""
+        """Return the first record with the largest timestamp, among these records and the later
+        record `known`.
+        """
         return self._newest(self._entries, known)
 
     def _newest(self, entries: Sequence[Extent], best: Found | None) -> Found | None:
@@ -201,7 +204,10 @@ class ArchivedRecords:
         end_offset: int | None,
         is_wanted: Callable[[Extent], bool] = lambda _: True,
     ) -> Iterator[Extent]:
-        """Like `_within`, with pages resolved. A page that is not wanted is not downloaded."""
+        """Yield the extents with offsets in the range, with pages resolved.
+
+        A page that is not wanted is not downloaded.
+        """
         for entry in filter(is_wanted, _within(entries, offset, end_offset)):
             if entry.is_page:
                 yield from self._extents(self._page(entry), offset, end_offset, is_wanted)
@@ -224,7 +230,10 @@ def _within(entries: Sequence[Extent], offset: int, end_offset: int | None) -> I
 
 
 def _rank(found: Found | None) -> tuple[int, int]:
-    """A later timestamp wins, and then a lower offset. No timestamp ranks like no record."""
+    """Return a sort key: a later timestamp wins, and then a lower offset.
+
+    A record without a timestamp ranks like None.
+    """
     if found is None:
         return -1, 0
     timestamp, offset, _ = found

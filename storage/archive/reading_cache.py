@@ -40,7 +40,8 @@ _Key: TypeAlias = tuple[str, int, int]
 DOWNLOADS_MAX: Final = 8
 QUEUED_MAX: Final = 1_024
 PARTS_MIN: Final = 3
-"""So many parts fit whatever their size is, because one search may need them together."""
+"""The cache holds this many parts whatever their size, because one search may need them together.
+"""
 IDLE_MS: Final = 2_000
 FRESH_MS_MAX: Final = 20_000
 SLOW_MS: Final = 5_000
@@ -56,12 +57,12 @@ _PART_BYTES: Final = 1_024  # what a part costs in memory besides its content
 
 @dataclass(slots=True)
 class ReadCounts:
-    """Totals since the start."""
+    """Counts the reads of the archive since the broker started."""
 
     hits: int = 0
     """Reads that found their part in memory."""
     misses: int = 0
-    """Downloads that a reader had to start. Those of the read-ahead do not count."""
+    """Downloads that a reader had to start. Downloads of the read-ahead do not count."""
 
 
 class _Part(Generic[T]):
@@ -71,7 +72,7 @@ class _Part(Generic[T]):
         self.size = size + _PART_BYTES
         self.used_ms = now_ms
         self.begun_ms = now_ms
-        """Since when it is awaited, and later since when it is downloaded."""
+        """When the part was first requested. After the download, when the download ended."""
         self.value: T | None = None
         self.failure: str | None = None
         self.is_spent = False
@@ -79,7 +80,10 @@ class _Part(Generic[T]):
 
 
 class DownloadCache(Generic[T]):
-    """`parse` runs inside a `Work`, and raises DecodeError if the bytes are invalid."""
+    """Downloads and parses parts of objects, and keeps about `bytes_max` of them in memory.
+
+    `parse` runs inside a `Work`, and raises DecodeError if the bytes are invalid.
+    """
 
     def __init__(
         self,
@@ -91,16 +95,16 @@ class DownloadCache(Generic[T]):
     ) -> None:
         self.bytes_max = bytes_max
         self.size = 0
-        """Of the parts that are downloading or downloaded."""
+        """The total size of the parts that are downloading or downloaded."""
         self._store = store
         self._clock = clock
         self._parse = parse
         self._counts = counts
         self._parts: dict[_Key, _Part[T]] = {}
-        self._fresh: OrderedDict[_Key, _Part[T]] = OrderedDict()  # used longest ago first
+        self._fresh: OrderedDict[_Key, _Part[T]] = OrderedDict()  # least recently used first
         self._spent: OrderedDict[_Key, _Part[T]] = OrderedDict()
         self._spent_bytes = 0
-        self._downloading: dict[_Key, int] = {}  # since when, oldest first
+        self._downloading: dict[_Key, int] = {}  # start times, oldest first
         self._queued = 0
         self._turn = asyncio.Lock()
         self._freed = asyncio.Event()
@@ -132,12 +136,14 @@ class DownloadCache(Generic[T]):
         raise NotDownloaded(f"the archive has not sent {location.key} yet", part.waiters, wait_ms)
 
     def peek(self, location: Location) -> T | None:
-        """Return the part if it is here."""
+        """Return the part if it is in memory, or else None."""
         part = self._parts.get(_key_of(location))
         return None if part is None else part.value
 
     def read_ahead(self, location: Location) -> bool:
-        """Start a download, unless others may need its space. False if the part is refused."""
+        """Start a download, unless other parts may need its space. Returns False if the part is
+        refused.
+        """
         key = _key_of(location)
         if (part := self._parts.get(key)) is not None:
             if key in self._fresh:
@@ -152,7 +158,7 @@ class DownloadCache(Generic[T]):
         return True
 
     def finish(self, location: Location) -> None:
-        """A reader has finished with a part, so that others may have its space."""
+        """Note that a reader has finished with a part, so that the part may be evicted."""
         self._spend(_key_of(location))
 
     def damaged(self) -> list[DamagedObject]:
@@ -168,7 +174,7 @@ class DownloadCache(Generic[T]):
         self, location: Location, work: Callable[[Location, _Part[T]], Coroutine[Any, Any, None]]
     ) -> _Part[T]:
         part = self._parts[_key_of(location)] = _Part[T](location.size, self._clock.now_ms())
-        own = Location()  # a message inside a manifest would keep all of that in memory
+        own = Location()  # a reference into a manifest would keep it all in memory
         own.CopyFrom(location)
         task = asyncio.create_task(work(own, part))
         self._tasks.add(task)
@@ -255,7 +261,7 @@ class DownloadCache(Generic[T]):
             pause_ms = DAMAGED_RETRY_MS
             if self._damaged.pop(key, None) is None:
                 logger.error("records are not served: %s", error)
-            # Its traceback would keep the downloaded bytes in memory.
+            # The error's traceback would keep the downloaded bytes in memory.
             self._damaged[key] = (error.with_traceback(None), now_ms)
             if len(self._damaged) > DAMAGED_MAX:
                 del self._damaged[next(iter(self._damaged))]

@@ -59,7 +59,7 @@ from storage.vfs import OpenMode, write_all
 SEEDING_ENDING: Final = "-seeding" + names.DELETE_ENDING
 _PRODUCER_ID_POSITION: Final = 43
 _DERIVED_BIT: Final = DERIVED_ID_MIN >> 56
-"""In the first byte of a producer id."""
+"""The bit that marks a derived id, in the first byte of a producer id."""
 # Base offset, length, magic, CRC, last offset delta, producer id.
 _RENUMBERED: Final = Struct(">qi4xbI2xi16xq")
 _CRC: Final = Struct(">I")
@@ -88,7 +88,7 @@ class Seed:
         """Create an empty log at `start_offset`, if the disk has room for `size` bytes."""
         real, vfs = self._directory, self._logs.vfs
         real.check_online()
-        # A directory of its own has no writer, so the log writes in the calling thread.
+        # This new LogDirectory has no writer, so the log writes in the calling thread.
         space = FreeSpace(
             real.path, measure=real.free_space.measure, reserve=real.free_space.reserve
         )
@@ -128,7 +128,10 @@ class Seed:
             raise DamagedObject(key, f"does not continue its log: {error.message}") from error
 
     def abort_lost(self, extent: Extent) -> None:
-        """Call it after `append`. A repair may have stretched the extent over a lost object."""
+        """Append the ABORT markers that `extent` has lost. Call this after `append`.
+
+        A repair may have stretched the extent over a lost object.
+        """
         log = self._log
         markers = lost_abort_markers(log, extent, lambda _: log.last_epoch or 0, DERIVED_ID_MIN)
         if markers:
@@ -164,7 +167,7 @@ class Seed:
         log.append_as_follower(memoryview(batch))
 
     def install(self) -> None:
-        """Give the log its name, unless another folder has that name."""
+        """Rename the temporary folder to the replica's folder, unless that name is taken."""
         log, real = self._log, self._logs.checkpoints
         if log.active_segment.size:
             log.seal(log.active_segment)  # the last segment is the one that opening reads
@@ -188,9 +191,9 @@ class Seed:
 
 
 def renumbered(data: bytes, from_offset: int) -> bytearray:
-    """The batches that end after `from_offset`, with new producer ids.
+    """Return the batches that end after `from_offset`, with new producer ids.
 
-    Raises DecodeError if one is out of order, or has a wrong CRC, which a new one would hide.
+    Raises DecodeError if a batch is out of order or has a wrong CRC, which a new CRC would hide.
     """
     batches = bytearray(memoryview(data)[_first_position(data, from_offset) :])
     view, size, unpack = memoryview(batches), len(batches), _RENUMBERED.unpack_from
@@ -215,7 +218,7 @@ def renumbered(data: bytes, from_offset: int) -> bytearray:
 
 
 def _first_position(data: bytes, from_offset: int) -> int:
-    """Of the first batch that a log with the end `from_offset` needs."""
+    """Return the byte position of the first batch that a log ending at `from_offset` lacks."""
     for position, header in iter_headers(data):
         is_filler = not header.record_count and header.base_offset < from_offset
         if header.next_offset > from_offset and not is_filler:

@@ -18,7 +18,7 @@ class StoreError(ArchiveError):
 
 
 class DamagedObject(ArchiveError):
-    """An object is not what its manifest says."""
+    """An object does not match its manifest."""
 
     def __init__(self, key: str, cause: str) -> None:
         super().__init__(f"the object {key} of the archive {cause}")
@@ -36,8 +36,10 @@ class Listed(NamedTuple):
 
 
 class Store(Protocol):
-    """Objects by key. Every call has a time limit, does not block the event loop, and may raise
-    StoreError."""
+    """Stores objects by key.
+
+    Every call has a time limit, does not block the event loop, and may raise StoreError.
+    """
 
     object_bytes_max: int
     """The size limit of an object that combines extents; a single extent may exceed it. An object
@@ -45,7 +47,7 @@ class Store(Protocol):
 
     @property
     def url(self) -> str:
-        """For messages. It has no credential."""
+        """The URL of the store, for messages. It contains no credentials."""
         ...
 
     async def put(self, key: str, parts: Sequence[Buffer]) -> None:
@@ -63,7 +65,7 @@ class Store(Protocol):
         ...
 
     async def delete(self, keys: Sequence[str]) -> None:
-        """A missing key is no error."""
+        """Delete the objects. A missing key is not an error."""
         ...
 
     def list(self, prefix: str) -> AsyncIterator[Listed]:

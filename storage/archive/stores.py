@@ -9,7 +9,10 @@ from storage.vfs import OsVfs
 
 
 def open_store(url: str) -> Store:
-    """Sends no request, so the store may be down. ArchiveError: the URL is not valid."""
+    """Return the store that `url` names. Raises ArchiveError if the URL is not valid.
+
+    No request is sent, so the store may be down.
+    """
     place = parse_url(url)
     if isinstance(place, str):
         return FolderStore(OsVfs(), place)

@@ -16,7 +16,7 @@ class Bucket(NamedTuple):
     scheme: str
     name: str
     prefix: str
-    """Without a slash at either end. It may be empty."""
+    """The prefix of all keys, without a slash at either end. It may be empty."""
 
 
 def parse_url(url: str) -> Bucket | str:
@@ -42,6 +42,9 @@ def parse_url(url: str) -> Bucket | str:
 
 
 def check_key(key: str) -> None:
-    """Keys come from manifests, which may be damaged. None may lead out of the archive."""
+    """Raise ArchiveError if a key could lead out of the archive.
+
+    Keys come from manifests, which may be damaged.
+    """
     if "\0" in key or any(not part or part.startswith(".") for part in key.split("/")):
         raise ArchiveError(f"{key!r} is not the key of an object of an archive")

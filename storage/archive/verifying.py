@@ -29,7 +29,10 @@ from storage.generated.archive_pb2 import Extent, Manifest, Partition, RestorePo
 __all__ = ["Fault", "Verification", "Verified", "list_points", "verify"]
 
 LATEST: Final = "the latest manifest"
-"""Is checked like a point, and also has the tiered topics that are not backed up."""
+"""The name of the latest manifest, which is checked like a point.
+
+That manifest also has the tiered topics that are not backed up.
+"""
 _READS_AT_ONCE: Final = 8
 
 
@@ -40,7 +43,7 @@ class Fault:
     key: str
     message: str
     points: tuple[str, ...]
-    """Those that need the damaged bytes: names, generations, and ranges such as "4 to 9"."""
+    """The points that need the damaged bytes: names, generations, and ranges such as "4 to 9"."""
 
     def sentence(self) -> str:
         return f"{self.message}; affected: {', '.join(self.points)}"
@@ -72,10 +75,10 @@ async def verify(
     point: str | None = None,
     on_progress: Callable[[int, int], None] | None = None,
 ) -> Verification:
-    """Check all kept points, or the one with this name or generation.
+    """Check all kept points, or only the point with this name or generation.
 
-    `on_progress` receives the bytes that are done, and their total. Damage is returned.
-    ArchiveError: the store fails, or has no such cluster or point, or has nothing to check.
+    `on_progress` receives the bytes checked so far, and the total. Damage is returned, not raised.
+    Raises ArchiveError if the store fails, has no such cluster or point, or has nothing to check.
     """
     tally = _Tally(on_progress)
     checks = [_ClusterCheck(store, one, tally) for one in await chosen_clusters(store, cluster_id)]
@@ -137,7 +140,7 @@ def _weights(manifest: Manifest, before: Manifest) -> Iterator[tuple[str, Partit
         known = set(map(_identity, old))
         for entry in partition.extents:
             if _identity(entry) not in known:
-                moved = sum(  # into this page, and read before
+                moved = sum(  # the bytes that moved into this page were read before
                     one.records_bytes
                     for one in (old if entry.is_page else ())
                     if entry.base_offset <= one.base_offset < entry.end_offset
@@ -146,7 +149,9 @@ def _weights(manifest: Manifest, before: Manifest) -> Iterator[tuple[str, Partit
 
 
 def _gap(extents: Sequence[Extent], start_offset: int, end_offset: int) -> int | None:
-    """The offset at which the extents stop to cover the range without a gap or an overlap."""
+    """Return the offset of the first gap or overlap, or None if the extents cover the range
+    exactly.
+    """
     offset = min(start_offset, extents[0].base_offset) if extents else start_offset
     for extent in extents:
         if extent.base_offset != offset or extent.end_offset <= offset:
@@ -176,9 +181,9 @@ class _ClusterCheck:
         self._head_faults: list[Fault] = []
         self._before = Manifest()
         self._findings: dict[_Identity, list[_Finding]] = {}
-        """Of each entry of `_before`."""
+        """The findings for each entry of `_before`."""
         self._affected: dict[str, tuple[str, list[range]]] = {}
-        """By key: the message, and the places in `points`."""
+        """The message and the affected indexes in `points`, by the key of the damaged object."""
 
     @property
     def has_work(self) -> bool:
@@ -226,14 +231,17 @@ class _ClusterCheck:
         return faults
 
     async def _latest(self) -> tuple[str, Manifest] | None:
-        """The newest manifest that can be read. Each newer one is a fault."""
+        """Return the newest readable manifest, and record a fault for each newer manifest."""
         faults: list[DamagedObject] = []
         latest = await latest_manifest(self._store, self._cluster_id, faults)
         self._head_faults = [Fault(error.key, str(error), (LATEST,)) for error in faults]
         return latest
 
     async def _manifest(self, point: RestorePoint) -> Manifest:
-        """A point keeps only the objects of topics that are backed up."""
+        """Read the manifest of a point, without the partitions of topics that are not backed up.
+
+        A point does not keep the objects of those topics. LATEST is returned whole.
+        """
         manifest = await read_message(self._store, Manifest, point.manifest_key)
         if point.name != LATEST:
             for topic in manifest.topics:
