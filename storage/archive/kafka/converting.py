@@ -55,9 +55,9 @@ class Conversion:
     topic_count: int
     partition_count: int
     records_bytes: int
-    """These three are without internal topics."""
+    """The size of the records. Like the two counts, it excludes internal topics."""
     notes: tuple[str, ...]
-    """What is not carried over, one sentence or two for each."""
+    """What the conversion does not carry over, in one or two sentences for each item."""
 
 
 async def write_restore_point(
@@ -68,9 +68,10 @@ async def write_restore_point(
     encode_settings: Callable[[Metadata, list[str]], bytes],
     on_progress: Callable[[int, int], None] | None = None,
 ) -> Conversion:
-    """Raises ArchiveError. `on_progress` gets the bytes that are read, and their total.
+    """Write the Kafka directories `paths` to `store` as a restore point. Raises ArchiveError.
 
-    `encode_settings` returns the manifest's `cluster_settings`, and adds its notes to the list.
+    `on_progress` receives the bytes read so far, and the total. `encode_settings` returns the
+    manifest's `cluster_settings`, and adds its notes to the list.
     """
     try:
         directories = read_directories(paths)
@@ -205,7 +206,7 @@ class _Writer:
             offsets.read(index, self._read(source), committing)
         entry = self._add(topic)
         entry.is_compacted = True
-        entry.settings.clear()  # a broker adds those that its coordinator needs
+        entry.settings.clear()  # a broker adds the settings that its coordinator needs
         entry.settings["cleanup.policy"] = "compact"
         for batches in offsets.partitions(is_kept, self._manifest.timestamp_ms):
             scanner = Scanner(0)
@@ -274,7 +275,9 @@ class _Writer:
         return markers
 
     async def _pack(self, scanner: Scanner, batches: Iterable[Batch]) -> None:
-        """A batch without a leader epoch gets that of the batch before it."""
+        """Pack the batches into extents. A batch without a leader epoch gets the epoch of the
+        previous batch.
+        """
         epochs = scanner.partition.epochs
         leader_epoch = epochs[-1].leader_epoch if epochs else 0
         producer_id, extent = -1, bytearray()
@@ -310,7 +313,9 @@ class _Writer:
 
 
 def _empty_batch(offset: int) -> Batch:
-    """Keeps the end offset of a log whose last records compaction has removed."""
+    """Return an empty batch that preserves the end offset of a log whose last records were
+    compacted away.
+    """
 
     def packed(crc: int) -> bytes:
         size = HEADER_SIZE - LENGTH_OVERHEAD

@@ -32,7 +32,7 @@ _BATCH_RECORDS: Final = 100
 _Key: TypeAlias = tuple[str, str, int]
 """Group, topic and partition."""
 _Values: TypeAlias = dict[_Key, tuple[int, bytes | None]]
-"""With the offset of their record. None is a tombstone."""
+"""For each key, the offset of its record and its value. The value of a tombstone is None."""
 
 
 class Transactions:
@@ -40,11 +40,13 @@ class Transactions:
 
     def __init__(self) -> None:
         self.commits: dict[tuple[str, int], dict[int, int]] = {}
-        """By topic and partition: the epoch of the marker for each producer id."""
+        """The producer epoch of each producer id's marker, by topic and partition."""
 
     def read(self, batches: Iterable[Batch]) -> Iterable[tuple[bytes, bytes]]:
         """Read one partition of `__transaction_state`, and return the latest record of each id.
-        DecodeError."""
+
+        Raises DecodeError.
+        """
         latest: dict[bytes, bytes] = {}
         for data, header in batches:
             for record in iter_records(data, 0, header):
@@ -71,7 +73,10 @@ class CommittedOffsets:
         self._values: dict[_Key, bytes] = {}
 
     def read(self, index: int, batches: Iterable[Batch], committing: Container[int]) -> None:
-        """Read one of Kafka's partitions. `committing`: producers whose commit is decided."""
+        """Read one of Kafka's partitions.
+
+        `committing` has the producers whose commit is decided.
+        """
         latest: _Values = {}
         pending: dict[int, _Values] = {}
         for data, header in batches:
@@ -117,7 +122,7 @@ class CommittedOffsets:
 
 
 def batches_of(pairs: Iterable[tuple[bytes, bytes]], timestamp_ms: int) -> Iterator[Batch]:
-    """A log with these keys and values."""
+    """Yield the batches of a log with these keys and values."""
     left, offset = iter(pairs), 0
     while records := [(*pair, (), timestamp_ms) for pair in islice(left, _BATCH_RECORDS)]:
         data = build_batch(records, base_offset=offset)
@@ -126,14 +131,17 @@ def batches_of(pairs: Iterable[tuple[bytes, bytes]], timestamp_ms: int) -> Itera
 
 
 def _commit(latest: _Values, values: _Values) -> None:
-    """The later record wins, not the later commit."""
+    """Apply a transaction's offsets to `latest`. The later record wins, not the later commit."""
     for key, entry in values.items():
         if key not in latest or latest[key][0] < entry[0]:
             latest[key] = entry
 
 
 def _renewed(data: bytes, timestamp_ms: int) -> bytes:
-    """The group has no members yet. With its old time, the offset could expire before they join."""
+    """Return the offset's value with a new commit time.
+
+    The group has no members yet. With its old time, the offset could expire before they join.
+    """
     value, version = decode_versioned(OffsetCommitValue, data)
     value.commit_timestamp = timestamp_ms
     return encode_versioned(value, max(version, 3))

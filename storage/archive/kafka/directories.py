@@ -25,7 +25,7 @@ from storage.directories.kafka_directory import CLEAN_STOP, RECOVERY_POINTS, rea
 from storage.vfs import OsVfs
 
 Offsets: TypeAlias = Mapping[tuple[str, int], int]
-"""By topic and partition."""
+"""An offset for each topic and partition."""
 
 _CLUSTER_ID: Final = re.compile(r"(?m)^cluster\.id=([\w-]+)\s*$", re.ASCII)
 _NODE_ID: Final = re.compile(r"(?m)^(?:node|broker)\.id=(\d+)\s*$", re.ASCII)
@@ -48,7 +48,7 @@ class Directory:
 
 
 def read_directories(paths: Iterable[Path]) -> list[Directory]:
-    """Unconvertible, unless all are of one stopped Kafka cluster."""
+    """Read the directories. Raises Unconvertible unless all belong to one stopped Kafka cluster."""
     directories = [_read(path) for path in dict.fromkeys(path.resolve() for path in paths)]
     clusters = {one.cluster_id: one.path for one in directories}
     if not clusters:

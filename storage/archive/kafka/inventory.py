@@ -1,4 +1,5 @@
-"""Decides which topics Kafka's directories have, with which settings, and whether all is there."""
+"""Finds the topics in Kafka's directories and their settings, and checks that nothing
+is missing."""
 
 from __future__ import annotations
 
@@ -40,7 +41,7 @@ class KafkaTopic:
     topic_id: Uuid
     name: str
     sources: Sequence[Source]
-    """By index."""
+    """The source of each partition, by index."""
     settings: Mapping[str, str]
     replication_factor: int
     leader_epoch_max: int
@@ -48,7 +49,10 @@ class KafkaTopic:
 
 
 class Inventory:
-    """Raises Unconvertible if a partition is missing. `notes` gets what is not carried over."""
+    """The topics and the metadata in Kafka's directories.
+
+    Raises Unconvertible if a partition is missing. `notes` receives what is not carried over.
+    """
 
     def __init__(self, directories: Sequence[Directory], notes: list[str]) -> None:
         self._notes = notes

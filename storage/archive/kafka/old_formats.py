@@ -39,7 +39,10 @@ class _Message(NamedTuple):
 
 
 def upgrade(data: bytes) -> bytearray:
-    """The batch with the records, offsets, timestamps and codec of one message. DecodeError."""
+    """Return a batch with the records, offsets, timestamps and codec of one old message.
+
+    Raises DecodeError.
+    """
     try:
         (outer,) = messages = _messages(data)
         codec = Compression(outer.attributes & COMPRESSION_MASK)

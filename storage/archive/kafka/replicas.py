@@ -26,14 +26,14 @@ from storage.vfs import OsVfs
 Batch: TypeAlias = tuple[bytes | bytearray, BatchHeader]
 
 _START: Final = struct.Struct(">qiib")
-"""Offset, size, leader epoch or CRC, and magic: the same places in all formats."""
+"""Offset, size, leader epoch or CRC, and magic. All formats have these at the same positions."""
 _INDEX_ENTRY: Final = struct.Struct(">II")
 _BATCH_BYTES_MAX: Final = 1 << 30
 
 
 class Tail(NamedTuple):
     leader_epoch: int | None
-    """Of the last batch. None if the log has none."""
+    """The leader epoch of the last batch, or None if the log has no batch."""
     end_offset: int
     is_torn: bool
 
@@ -50,7 +50,7 @@ class Replica:
         self.bases = sorted(b for b in map(names.base_offset_of, files) if b is not None)
         self.first_offset = self.bases[0] if self.bases else 0
         self.has_old_formats = False
-        """Known after reading."""
+        """Whether the log has messages of format 0 or 1. This is known only after reading."""
         self._is_swapping = any(name.endswith(".log" + names.SWAP_SUFFIX) for name in files)
 
     @property
@@ -59,7 +59,7 @@ class Replica:
 
     @property
     def leader_epoch_max(self) -> int:
-        """Also of leaders that wrote nothing."""
+        """The highest leader epoch, including the epochs of leaders that wrote nothing."""
         file = self.path / "leader-epoch-checkpoint"
         words = file.read_bytes().split()[2::2] if file.exists() else []
         return max((int(word) for word in words if word.isdigit()), default=0)
@@ -118,7 +118,9 @@ class Replica:
             yield data, header
 
     def _last_indexed(self, base: int) -> int:
-        """The position of a batch near the end of a segment. It saves reading every replica."""
+        """Return the position of a batch near the end of a segment, so that not every replica is
+        read in full.
+        """
         try:
             with open(self._file(base).with_suffix(names.INDEX_SUFFIX), "rb") as file:
                 file.seek(-_INDEX_ENTRY.size, 2)
@@ -140,7 +142,10 @@ class Replica:
 def read_file(
     path: Path, position: int = 0
 ) -> Iterator[tuple[bytes | bytearray, BatchHeader, bool]]:
-    """Yield each checked batch, its header, and whether it had an old format. DecodeError."""
+    """Yield each checked batch, its header, and whether it had an old format.
+
+    Raises DecodeError.
+    """
     end = path.stat().st_size
     with open(path, "rb", buffering=1 << 16) as file:
         file.seek(position)
@@ -160,7 +165,10 @@ def read_file(
 
 
 def replicas_in(directories: Iterable[Directory]) -> Iterator[Replica]:
-    """Folders that end in -delete, -future or -stray do not end in an index, and are skipped."""
+    """Yield the replicas in the directories.
+
+    Folders that end in -delete, -future or -stray do not end in an index, and are skipped.
+    """
     for directory in directories:
         for path in sorted(directory.path.iterdir()):
             if (key := names.parse_folder(path.name)) and path.is_dir():
@@ -180,10 +188,11 @@ class Source:
 
 
 def choose(replicas: Sequence[Replica], *, is_tiered: bool = False) -> Source:
-    """The log whose last batch has the highest leader epoch wins, and then the longest.
+    """Choose the replica to copy: the highest leader epoch of the last batch wins, then the longest
+    log.
 
-    A longer log of an older epoch has records that the next leader did not keep. The start is the
-    highest of all replicas, so that records which were deleted stay deleted.
+    A longer log of an older epoch has records that the next leader did not keep. The start offset
+    is the highest of all replicas, so that deleted records stay deleted.
     """
     key = replicas[0].key
     best = max(
