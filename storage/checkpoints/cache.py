@@ -52,7 +52,7 @@ FORMAT_VERSION = 1
 VERSION_KEY = b"v"
 _IDENTITY_KEY = b"i"
 _KINDS = (b"l", b"h", b"c", b"m", b"u")
-"""Those with one key for each log."""
+"""The kinds of entries that have one key for each log."""
 
 _PARTITION = Struct(">I")
 _OFFSET = Struct(">Q")
@@ -163,12 +163,17 @@ class Checkpoints:
         self._store = store
         self._disowned = False
         self.disown: Callable[[OSError], None] | None = None
-        """Called in any thread when the environment fails. It makes the marks stop naming it."""
+        """Called in any thread when the environment fails. The callback removes the environment's
+        identity from the marks.
+        """
         self._noted: dict[bytes, bytes | None] = {}
         self._committing: dict[bytes, bytes | None] = {}
         self._snapshot_keys: dict[bytes, set[bytes]] = {}
-        """The keys of the snapshots in these two, by their prefix "p" log. Without it, each log
-        would search the changes of all logs."""
+        """The keys of the snapshots in `_noted` and `_committing`, by their prefix ("p" and the
+        log).
+
+        Without this index, each log would search the changes of all logs.
+        """
         self._lock = threading.Lock()  # guards the three dictionaries
         self._commit_lock = threading.Lock()  # one commit at a time
 
@@ -193,16 +198,20 @@ class Checkpoints:
                 self._note(name, None)
 
     def running_epoch(self, directory_id: Uuid) -> int | None:
-        """The broker epoch with which a directory was last used. If its mark has a lower one, the
-        mark is an older copy."""
+        """Return the broker epoch with which a directory was last used.
+
+        If the directory's mark has a lower epoch, the mark is an older copy.
+        """
         return self._read_int64(b"r" + directory_id)
 
     def note_running_epoch(self, directory_id: Uuid, broker_epoch: int) -> None:
         self._note(b"r" + directory_id, _INT64.pack(broker_epoch))
 
     def stop_epoch(self, directory_id: Uuid) -> int | None:
-        """The broker epoch of a directory's last clean stop. If its mark has another, these
-        checkpoints are an older copy."""
+        """Return the broker epoch of a directory's last clean stop.
+
+        If the directory's mark has another epoch, these checkpoints are an older copy.
+        """
         return self._read_int64(b"s" + directory_id)
 
     def note_stop_epoch(self, directory_id: Uuid, broker_epoch: int) -> None:
@@ -215,7 +224,9 @@ class Checkpoints:
         self._note(b"t" + directory_id, _INT64.pack(timestamp_ms))
 
     def abandon(self, error: OSError) -> None:
-        """Stop using the environment after `error`, as the module describes. Blocks."""
+        """Stop using the environment after `error`, and keep the checkpoints only in memory.
+        Blocks.
+        """
         with self._commit_lock:
             self._abandon(error)
 
@@ -274,7 +285,10 @@ class Checkpoints:
     # Producer snapshots
 
     def snapshot_offsets(self, key: LogKey) -> list[int]:
-        """Return the snapshots' offsets, ascending. A snapshot covers all records below its own."""
+        """Return the snapshots' offsets, ascending.
+
+        A snapshot covers all records below its offset.
+        """
         return sorted(
             _OFFSET.unpack(name[-_OFFSET.size :])[0] for name in self._read_snapshots(key)
         )
@@ -332,7 +346,10 @@ class Checkpoints:
                     self._index_again()
 
     def try_commit(self) -> bool:
-        """Like `commit`, but return False if the disk refuses. Housekeeping reports that."""
+        """Write all noted changes.
+
+        Returns False if the disk refuses, which housekeeping reports.
+        """
         try:
             self.commit()
         except OSError:

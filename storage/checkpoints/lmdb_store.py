@@ -47,7 +47,7 @@ _log = logging.getLogger(__name__)
 
 MAP_SIZE_START = 1 << 20
 _MAP_SIZE_STEP_MAX = 64 << 20
-_FULL_BYTES_MAX = 64 << 10  # after a short write, no more is free than the file system rounds off
+_FULL_BYTES_MAX = 64 << 10  # after a short write, only a rounding remainder is free
 _DAMAGE = (
     lmdb.InvalidError,
     lmdb.CorruptedError,
@@ -55,7 +55,8 @@ _DAMAGE = (
     lmdb.VersionMismatchError,
     lmdb.PanicError,
 )
-_GROUP_BYTES = 37  # a kind and a log: the keys of its snapshots all begin with the same ones
+# the size of a kind and a log, which is the common prefix of a log's snapshot keys
+_GROUP_BYTES = 37
 _DATA_FILE = "data.mdb"
 _SEAL_KEY = b"s"
 _SEAL = Struct(">QI")
@@ -157,7 +158,10 @@ class LmdbStore:
         return OSError(errno.ENOSPC, f"LMDB: {error}", self._path)
 
     def _reopen(self) -> None:
-        """After a refused write of its meta page, LMDB rejects all transactions until then."""
+        """Close and reopen the environment.
+
+        After a refused write of its meta page, LMDB rejects all transactions until it is reopened.
+        """
         self._was_refused = False
         self._environment.close()
         try:
@@ -167,10 +171,10 @@ class LmdbStore:
             raise self._failure from error
 
     def rewrite(self) -> None:
-        """Replace the file by a new one with the entries in memory. A crash leaves one of both.
+        """Replace the file by a new file with the entries in memory. A crash leaves either file.
 
         The scrubber does this in place of a check, because LMDB can end the process when it reads a
-        damaged page. Raises OSError; ENOSPC if the old file stays in use.
+        damaged page. Raises OSError, with ENOSPC if the old file stays in use.
         """
         file = os.path.join(self._path, _DATA_FILE)
         with self._write_lock:
@@ -296,7 +300,7 @@ def _open_environment(path: str, map_size: int) -> tuple[Any, int]:
 
 
 def _verify(environment: Any) -> int:
-    """Return the checksum of all entries. Raises lmdb.CorruptedError if the seal has another."""
+    """Return the checksum of all entries. Raises lmdb.CorruptedError if the seal differs."""
     checksum = count = 0
     with environment.begin() as transaction:
         for key, value in transaction.cursor():
