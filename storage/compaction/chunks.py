@@ -37,8 +37,9 @@ from storage.segments.scan import read_pages
 from storage.vfs import Buffer, OpenMode, Vfs
 
 CHUNK_BYTES = 256 << 10
-"""A chunk is larger only by its last batch or block."""
-_UNCHECKED_BYTES_MAX: Final = 16 << 20  # a larger batch is not read at once on its length's word
+"""The size of a chunk. Only a chunk's last batch or block may extend beyond this size."""
+# a larger batch is not read at once, since its length field may be wrong
+_UNCHECKED_BYTES_MAX: Final = 16 << 20
 _BOUNDARIES_MAX: Final = 32_768  # 5 MB, for 8 GiB. Further sources are checked in each reading.
 # base offset, length, leader epoch, magic, CRC, last offset delta
 _FRAME: Final = Struct(">qiibI2xi")
@@ -74,10 +75,15 @@ class ChunkReader:
         self._boundaries: dict[Source, list[_Boundary]] = {}
         self._boundary_count = 0
         self._digests = {source: source.digest for source in job.sources}
-        """The first reading sets an unknown digest, so that the second finds the same batches."""
+        """The digest of each source. The first reading sets an unknown digest, so that the second
+        reading finds the same batches.
+        """
 
     def read(self, sources: Iterable[Source]) -> Iterator[Chunk]:
-        """Raises DecodeError if a batch contradicts its CRC, its neighbours or the epochs."""
+        """Yield the chunks of the sources.
+
+        Raises DecodeError if a batch contradicts its CRC, its neighbours or the epochs.
+        """
         for source in sources:
             self.source = source
             file = self._vfs.open(self._path(names.LOG_SUFFIX), OpenMode.READ)
@@ -177,7 +183,7 @@ class ChunkReader:
 
     def _walked_chunks(self, batches: Batches, offset: int) -> Iterator[Chunk]:
         """Yield the chunks from `offset` on."""
-        for _ in self._walk(batches):  # a reading may end early, and the digest comes last
+        for _ in self._walk(batches):  # check the digest first: a reading may end early
             pass
         data = bytearray()
         for batch, header in self._walk(batches):

@@ -114,7 +114,7 @@ class _KnownKeys(NamedTuple):
     first_offset: int
     end_offset: int
     unreadable: range
-    """As in `KeyScan`."""
+    """The offsets from the first to the last batch with unreadable records."""
 
 
 def _find_latest(vfs: Vfs, job: CompactionJob, reader: ChunkReader) -> _KnownKeys:
@@ -135,7 +135,10 @@ def _find_latest(vfs: Vfs, job: CompactionJob, reader: ChunkReader) -> _KnownKey
 def _sort_keys(
     vfs: Vfs, job: CompactionJob, reader: ChunkReader, keys_end: int
 ) -> _KnownKeys | None:
-    """Sort the keys on the disk. Returns None if it has no room for any beyond `keys_end`."""
+    """Sort the keys on the disk.
+
+    Returns None if the disk has no space for keys beyond `keys_end`.
+    """
     try:
         keys = SortedKeys(_unnamed_file(vfs, job), job.keys_max, job.sort_bytes_max)
         known = _collect_keys(job, reader, keys, job.sources[0].base_offset)
@@ -151,7 +154,7 @@ def _sort_keys(
 def _collect_keys(
     job: CompactionJob, reader: ChunkReader, keys: LatestOffsets, first_offset: int
 ) -> _KnownKeys:
-    """Fill `keys`. If they are full, they may also contain some keys of the next batch."""
+    """Fill `keys`. If `keys` becomes full, it may also contain some keys of the next batch."""
     transactions = TransactionFilter(job.aborted, first_offset)
     scan = KeyScan(transactions, _marker_type_of, first_offset, job.end_offset)
     sources = (
@@ -177,7 +180,11 @@ def _batch_of(chunk: Chunk, mark: Mark) -> BatchHeader:
 
 
 def _marker_type_of(batch: bytes, header: BatchHeader) -> ControlRecordType | None:
-    """Raises DecodeError if the marker is unreadable: the end of its transaction is unknown."""
+    """Return the type of a marker.
+
+    Raises DecodeError if the marker is unreadable, since the outcome of its transaction is then
+    unknown.
+    """
     if header.producer_id >= 0 and (control_type := usual_marker_type(batch, header)) is not None:
         return control_type
     marker = read_marker(batch, 0, header)

@@ -63,7 +63,7 @@ logger = logging.getLogger(__name__)
 
 BACKOFF_MS = 15_000  # log.cleaner.backoff.ms
 DEDUPE_BUFFER_SIZE = 128 << 20  # log.cleaner.dedupe.buffer.size
-_RETRY_MS_MIN = 1_000  # short, since a failure may be an accident; each further one doubles it
+_RETRY_MS_MIN = 1_000  # short, since a failure may be transient; doubles with each failure
 _RETRY_MS_MAX = 3_600_000
 _CHANGED = "the log was changed or found damaged meanwhile"
 _SLICE_OFFSETS_MIN = 10_000
@@ -110,7 +110,7 @@ class Compactor:
         self.configure(backoff_ms=backoff_ms, dedupe_buffer_bytes=dedupe_buffer_bytes)
         self.counts = WorkCounts()
         self._one_pass = {is_internal: asyncio.Lock() for is_internal in (True, False)}
-        self._paused: dict[Log, tuple[int, Backoff]] = {}  # the int is the end, as `now_ms`
+        self._paused: dict[Log, tuple[int, Backoff]] = {}  # the end (`now_ms`) and the backoff
 
     def configure(self, *, backoff_ms: int, dedupe_buffer_bytes: int) -> None:
         """Change the settings. They apply from the next pass and the next pause on."""
@@ -183,7 +183,8 @@ class Compactor:
         return max(urgencies, key=urgencies.__getitem__, default=None)
 
     async def _prepare(self, log: Log) -> None:
-        """Do what the plan needs of the disk."""
+        """Do the disk work that the plan needs: seal the active segment, and read
+        first timestamps."""
         try:
             if self._must_seal(log):
                 log.seal(log.active_segment)
@@ -204,7 +205,8 @@ class Compactor:
             _may_compact(log)
             and not log.rewrites.is_running
             and (log not in self._paused or self._paused[log][0] <= now_ms)
-            and log.log_end_offset >= log.deletions.removed.end_offset  # else an unfinished copy
+            # otherwise the log is an unfinished copy
+            and log.log_end_offset >= log.deletions.removed.end_offset
         )
 
     def _is_clean(self, log: Log) -> bool:
@@ -234,8 +236,11 @@ class Compactor:
         return min(offset for offset in offsets if offset is not None)
 
     def _limits_of(self, log: Log) -> Limits:
-        """A deletion is never removed by the pass that applies it. Else a replica could copy the
-        record before that pass, and look for its tombstone afterwards."""
+        """Return the limits for a pass, so that it never removes a deletion that it applies.
+
+        Otherwise a replica could copy the record before that pass, and look for its tombstone
+        afterwards.
+        """
         limits = self._limits(log)
         end_offset = 0 if self._logs.hold(log).is_suspended else log.rewrites.clean_offset
         return limits._replace(
@@ -394,7 +399,10 @@ class Compactor:
 async def _next_outcome(
     outcomes: AsyncGenerator[Outcome, None], is_valid: Callable[[], bool]
 ) -> Outcome:
-    """Raises OSError soon after the pass has become invalid, since a repair waits for its end."""
+    """Wait for the next outcome of a pass.
+
+    Raises OSError soon after the pass has become invalid, since a repair waits for the pass to end.
+    """
     loop = asyncio.get_running_loop()
     timer: asyncio.TimerHandle
 
@@ -421,7 +429,11 @@ async def _next_outcome(
 
 
 async def _aborted_transactions(log: Log, plan: CompactionPlan) -> list[AbortedTransaction]:
-    """The log checks each index, and this waits while it rebuilds a damaged one."""
+    """Return the aborted transactions of the plan's sources, in the order of their markers.
+
+    The log checks each transaction index. This function waits while the log rebuilds a damaged
+    index.
+    """
     base_offset, end_offset = plan.sources[0].base_offset, plan.sources[-1].next_offset
     step = max(_SLICE_OFFSETS_MIN, (end_offset - base_offset) // _SLICES_MAX)
     found: dict[int, AbortedTransaction] = {}

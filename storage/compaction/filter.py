@@ -54,7 +54,7 @@ from storage.manifest.deletions import ALONE, Limits, Pending
 from storage.segments.transaction_index import AbortedTransaction
 
 _CODECS = {codec.value: codec for codec in Compression}
-_RATIO_EXPECTED = 16  # for the first output buffer, which costs time even where it stays empty
+_RATIO_EXPECTED = 16  # sizes the first output buffer, which costs time even if unused
 _EXPECTED_BYTES_MAX = 64 << 10
 _RECORD_COUNT_POSITION = HEADER_SIZE - 4
 _USUAL_MARKER = re.compile(
@@ -85,7 +85,7 @@ class TransactionFilter:
         self._committed: set[int] = set()  # producers with records, before their marker
 
     def is_aborted(self, producer_id: int, last_offset: int) -> bool:
-        """Whether a transactional data batch is aborted. It may be asked about twice."""
+        """Whether a transactional data batch is aborted. The same batch may be passed twice."""
         self._begin_upto(last_offset)
         if producer_id in self._aborted:
             self._aborted[producer_id] = True
@@ -163,14 +163,15 @@ class BatchFilter:
         """Return what stays of a batch: the batch itself, a smaller copy, or None.
 
         `latest` has the offsets of the records that have a key, and no later record with that key.
-        With `must_stay`, at least an empty batch keeps its offsets and its leader epoch. Raises
-        DecodeError if it cannot be decompressed, and RewriteError if the copy is wrong.
+        With `must_stay`, at least an empty batch keeps the offsets and the leader epoch. Raises
+        DecodeError if the batch cannot be decompressed, and RewriteError if the copy is wrong.
         """
         self.records_before += header.record_count
         keeps_header = must_stay and (header.is_control or header.producer_id < 0)
         kept = self._apply(batch, header, latest, keeps_header or self._is_last_of_producer(header))
         if kept is None and must_stay:
-            # Without a producer: it must not open a transaction whose marker other replicas remove.
+            # The empty batch has no producer: it must not open a transaction whose marker other
+            # replicas remove.
             offsets = header.base_offset, header.last_offset
             return empty_batch(*offsets, header.leader_epoch, max_timestamp=header.max_timestamp)
         if kept is batch:

@@ -22,14 +22,17 @@ class Source:
     next_offset: int
     size: int
     digest: int | None = None
-    """None if it is unknown (segments/entries.py)."""
+    """The digest of the segment (segments/entries.py), or None if it is unknown."""
     has_blocks: bool = False
-    """If not, `digest` is a digest of headers."""
+    """Whether the segment has block checksums. If not, `digest` is a digest of batch headers."""
 
 
 @dataclass(frozen=True, slots=True)
 class LastBatch:
-    """The batch that keeps a producer's state: its last data batch, or its last marker if None."""
+    """The batch that keeps a producer's state.
+
+    That is the producer's last data batch, or its last marker if `last_offset` is None.
+    """
 
     last_offset: int | None
     producer_epoch: int
@@ -60,7 +63,7 @@ class CompactionJob:
     end_offset: int = NEVER
     """Keys from this offset on are left to a later pass."""
     epochs: tuple[tuple[int, int], ...] = ()
-    """(leader epoch, start offset), with which the batches must agree."""
+    """The pairs of leader epoch and start offset with which the batches must agree."""
     sort_bytes_max: int = 0
     """The disk space in which more than `keys_max` keys may be sorted."""
     has_blocks: bool = False
@@ -96,7 +99,7 @@ class CleanedSegment:
     content: Content
     transactions: TransactionSum
     removed_offset: int = 0
-    """The offset after the last expired tombstone or marker that it lacks, or 0."""
+    """The offset after the last expired tombstone or marker that the segment has lost, or 0."""
 
     @property
     def entry(self) -> SegmentEntry:
@@ -125,7 +128,7 @@ class Damaged:
     base_offset: int = 0
     end_offset: int = NEVER
     is_foreign: bool = False
-    """Whether the batches of that segment are intact, but not those that were written."""
+    """Whether the segment's batches are intact, but differ from the batches that were written."""
 
 
 Outcome: TypeAlias = CleanedSegment | Finished | Damaged

@@ -29,7 +29,7 @@ from storage.compaction.latest_offsets import Mark, mark_of
 # base offset, length, attributes, last offset delta, producer id, record count
 _FIELDS: Final = Struct(">qi9xhi16xq6xi")
 _UNUSUAL_BITS: Final = COMPRESSION_MASK | TRANSACTIONAL_BIT | CONTROL_BIT
-_DECOMPRESSED_BYTES_MAX: Final = 256 << 10  # of the batches whose keys are yielded together
+_DECOMPRESSED_BYTES_MAX: Final = 256 << 10  # for the batches whose keys are yielded together
 _NULL: Final = 1  # the varint -1
 _LOW_BITS: Final = tuple(-(1 << 40) if byte & 1 else (byte & 0x7F) >> 1 for byte in range(256))
 """The share of a varint's first byte in its value. A negative value fails every later check."""

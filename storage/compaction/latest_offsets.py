@@ -45,7 +45,7 @@ class LatestOffsets(Protocol):
     """Receives the keys of a pass by rising offset."""
 
     def put(self, keys: Sequence[bytes], marks: Sequence[Mark]) -> int:
-        """Store later marks of some keys, in order. Returns for how many there was room."""
+        """Store later marks of some keys, in order. Returns how many of them fit."""
         ...
 
     def latest_marks(self) -> Iterator[Mark]:
@@ -77,7 +77,7 @@ class KeyMap:
         return iter(sorted(self._marks.values()))
 
     def latest_among(self, keys: Sequence[bytes], marks: Sequence[Mark]) -> list[Mark]:
-        """Return the marks of those records for whose keys the map has no later one."""
+        """Return the marks of the records whose keys have no later mark in the map."""
         last_mark, entries = self._marks.get, zip(_shortened(keys), marks, strict=True)
         return [mark for key, mark in entries if last_mark(key, 0) <= mark]
 
@@ -145,7 +145,7 @@ class SortedKeys:
         self._runs.append(self._write_run(entries, _ENTRY_SIZE))
 
     def _write_run(self, entries: list[bytes], entry_size: int) -> Iterator[bytes]:
-        """Sort and write the entries. The result reads them again."""
+        """Sort and write the entries, and return an iterator that reads them back."""
         entries.sort()
         start = self._file.size()
         for first in range(0, len(entries), _BLOCK_ENTRIES):

@@ -55,8 +55,9 @@ def plan_compaction(
     younger than `min.compaction.lag.ms`. A record older than `max.compaction.lag.ms` makes the log
     due whatever its dirty ratio is.
 
-    So does a `needed_offset`. Such a pass reads no keys beyond it. It would find new tombstones
-    there, and the replicas would demand passes of each other without end.
+    A `needed_offset` also makes the log due. Such a pass reads no keys beyond that offset.
+    Otherwise it would find new tombstones there, and the replicas would demand passes of each other
+    without end.
     """
     sources: list[Source] = []
     clean_bytes = dirty_bytes = 0

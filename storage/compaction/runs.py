@@ -24,7 +24,7 @@ _NO_MARK: Final = 1 << 64
 
 
 class RunFilter:
-    """Receives all chunks of a pass in order. `keys_end` is that of `batches`."""
+    """Filters all chunks of a pass, in order. `keys_end` must equal the `keys_end` of `batches`."""
 
     def __init__(
         self, batches: BatchFilter, keys_end: int, producers: Mapping[int, LastBatch]
@@ -38,7 +38,10 @@ class RunFilter:
         self._segment_end = 0
 
     def begin_segment(self, next_offset: int, leader_epoch: int | None) -> None:
-        """The next chunks form a segment. `leader_epoch` is known without its first batch."""
+        """Begin the segment that the next chunks form.
+
+        `leader_epoch` is its leader epoch if that is known without its first batch, or else None.
+        """
         self._segment_end, self._leader_epoch = next_offset, leader_epoch
 
     def use_marks(self, marks: Iterator[Mark]) -> None:
@@ -51,8 +54,8 @@ class RunFilter:
         marks, mark, last_offsets = self._marks, self._mark, self._last_offsets
         usual_epoch, keys_end = self._leader_epoch, self._keys_end
         # The last batch must stay, since it marks where the segment ends and the next one begins.
-        # So must the first of a leader epoch. A copy of this log learns the epochs from the
-        # batches, and needs them to find where an absent replica has diverged.
+        # The first batch of a leader epoch must stay too. A copy of this log learns the epochs from
+        # the batches, and needs them to find where an absent replica has diverged.
         segment_last = self._segment_end - 1
         usual_end = 0 if may_be_unreadable else min(segment_last, keys_end)
         run_start = end = removed = kept = 0
