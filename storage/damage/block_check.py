@@ -28,10 +28,11 @@ class MatchingBlocks(NamedTuple):
 def read_matching(
     batches: Batches, blocks: Blocks, offset: int, size: int, sums: Sums | None
 ) -> MatchingBlocks | None:
-    """Read about `size` bytes from the block with `offset` on. None: they need a walk.
+    """Read about `size` bytes from the block with `offset` on. Returns None if they need a walk.
 
-    `sums` has the segment's bytes before `offset`, and receives these. If it contradicts the
-    blocks, the walk goes on to the end of the segment, where the manifest decides.
+    `sums` covers the segment's bytes before `offset`, and receives the new bytes. If `sums`
+    contradicts the blocks, the walk continues to the end of the segment, where the manifest
+    decides.
     """
     start = blocks.floor_offset(offset)
     first_end = blocks.ceiling(start.position + 1)
@@ -52,7 +53,9 @@ def read_matching(
 def first_difference(
     batches: Batches, blocks: Blocks, offset: int, end_offset: int
 ) -> tuple[Boundary, Boundary] | None:
-    """Both ends of the first block that differs, of those with [`offset`, `end_offset`)."""
+    """Return the start and end of the first block in [`offset`, `end_offset`) whose checksum
+    differs, or None.
+    """
     start = blocks.floor_offset(offset)
     while start.offset < end_offset:
         end = blocks.ceiling(start.position + 1)
@@ -85,7 +88,9 @@ def indexes_agree(segment: Segment, found: MatchingBlocks) -> bool:
 
 
 def _batch_of(data: memoryview, at: int, offset: int) -> tuple[int, int] | None:
-    """(last offset, largest timestamp) of the first batch from `at` on that reaches `offset`."""
+    """Return (last offset, largest timestamp) of the first batch from byte `at` on that reaches
+    `offset`.
+    """
     while at <= len(data) - _HEADER.size:
         base_offset, length, delta, timestamp = _HEADER.unpack_from(data, at)
         if base_offset + delta >= offset:

@@ -49,9 +49,9 @@ class _Piece:
     size: int = 0
     damage: list[Damage] = field(default_factory=list)
     end_position: int = 0
-    """Where a walk has ended in the file."""
+    """The position in the file at which a walk has ended."""
     is_foreign: bool = False
-    """Whether the file has other batches than were written."""
+    """Whether the file's batches differ from the batches that were written."""
     has_wrong_index: bool = False
     aborted: set[int] = field(default_factory=set)
     """The offsets of the abort markers whose records are in the piece too."""
@@ -65,7 +65,7 @@ class _Written(NamedTuple):
     content: Content | None
     blocks: Blocks | None
     saved_offsets: Callable[[], SavedOffsets]
-    """Each walk needs its own."""
+    """Creates a SavedOffsets, since each walk needs its own."""
 
     @classmethod
     def of(
@@ -105,10 +105,11 @@ def _read_and_compare(
 def _compare_walk(
     segment: Segment, batches: Batches, written: _Written, offset: int, piece: _Piece
 ) -> None:
-    """Find out whether the intact batches of a walk from `offset` on are those that were written.
+    """Check that the intact batches of a walk from `offset` on are the batches that were written.
 
-    Another log's segment has valid CRCs, and looks like a wrong index or a missing end. Mending
-    that would accept its batches, so this is asked after every walk, and before any damage counts.
+    Another log's segment has valid CRCs, and looks like a wrong index or a missing end. Repairing
+    such a fault would accept the foreign batches. This check therefore runs after every walk,
+    before any damage is marked.
     """
     content, blocks = written.content, written.blocks
     if content is None or not content.size:
@@ -131,7 +132,7 @@ def _compare_walk(
 
 
 def _begins_otherwise(batches: Batches, content: Content) -> bool:
-    """Whether the file's first batch is intact, but another one than was written."""
+    """Whether the file's first batch is intact, but differs from the batch that was written."""
     fields = batches.fields_at(0)
     if fields is None or fields.crc == content.first_crc:
         return False
@@ -139,7 +140,10 @@ def _begins_otherwise(batches: Batches, content: Content) -> bool:
 
 
 async def examine_look_up(log: DamagedLog, segment: Segment, changes: int, offset: int) -> None:
-    """If the batches near `offset` are intact, the indexes have misled the look-up."""
+    """Examine the batches near `offset` after a failed look-up.
+
+    If they are intact, the indexes have misled the look-up, and are rebuilt.
+    """
     if segment.is_unchanged(changes):
         await examine(log, offset, offset + 1)
     if segment.is_unchanged(changes):
@@ -148,7 +152,7 @@ async def examine_look_up(log: DamagedLog, segment: Segment, changes: int, offse
 
 
 async def rebuild_indexes(log: DamagedLog, segment: Segment) -> None:
-    """Make the offset index and the time index again. The segment gets no more appends."""
+    """Seal the segment, and rebuild its offset index and time index."""
     while not segment.removed:
         log.seal(segment)
         changes, interval = segment.changes, log.config.index_interval_bytes
@@ -172,8 +176,8 @@ async def check_piece(
 ) -> tuple[int, int]:
     """Check about `bytes_max` of one segment from `offset` on, and their index entries.
 
-    Returns (the offset at which to continue, the bytes that were read). `reopen` returns the file
-    to read in the place of a given one. Raises KAFKA_STORAGE_ERROR if the log is offline.
+    Returns the offset at which to continue, and the number of bytes read. `reopen` returns the file
+    to read instead of a given file. Raises KAFKA_STORAGE_ERROR if the log is offline.
     """
     log.health.check_readable()
     segment = log.segment_at(offset)
@@ -218,7 +222,8 @@ async def check_piece(
 
 
 def _continued(segment: Segment, offset: int) -> Scrubbed | None:
-    """Return the sums for a piece to add to. None if the pieces before `offset` were not read."""
+    """Return the sums to which a piece adds, or None if the pieces before `offset` were
+    not read."""
     if offset == segment.base_offset:
         headers, blocks = (Sums.empty(offset, has_blocks=one) for one in (False, True))
         return Scrubbed(headers, blocks, segment.changes)
@@ -241,7 +246,11 @@ def _compare_content(
     blocks: Blocks | None,
     scrubbed: Scrubbed,
 ) -> None:
-    """All batches that the segment had when `recorded` and `blocks` were read are checked."""
+    """Compare a scrubbed segment with its recorded content.
+
+    Call this once all batches are checked that the segment had when `recorded` and `blocks` were
+    read.
+    """
     if recorded not in (None, scrubbed.headers.content, scrubbed.blocks.content):
         _set_aside(log, segment)
         return
@@ -262,7 +271,9 @@ def _note_content(log: DamagedLog, segment: Segment, sums: Sums) -> None:
 
 
 def _adopt(log: DamagedLog, segment: Segment, sums: Sums) -> None:
-    """A segment that has grown since `sums` were read waits for the next scrub."""
+    """Use `sums` as the segment's checksums. If the segment has grown since, it waits for the next
+    scrub.
+    """
     if segment.size == sums.size:
         sums.end_block()
         segment.checksums.replace(sums)
@@ -271,7 +282,10 @@ def _adopt(log: DamagedLog, segment: Segment, sums: Sums) -> None:
 
 
 async def learn_contents(log: DamagedLog) -> None:
-    """Read the segments of a small log whose content is unknown. A scrub does it for the others."""
+    """Read the segments of a small log whose content is unknown.
+
+    A scrub does this for large logs.
+    """
     if log.size_bytes > replaying.SMALL_LOG_BYTES:
         return
     for segment in log.segments:
@@ -310,10 +324,13 @@ async def _restore_offsets(log: DamagedLog, segment: Segment, moved: dict[int, i
 async def _check_checksums(
     log: DamagedLog, segment: Segment, blocks: Blocks, reopen: Reopen
 ) -> None:
-    """A crash or a full disk may explain a difference, so it does not count as damage."""
+    """Save the segment's checksum file again if it differs from `blocks`.
+
+    A crash or a full disk may explain a difference, so it does not count as damage.
+    """
     if not await log.damage.in_thread(partial(segment.checksums.is_file_intact, blocks, reopen)):
         segment.checksums.save_again()
-        if segment.sealed:  # the active one is saved with its indexes
+        if segment.sealed:  # the active segment's file is saved with its indexes
             segment.dirty = True
             log.on_change(log)
 
@@ -339,7 +356,10 @@ async def _check_transactions(
 
 
 def _note(log: DamagedLog, segment: Segment, changes: int, piece: _Piece) -> bool:
-    """Mark what a piece has found. False: the segment has changed, and must be read again."""
+    """Mark the damage in a piece.
+
+    Returns False if the segment has changed and must be read again.
+    """
     log.health.check_readable()
     close_surplus_files(log)
     if not segment.is_unchanged(changes):
@@ -454,7 +474,9 @@ class _Entries:
                     self.aborted.add(last_offset)
 
     def agree(self, damage: list[Damage], offset: int, end_offset: int) -> bool:
-        """Whether the segment's entries in [`offset`, `end_offset`) are among them."""
+        """Whether the segment's index entries in [`offset`, `end_offset`) are among the collected
+        entries.
+        """
         segment = self._segment
         wrong = [
             at

@@ -1,8 +1,8 @@
-"""The damaged ranges of a log, who waits for them, and the queue of work that examines them.
+"""The damaged ranges of a log, the readers that wait for them, and the jobs that examine them.
 
 A reader only *suspects* damage. A thread reads those offsets again, and its result counts only if
 the segment has not changed meanwhile. So a race with an append, a truncation or a compaction marks
-nothing. Each segment holds its own ranges, so they leave the log with it.
+nothing. Each segment holds its own ranges, so they leave the log with the segment.
 
 A range is *unreplayed* if producers and aborted transactions were derived without its batches.
 Until they are derived again (replaying.py), the log takes no producer snapshot. If the range may
@@ -48,11 +48,12 @@ _Work: TypeAlias = Coroutine[Any, Any, object]
 _Job: TypeAlias = Callable[[], _Work]
 
 WAIT_MS: Final = 5_000
-"""For so long after damage was found, readers wait for its repair. Later they fail at once."""
+"""How long readers wait for a repair after damage was found. Later they fail at once."""
 PRODUCER_WAIT_MS: Final = 15_000
-"""For so long, a batch that may be a retry waits. It exceeds the pause between repair attempts."""
+"""How long a batch that may be a retry waits. This exceeds the pause between repair attempts."""
 SUSPICIONS_MAX: Final = 64
-"""Further ones are dropped. The next read raises them again."""
+"""The most queued suspicions. Further suspicions are dropped, and the next read raises them again.
+"""
 REMEMBERED_MAX: Final = 64
 RETRY_MS: Final = 1_000
 _SETTLED_MS: Final = 10
@@ -155,14 +156,16 @@ class LogDamage:
 
     def __init__(self, log: DamagedLog, work: DamageWork, clock: Clock, manifest: Manifest) -> None:
         self.ranges: list[Damage] = []
-        """Ascending."""
+        """The damaged ranges, in the order of their offsets."""
         self.on_change: Callable[[], object] = lambda: None
         self.unreplayed: list[Unreplayed] = []
         self.replay_offset: int | None = None
         """Producers and transactions are provisional from this offset on."""
         self.knows_producers = False
-        """Whether the log's producers include those of removed first segments, from a snapshot. A
-        replay would forget them, so it derives only the aborted transactions."""
+        """Whether a snapshot has supplied the producers of first segments that were removed.
+
+        A replay would forget those producers, so it derives only the aborted transactions.
+        """
         self.uncertain_offset: int | None = None
         """From this offset on, it is unknown which records are aborted."""
         self.reported: dict[tuple[int, int], None] = {}
@@ -202,7 +205,7 @@ class LogDamage:
         self._is_inline = self.is_opening = False
 
     def close(self) -> None:
-        """The log is out of use. Any thread."""
+        """Stop all work, because the log is out of use. Any thread may call this."""
         self._log, self.on_change = None, lambda: None
 
     # Reading
@@ -259,7 +262,7 @@ class LogDamage:
         self._on_loop(partial(self._examine, base_offset, end_offset))
 
     def report(self, base_offset: int, end_offset: int) -> None:
-        """The same after a read has failed. Until the result, readers of these offsets wait."""
+        """Examine these offsets after a read has failed. Their readers wait for the result."""
         self._on_loop(partial(self._examine, base_offset, end_offset, is_reported=True))
 
     def _examine(self, base_offset: int, end_offset: int, *, is_reported: bool = False) -> None:
@@ -278,7 +281,9 @@ class LogDamage:
         self._add(key, examine)
 
     def suspect_look_up(self, offset: int) -> None:
-        """A look-up near `offset` has failed because of a batch or an index."""
+        """Queue an examination after a look-up near `offset` has failed because of a batch or an
+        index.
+        """
         if (log := self._log) is not None:
             segment = log.segment_at(offset)
             job = partial(self._do.examine_look_up, log, segment, segment.changes, offset)
@@ -312,7 +317,10 @@ class LogDamage:
         self.refresh(is_local=is_local)
 
     def refresh(self, *, is_local: bool = True) -> None:
-        """Follow a change of the segments' ranges. `is_local`: this disk caused the new ones."""
+        """Update the state after the segments' damaged ranges have changed.
+
+        `is_local` means that this broker's disk caused the new ranges.
+        """
         if (log := self._log) is None:
             return
         before = self.ranges
@@ -426,7 +434,7 @@ class LogDamage:
 
 
 def close_surplus_files(log: DamagedLog) -> None:
-    """For work that reads one segment after the other."""
+    """Close the files that are not needed, during work that reads one segment after the other."""
     if log.damage.is_opening:
         for segment in log.segments[:-1]:
             if segment.files.log is not None:

@@ -18,13 +18,14 @@ from storage.segments.segment import Segment
 SMALL_LOG_BYTES: Final = 1 << 20
 """In a larger log, an index without a checksum is checked at its first use, not at the start."""
 MARGIN_BYTES: Final = 64 << 20
-"""That check begins so far before the first record that the index names."""
+"""The check of such an index begins this many bytes before the first record that the index names.
+"""
 _BRIEF_BYTES: Final = 128 << 10
 _CATCH_UPS_MAX: Final = 32
 
 
 async def advance(replayer: Replayer, log: DamagedLog, end_offset: int) -> bool:
-    """Apply the batches below `end_offset` in a thread. False if they changed meanwhile."""
+    """Apply the batches below `end_offset` in a thread. Returns False if they changed meanwhile."""
     rewrites = log.rewrites.count
     while replayer.offset < end_offset:
         segment = log.segment_at(replayer.offset)
@@ -41,7 +42,9 @@ async def advance(replayer: Replayer, log: DamagedLog, end_offset: int) -> bool:
 
 
 async def replay(log: DamagedLog) -> None:
-    """Derive again what is provisional, after an unreplayed range has changed."""
+    """Derive the provisional producers and transactions again, after an unreplayed range has
+    changed.
+    """
     damage = log.damage
     while (offset := damage.replay_offset) is not None:
         replayer = log.snapshots.replayer_at(offset)
@@ -53,9 +56,9 @@ async def replay(log: DamagedLog) -> None:
                 segment.replace_aborted(first, segment.next_offset, aborted)
         oldest = log.segments[0]
         lacks_start = offset == oldest.base_offset and bool(oldest.damage) and not oldest.size
-        if not (damage.knows_producers or lacks_start):  # or else the snapshot knew more
+        if not (damage.knows_producers or lacks_start):  # otherwise the snapshot has more
             log.producers = replayer.producers
-        log.on_rewritten()  # the last stable offset
+        log.on_rewritten()  # the last stable offset may have changed
         log.on_change(log)
         damage.unreplayed = []
         damage.note_unreplayed(replayer.unreplayed)
@@ -76,7 +79,7 @@ def _save(log: DamagedLog) -> None:
 
 
 async def _catch_up(log: DamagedLog, replayer: Replayer) -> bool:
-    """Reach the end of a log that grows. The last batches are read without a pause."""
+    """Replay up to the end of a growing log. The last batches are read without a pause."""
     for _ in range(_CATCH_UPS_MAX):
         appended_bytes = log.writes.appended_bytes
         if not await advance(replayer, log, log.log_end_offset):
@@ -89,7 +92,10 @@ async def _catch_up(log: DamagedLog, replayer: Replayer) -> bool:
 
 
 async def rebuild_at_start(log: DamagedLog) -> None:
-    """Rebuild the damaged indexes of aborted transactions, and in a small log the unchecked."""
+    """Rebuild the damaged transaction indexes.
+
+    In a small log, also rebuild the unchecked indexes.
+    """
     is_small = log.size_bytes <= SMALL_LOG_BYTES
     is_active_damaged = log.segments[-1].transactions.is_damaged
     for segment in log.segments:
@@ -104,7 +110,7 @@ async def rebuild_at_start(log: DamagedLog) -> None:
 
 
 async def rebuild_transactions(log: DamagedLog, segment: Segment) -> None:
-    """Make a segment's index of aborted transactions again.
+    """Rebuild a segment's index of aborted transactions.
 
     If retention has deleted the first records of a transaction, its entry begins with the first
     record that is left.
@@ -123,7 +129,7 @@ async def rebuild_transactions(log: DamagedLog, segment: Segment) -> None:
         replayer, end_offset = transactions_before(log, segment), segment.next_offset
         if await advance(replayer, log, end_offset):
             aborted, unreplayed = replayer.aborted.get(segment, []), replayer.unreplayed
-            if unreplayed and index.unchecked_entries():  # it knows more than the batches do
+            if unreplayed and index.unchecked_entries():  # the index has more than the batches show
                 aborted, unreplayed = index.unchecked_entries(), []
             log.damage.note_unreplayed(unreplayed)
             segment.replace_aborted(segment.base_offset, end_offset, aborted)
@@ -131,7 +137,10 @@ async def rebuild_transactions(log: DamagedLog, segment: Segment) -> None:
 
 
 async def _has_no_abort_marker(log: DamagedLog, segment: Segment) -> bool:
-    """If so, note that the segment's index is empty. That needs no earlier segment."""
+    """Whether the segment has no abort marker. If so, record that its transaction index is empty.
+
+    This needs no earlier segment.
+    """
     changes, end_offset, batches = segment.changes, segment.next_offset, segment.batches()
 
     def may_have_one() -> bool:
