@@ -56,7 +56,9 @@ class Directories:
         self._owner = owner  # cluster id, node id
         self._running_marks: dict[LogDirectory, bytes] = {}
         self.wants_manifests = self.wants_blocks = False
-        """Whether the cluster has finalized the level at which logs have manifests."""
+        """Whether the cluster has finalized the levels at which logs have manifests and block
+        checksums.
+        """
         self._meta_lock = threading.Lock()
         self._copy_counts: Counter[LogDirectory] = Counter()  # what `for_copy` has chosen
         self._broker_epoch = -1
@@ -74,7 +76,7 @@ class Directories:
         checkpoints: Checkpoints | None,
         min_free_bytes: int,
     ) -> Directories:
-        """See `LogManager.open`."""
+        """Lock and open the directories and the checkpoints. See `LogManager.open`."""
         directories, locks = take_directories(
             paths,
             cluster_id=cluster_id,
@@ -100,7 +102,9 @@ class Directories:
     # Marks
 
     def mark_running(self, broker_epoch: int) -> None:
-        """See `LogManager.mark_running`."""
+        """Mark each online directory as running, so that it accepts appends. See
+        `LogManager.mark_running`.
+        """
         self._broker_epoch = broker_epoch
         for directory in self.all:
             if directory.offline:
@@ -126,7 +130,9 @@ class Directories:
             self.checkpoints.abandon(OSError(errno.EIO, home.failure, home.path))
 
     def note_stop(self, timestamp_ms: int) -> None:
-        """Call this before the last commit of the checkpoints."""
+        """Note the broker epoch and time of the stop. Call this before the last commit of the
+        checkpoints.
+        """
         for directory in self.all:
             if directory.running:
                 self.checkpoints.note_stop_epoch(directory.directory_id, self._broker_epoch)
@@ -140,9 +146,9 @@ class Directories:
             _log.error("%s could not be marked %s: %s", directory.path, state.value, error)
 
     def scrub(self, directory: LogDirectory) -> list[str]:
-        """Repair the directory's own files from memory, and return the paths of the damaged ones.
+        """Repair the directory's own files from memory, and return the paths of the damaged files.
 
-        Blocks. OSError: the disk.
+        Blocks. Raises OSError if the disk fails.
         """
         meta = marks.MetaProperties(
             *self._owner, directory.directory_id, directory.has_manifests, directory.has_blocks
@@ -161,10 +167,10 @@ class Directories:
         return damaged
 
     def use_manifests(self, directory: LogDirectory) -> None:
-        """Record durably that the logs of a directory have manifests, and the checksums of blocks,
-        as far as that is due. Blocks.
+        """Record durably that a directory's logs have manifests, and block checksums if those are
+        due.
 
-        If the disk is full, they go on without, and the next call tries again.
+        Blocks. If the disk is full, the logs continue without them, and the next call tries again.
         """
         with self._meta_lock:
             if self.is_upgraded(directory) or not directory.appendable:
@@ -215,7 +221,7 @@ class Directories:
                 except OSError as fault:
                     directory.fail(fault)
 
-    # FreeSpace
+    # Free space
 
     def measure_free_space(
         self, among: Iterable[LogDirectory] | None = None
@@ -266,7 +272,8 @@ class Directories:
         )
 
     def for_copy(self, planned_id: Uuid | None) -> LogDirectory:
-        """Choose the directory for a log that copies another broker's: the planned one.
+        """Choose the directory for a copy of another broker's log. The planned directory comes
+        first.
 
         Without a plan the size is unknown, so each directory receives copies in proportion to its
         free space. Raises KAFKA_STORAGE_ERROR if all directories are offline.

@@ -88,28 +88,28 @@ class LogDirectory:
         """Whether logs may change: the directory is online, and its mark says `running`."""
         self.is_unable = False
         """Whether the directory keeps its records, but is unable to store more at present."""
-        # The epoch of the process that used the directory before this one. The controller compares
+        # The broker epoch of the previous process that used the directory. The controller compares
         # it.
         self.last_broker_epoch = last_broker_epoch
         # A sync failed in the last run: the page cache may hold data that never reaches the disk.
         self.suspect = suspect
-        # The environment that holds, or held, the checkpoints of this directory's logs; None:
-        # unknown.
+        # The environment that holds, or held, the checkpoints of this directory's logs. It is None
+        # if that is unknown.
         self.checkpoints_id = checkpoints_id
         # Whether the checkpoints of the directory's logs are missing or out of date.
         self.checkpoints_lost = False
-        # Whether they were written before the clean stop that the mark records.
+        # Whether the checkpoints were written before the clean stop that the mark records.
         self.checkpoints_older = False
         self.has_manifests = False  # whether meta.properties says that the logs use manifests
-        self.has_blocks = False  # the same for the checksums of blocks
+        self.has_blocks = False  # whether it says that they use block checksums
         self._running = False
         self.failure: str | None = None
         self.open_segments = OpenSegments()
         self.cut_paths: dict[str, None] = {}  # the `*.cut` files of logs; the scrubber prunes it
         self.damage_count = 0  # damaged ranges and files that this process has found here
         self.writer = DirectoryWriter()
-        # Set by the broker from the writer's samples: how long a write takes, and whether one has
-        # not ended for many seconds.
+        # The broker sets these from the writer's samples: how long a write takes, and whether a
+        # write has been running for many seconds.
         self.delay_ms = 0
         self._is_stuck = False
         self.is_hanging = False  # a write just before the opening of logs did not end in time
@@ -148,7 +148,7 @@ class LogDirectory:
         self._resolve_health()
 
     def add_log(self, log: DependentLog) -> None:
-        """Let `log` follow `appendable` from now on."""
+        """Register `log`, so that its health is updated whenever `appendable` changes."""
         with self.health_lock:
             self._logs[log] = None
             log.resolve_health()
@@ -158,7 +158,7 @@ class LogDirectory:
             self.is_unable = self.free_space.full or self._is_stuck
             appendable = self._running and self.failure is None
             if appendable != self.appendable:
-                # Other threads take an unusable log in an appendable directory for damaged.
+                # Other threads treat an unusable log in an appendable directory as damaged.
                 self.appendable = False
                 for log in [*self._logs]:
                     log.resolve_health()

@@ -122,7 +122,9 @@ class Folders:
         partition: int,
         topic_id: Uuid,
     ) -> list[LogDirectory]:
-        """Return the directories besides `first` that hold the partition, and not as a move."""
+        """Return the directories besides `first` that hold the partition, except as the target of a
+        move.
+        """
         return [
             directory
             for directory in directories
@@ -234,12 +236,15 @@ class Folders:
 
 
 class DivergedFolders:
-    """Any thread may call `add`. The constructor blocks."""
+    """Tracks the folders that end in -diverged.
+
+    Any thread may call `add`. The constructor blocks.
+    """
 
     def __init__(self, directories: Sequence[LogDirectory], vfs: Vfs) -> None:
         self._vfs = vfs
         self._names: dict[LogDirectory, set[str]] = {}
-        """For each directory that could be listed."""
+        """The names of the diverged folders, for each directory that could be listed."""
         for directory in directories:
             if directory.offline:
                 continue
@@ -255,8 +260,10 @@ class DivergedFolders:
         return {one: sorted(found.copy()) for one, found in self._names.copy().items()}
 
     def forget_removed(self) -> None:
-        """Notice the folders that an operator has removed. A disk that fails or is unmounted
-        proves no removal. Blocks."""
+        """Forget the folders that an operator has removed. Blocks.
+
+        A disk that fails or is unmounted does not prove a removal.
+        """
         for directory, known in self.by_directory().items():
             if known and not (directory.offline or directory.is_hanging):
                 with contextlib.suppress(OSError):

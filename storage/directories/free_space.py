@@ -57,8 +57,10 @@ class FreeSpace:
         reserve: int = 0,
         clock: Clock | None = None,
     ) -> None:
-        """`measure` returns the free bytes or raises OSError. With a `reserve` of 0, appends are
-        refused only after the disk refuses a write."""
+        """`measure` returns the free bytes or raises OSError.
+
+        With a `reserve` of 0, appends are refused only after the disk refuses a write.
+        """
         self.left = UNLIMITED
         """Bytes that may be appended before the next measurement; negative while full."""
         self.full = False
@@ -121,7 +123,9 @@ class FreeSpace:
         return self.error()
 
     def retry_now(self) -> None:
-        """Accept appends at once if there is space, even soon after a refused write. OSError."""
+        """Accept appends at once if there is space, even soon after a refused write. Raises
+        OSError.
+        """
         self._held_until_ms = 0
         self.note(self.measure())
 

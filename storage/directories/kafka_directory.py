@@ -40,7 +40,7 @@ class KafkaDirectory:
     def recovery_point(self, topic: str, partition: int) -> int | None:
         """Return the offset below which everything was synced.
 
-        None after a clean stop, which syncs all.
+        Returns None after a clean stop, which syncs everything.
         """
         return None if self.stopped_cleanly else self.recovery_points.get((topic, partition), 0)
 

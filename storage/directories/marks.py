@@ -38,12 +38,12 @@ from storage.vfs import OpenMode, Vfs, read_file, read_uncached, replace_file
 
 FORMAT_VERSION = 1
 PARTITION_METADATA_VERSION = 0
-"""The same version as in Apache Kafka."""
+"""The version of partition.metadata, which is the same as in Apache Kafka."""
 MOVING_VERSION = 0
 """In the first release, the file `moving` has no version. Later formats begin with `version=1`."""
 _DIGITS_MAX = 9
 MARK_BYTES = 512
-"""One sector, which a disk writes completely or not at all."""
+"""The size of a mark: one sector, which a disk writes completely or not at all."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,9 +103,9 @@ def meta_text(meta: MetaProperties) -> bytes:
 
 
 def is_foreign(vfs: Vfs, directory: str, directory_id: Uuid) -> bool:
-    """Whether the directory was removed, or another one has its path.
+    """Whether the directory was removed, or another directory has its path.
 
-    An id that differs in a few bytes is damaged. That of another directory differs in nearly all.
+    An id that differs in a few bytes is damaged. Another directory's id differs in nearly all.
     """
     try:
         values = _parse(read_file(vfs, os.path.join(directory, names.META_PROPERTIES)))

@@ -16,17 +16,23 @@ from storage import names
 from storage.vfs import OpenMode, Vfs, is_cached
 
 LOGS_PER_SAMPLE: Final = 32
-"""One log shows whether this many are cached. Advice about cached files would only cost time."""
+"""One log is sampled to see whether this many logs are cached. Advice about cached files would only
+cost time.
+"""
 SEGMENT_FILES_MAX: Final = 8
-"""Of one log: the newest two segments with their indexes and checksums."""
+"""The most files preloaded for one log: the newest two segments with their indexes and checksums.
+"""
 END_BYTES: Final = 8 << 10
-"""At each end of a file."""
+"""The number of bytes that are preloaded at each end of a file."""
 
 _SUFFIXES: Final = (names.LOG_SUFFIX, *names.INDEX_SUFFIXES, names.CHECKSUMS_SUFFIX)
 
 
 def preload_logs(vfs: Vfs, directory: str) -> None:
-    """Blocks while it lists folders, but does not wait for the content of files."""
+    """Ask the kernel to load the files of a directory's logs.
+
+    Blocks while it lists folders, but does not wait for the content of files.
+    """
     folders = [name for name in vfs.listdir(directory) if names.parse_folder(name)]
     for first in range(0, len(folders), LOGS_PER_SAMPLE):
         group = [os.path.join(directory, name) for name in folders[first : first + LOGS_PER_SAMPLE]]

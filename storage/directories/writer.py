@@ -49,9 +49,12 @@ SMALL: Final = "log-small"
 YIELDS_MAX: Final = 3
 GATHER_TURNS: Final = 4
 GATHER_MS: Final = 4
-"""While small appends come in crowds, a round waits for the next turn of the loop until one adds
-nothing, within both limits. The loop never sleeps for that. A round and its replication cost
-several times as much as an append."""
+"""The longest time for which a round gathers small appends.
+
+While many small appends arrive together, a round waits for further turns of the loop until a turn
+adds nothing, within GATHER_TURNS and this time. The loop never sleeps for that. A round and its
+replication cost several times as much as an append.
+"""
 CROWDED_ROUNDS: Final = 4
 _ONE: Final = (1).to_bytes(8, sys.byteorder)
 ROUND_BYTES_MAX: Final = 1024 * 1024
@@ -59,12 +62,15 @@ BEHIND_BYTES: Final = 16 * 1024 * 1024
 """With more unwritten bytes, a producer's request waits before it is appended."""
 BEHIND_WAIT_MS_MAX: Final = 3_000
 UNWRITTEN_BYTES_MAX: Final = 128 * 1024 * 1024
-"""With more, appends are refused."""
+"""With more unwritten bytes than this, appends are refused."""
 BURST_PAUSE_MS: Final = 100
 BURST_WRITE_BACKS_MAX: Final = min(memory_bytes() // 32, 1 << 30) // WRITE_BACK_BYTES
-"""Three directories stay near a tenth of the memory, at which Linux begins its own write-back."""
+"""The most write-backs that are deferred during a burst.
+
+Three directories then stay near a tenth of the memory, at which Linux begins its own write-back.
+"""
 TICK_MS: Final = 1_000
-"""How often an idle disk is tried, and how often a step is repeated that met a shortage."""
+"""How often an idle disk is probed, and how often a step is retried after a shortage."""
 
 
 class Written(Protocol):
@@ -86,12 +92,14 @@ class Worker(Protocol):
 
 
 class WorkerThread:
-    """A `Worker`. An executor would need twice the CPU for each job, and a process could not end
-    while its thread waits for a dead disk.
+    """A `Worker` with a thread of its own.
+
+    An executor would need twice the CPU for each job, and a process could not end while the
+    executor's thread waits for a dead disk.
 
     Waking another core, and being woken by it, takes ten times as long as a small write. The thread
     for small writes therefore runs on the event loop's core, and the loop yields that core to it.
-    The loop gets it back as soon as the job has ended or waits for the disk.
+    The loop gets the core back as soon as the job has ended or waits for the disk.
 
     That thread is woken by a system call, during which the loop does not hold the interpreter's
     lock. A queue would wake it only to wait for that lock, at the cost of four more switches.
@@ -112,7 +120,8 @@ class WorkerThread:
             return
         if self._this_core is not None and self._this_core() != self._core:
             self._core = move_to_this_core(self._thread, self._core)
-        # Whoever takes this item decides: the thread, if it finishes while the loop yields.
+        # If the thread removes this item, it has finished while the loop yields, and the loop calls
+        # `done` directly. If the loop removes it first, the thread schedules `done`.
         yielding = [True]
         self._jobs.put((job, done, yielding))
         semaphore.write(_ONE)
@@ -164,7 +173,7 @@ def _take(items: list[bool]) -> bool:
 
 
 class DelayMeter:
-    """How long the operations on a disk take. One operation runs at a time."""
+    """Measures how long the operations on a disk take. One operation runs at a time."""
 
     __slots__ = ("_began", "_longest_ms")
 
@@ -176,7 +185,7 @@ class DelayMeter:
         self._began = (clock, clock.now_ms())
 
     def end(self) -> None:
-        """May be called in any thread."""
+        """Note the end of the operation. Any thread may call this."""
         if (began := self._began) and (took_ms := began[0].now_ms() - began[1]) > self._longest_ms:
             self._longest_ms = took_ms
         self._began = None
@@ -208,7 +217,7 @@ class _Rounds(Generic[T]):
         self.is_busy = False
         self.meter = DelayMeter()
         self.ended: asyncio.Event | None = None
-        """Set and forgotten at the end of the next round."""
+        """An event that is set, and then dropped, at the end of the next round."""
         self._loop = crashed.get_loop()
         self._worker = worker
         self._clock = clock
@@ -292,11 +301,11 @@ class _Rounds(Generic[T]):
 
 
 class _WriteBack:
-    """Decides when written bytes go from the page cache to the disk.
+    """Decides when written bytes move from the page cache to the disk.
 
-    That is at once, except during a *burst*: large appends wait for each other, and write-back
-    would slow them by a sixth. It then takes only what exceeds BURST_WRITE_BACKS_MAX, and the rest
-    when no append has waited for BURST_PAUSE_MS.
+    Write-back begins at once, except during a *burst*, in which large appends wait for each other.
+    Write-back would slow those by a sixth. During a burst, it writes only what exceeds
+    BURST_WRITE_BACKS_MAX. The rest follows when no append has waited for BURST_PAUSE_MS.
     """
 
     def __init__(self, worker: Worker, clock: Clock, crashed: asyncio.Future[None]) -> None:
@@ -316,7 +325,7 @@ class _WriteBack:
                 self._decide()
 
     def _finished(self, files: Sequence[QueuedFile]) -> None:
-        for file in files:  # the others come first
+        for file in files:  # move them behind the other files
             self._files[file] = self._files.pop(file, None)
         self._decide()
 
@@ -359,7 +368,10 @@ class DirectoryWriter:
         self._write_back: _WriteBack
 
     def _resolve_backlog(self) -> None:
-        """Call this when `unwritten_bytes` changes above BEHIND_BYTES, or crosses it."""
+        """Update `is_behind` and `is_overloaded`.
+
+        Call this when `unwritten_bytes` changes above BEHIND_BYTES, or crosses that limit.
+        """
         self.is_behind = self.unwritten_bytes > BEHIND_BYTES
         self.is_overloaded = self.unwritten_bytes > min(UNWRITTEN_BYTES_MAX, self._share_bytes)
         if not self.is_behind:
@@ -371,7 +383,8 @@ class DirectoryWriter:
         return max(meter.running_ms for meter in self._meters)
 
     def take_sample(self) -> tuple[int, int]:
-        """See `DelayMeter.take_sample`; this is for the rounds of appends."""
+        """Return the longest round of appends that has ended since the last call,
+        and `stalled_ms`."""
         return max(meter.take_sample()[0] for meter in self._meters), self.stalled_ms
 
     async def catch_up(self) -> None:
@@ -383,8 +396,10 @@ class DirectoryWriter:
                     await self._progress.wait()
 
     async def responds(self, delay_ms_max: int) -> bool:
-        """Whether a small write ends within this time. One that is under way counts with its
-        age."""
+        """Whether a small write ends within `delay_ms_max`.
+
+        A running write counts from its start.
+        """
         if not self.is_running:
             return True
         responded = self._small.ended = self._small.ended or asyncio.Event()
@@ -452,8 +467,8 @@ class DirectoryWriter:
             self._resolve_backlog()
 
     def write_if_alone(self) -> bool:
-        """Write a lone small append now, instead of in the next turn of the loop; whether it was
-        one.
+        """Write a lone small append now, instead of in the next turn of the loop. Returns whether
+        there was such an append.
 
         `note_written` may be called before this returns, so the append must be complete.
         """
