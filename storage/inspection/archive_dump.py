@@ -31,7 +31,7 @@ def dump_archive(
     from_offset: int,
     records: bool,
 ) -> Iterator[Row]:
-    """`name` is a topic, `TOPIC-PARTITION`, or the key of an object, which has a slash.
+    """Yield the rows of `name`: a topic, `TOPIC-PARTITION`, or an object's key, which has a slash.
 
     Raises ArchiveError or DumpError, but only after the rows before the problem.
     """
@@ -85,7 +85,9 @@ async def _manifest(store: Store, cluster_id: str | None, point: str | None) -> 
 
 
 def _partitions(manifest: Manifest, name: str) -> list[tuple[str, int, Partition]]:
-    """A topic of this name takes precedence over a partition."""
+    """Return the partitions that `name` selects. A topic's name takes precedence over a
+    partition's.
+    """
     known = [
         (topic.name, index, partition)
         for topic in manifest.topics
@@ -113,7 +115,7 @@ def _extents(
 
 
 def _batches(key: str, data: bytes, start: int) -> Iterator[StoredBatch]:
-    """`data` begins at byte `start` of its object."""
+    """Yield the batches in `data`, which begins at byte `start` of its object."""
     end = 0
     try:
         for position, header in iter_headers(data):

@@ -65,7 +65,10 @@ def _has_valid_sequence(header: BatchHeader) -> bool:
 
 
 def record_faults(header: BatchHeader, data: Buffer) -> Iterator[str]:
-    """Decompress a batch, and yield the faults of its records. DecodeError: they are unreadable."""
+    """Decompress a batch, and yield the faults of its records.
+
+    Raises DecodeError if the records are unreadable.
+    """
     last_offset = header.base_offset - 1
     largest = -1
     for record in iter_records(data, 0, header):
@@ -78,7 +81,7 @@ def record_faults(header: BatchHeader, data: Buffer) -> Iterator[str]:
 
 
 def frame_fault(header: BatchHeader, data: Buffer) -> str | None:
-    """Why Java clients cannot decompress a batch, even if Ottla can. None: they can."""
+    """Return why Java clients cannot decompress a batch, even if Ottla can, or None if they can."""
     if header.record_count:  # nobody decompresses a batch that compaction has emptied
         try:
             check_whole_frame(memoryview(data)[HEADER_SIZE : header.size], header.compression)

@@ -20,7 +20,9 @@ from storage.vfs import Buffer, VfsFile
 
 CHUNK_BYTES = 1 << 20
 HELD_BYTES_MAX = 64 << 20
-"""A larger batch is read in pieces, and its records are not checked."""
+"""The largest batch that is held in memory. A larger batch is read in pieces, and its records are
+not checked.
+"""
 
 
 class Damage(DecodeError):
@@ -42,7 +44,7 @@ class StoredBatch:
     data: memoryview | None
 
     def parts(self, file: VfsFile) -> Iterator[Buffer]:
-        """Yield its bytes. Those of a batch without `data` are read again."""
+        """Yield the batch's bytes. If `data` is None, they are read from the file again."""
         if self.data is not None:
             yield self.data
         else:

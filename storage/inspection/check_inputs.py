@@ -28,9 +28,11 @@ class DirectoryFacts:
     """What a log directory shows about all its logs."""
 
     stop: StopState | None
-    """None if it is unknown. A running broker counts as one that is killed now."""
+    """How the directory was last stopped, or None if unknown. A running broker counts as just
+    killed.
+    """
     in_use: bool
     has_manifests: bool = False
     checkpoints_lost: bool = False
     kafka: KafkaDirectory | None = None
-    """Set if the directory is Apache Kafka's."""
+    """The state that Apache Kafka left, or None if the directory is not Kafka's."""

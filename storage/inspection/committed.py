@@ -15,10 +15,10 @@ from storage.vfs import OpenMode, Vfs
 
 
 def committed_records(vfs: Vfs, source: str, from_offset: int) -> Iterator[Record]:
-    """Yield the records from `from_offset` on, without those of transactions that did not commit.
+    """Yield the records from `from_offset` on, except those of transactions that did not commit.
 
-    `source` is a log's folder, or a `.cut` file. ConfigError if the folder has no segments.
-    DumpError after the last record before any damage.
+    `source` is a log's folder, or a `.cut` file. Raises ConfigError if the folder has no segments.
+    If there is damage, raises DumpError after the last record before it.
     """
     paths = [source] if source.endswith(names.CUT_SUFFIX) else _segments(vfs, source, from_offset)
     uncommitted = _uncommitted(vfs, paths)

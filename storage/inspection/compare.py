@@ -39,8 +39,6 @@ _FIELDS = (
     "record_count",
 )
 
-# Reads the batches of one log from an offset on, across its segments.
-
 
 def segment_offsets(vfs: Vfs, folder: str) -> list[int]:
     """Return the base offsets of a log's segments, ascending. Raises OSError if the disk fails."""
@@ -87,7 +85,7 @@ class Difference:
 class Comparison:
     """The result for two replicas from `start_offset` to `end_offset` (exclusive).
 
-    `harmless` is the reason why a difference is no fault, or None if it is one.
+    `harmless` is the reason why the difference is not a fault, or None if it is a fault.
     """
 
     name: str

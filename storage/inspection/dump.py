@@ -69,7 +69,7 @@ def dump_file(
 
 
 def limited(rows: Iterable[Row], max_rows: int | None, counted: str | None) -> Iterator[Row]:
-    """End before the row that exceeds `max_rows`. Only rows of the type `counted` count, or all."""
+    """Yield at most `max_rows` rows. If `counted` is set, only rows of that type count."""
     left = max_rows
     for row in rows:
         if left is not None and counted in (None, row["type"]):

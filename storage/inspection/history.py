@@ -12,8 +12,6 @@ from storage.producers.state import Producer, ProducerState
 from storage.segments.epochs import LeaderEpochCache
 from storage.segments.transaction_index import AbortedTransaction
 
-# Compares a producer snapshot with the state that the batches themselves produce. Pure.
-
 
 def snapshot_faults(
     snapshot: ProducerState, rebuilt: ProducerState, first_offset: int, *, compacted: bool
@@ -140,8 +138,8 @@ class History:
             known = self._epochs.epoch_at(start_offset)
             if start_offset < self._first_offset or known is None:
                 continue
-            # An older epoch has ended before, even if compaction removed the first batches of this
-            # one.
+            # The older epoch must have ended before `start_offset`, even if compaction removed the
+            # first batches of `leader_epoch`.
             if known > leader_epoch or (
                 known < leader_epoch and self._epoch_ends[known] > start_offset
             ):

@@ -37,7 +37,9 @@ Batches = Callable[[], Iterator[StoredBatch]]
 
 @dataclass(slots=True)
 class _Last:
-    """The last record of a key below the end offset. `later` means that it has one above."""
+    """The last record of a key below the end offset. `later` means that the key also has a record
+    above.
+    """
 
     offset: int
     value: bytes | None  # digest; None for a tombstone

@@ -30,7 +30,7 @@ def leftovers_of_log(
 ) -> Iterator[Leftover]:
     """Find leftovers among the names in a log's folder. Its segments begin at `bases`.
 
-    `completes_swap`: the manifest records that a cleaned segment is replacing others.
+    `completes_swap` means that the manifest records that a cleaned segment is replacing others.
     """
     segments = {names.segment_name(base) for base in bases}
     alike: dict[tuple[Severity, str, str], list[str]] = {}

@@ -60,7 +60,7 @@ class LogCheck:
         self._scan = SegmentScan(vfs, report, self._verdicts, directory, stored, options, progress)
 
     def _circumstances(self, log: LogFolder, topic_id: Uuid | None) -> Circumstances:
-        """What a start would know, as far as the disk shows it."""
+        """Return what a start would know about the log, as far as the disk shows it."""
         directory, stored = self._directory, self._stored or StoredLog.unknown()
         found, partition = self._vfs.listdir(log.path), log.partition
         own = ManifestFile(self._vfs, log.path).read()

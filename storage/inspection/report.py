@@ -19,7 +19,7 @@ from storage.manifest.standing import Standing
 from storage.recovery.verdict import Verdict
 
 FINDINGS_MAX = 100
-"""The limit for each severity in one folder. Further findings are counted but not kept."""
+"""The most findings of each severity in one folder. Further findings are counted but not kept."""
 
 
 class Severity(Enum):
@@ -50,7 +50,7 @@ class Finding:
 
 @dataclass(frozen=True, slots=True)
 class LogVerdict:
-    """What recovery makes of the offsets from `base_offset` on.
+    """Recovery's verdict on the offsets from `base_offset` on.
 
     `end_offset` is exclusive, or None if the verdict reaches to the end of the file or the log.
     `position` and `size` locate the bytes in the file, if the verdict concerns only a part of it.

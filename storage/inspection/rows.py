@@ -15,7 +15,7 @@ from storage.inspection.stored import StoredLog, open_checkpoints
 from storage.vfs import Vfs
 
 SHOWN_CHARACTERS_MAX = 100
-"""The limit for a key or value, unless the user asks for full length."""
+"""The most characters shown of a key or value, unless the user asks for full length."""
 
 
 def row_json(row: Row) -> str:
@@ -199,9 +199,6 @@ def _json_bytes(name: str, data: bytes | None) -> dict[str, str | None]:
         return {name: data.decode("utf-8")}
     except UnicodeDecodeError:
         return {f"{name}_hex": data.hex()}
-
-
-# Turns the checkpoints of a log directory, or of one of its logs, into rows of a dump.
 
 
 def dump_checkpoints(vfs: Vfs, path: str) -> Iterator[Row]:

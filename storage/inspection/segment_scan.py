@@ -72,7 +72,7 @@ class SegmentScan:
         """Whether a compaction without a manifest was interrupted while it replaced segments."""
         self._before: tuple[str, StoredBatch] | None = None  # the path and batch of the last batch
         self._bad_batches: Callable[[], list[LogVerdict]] = list  # of the current segment
-        self._unreported: list[LogVerdict] = []  # those among them that no fault has named
+        self._unreported: list[LogVerdict] = []  # the bad batches that no fault has named
         self._end: LogVerdict | None = None  # the verdict that ends the log early
 
     def run(
@@ -106,7 +106,7 @@ class SegmentScan:
     # Batches
 
     def _segment(self, base_offset: int, following: int | None) -> bool:
-        """Check one segment. False if a running broker has removed it meanwhile."""
+        """Check one segment. Returns False if a running broker has removed it meanwhile."""
         report, path = self._report, self._verdicts.path_of(base_offset)
         try:
             file = self._vfs.open(path, OpenMode.READ)
@@ -142,7 +142,7 @@ class SegmentScan:
     ) -> Content | None:
         """Return the content of the bytes that the manifest describes, or None if it is unknown."""
         report = self._report
-        # The indexes of a pending swap are partly the new ones.
+        # During a pending swap, some of the indexes are already the new files.
         indexes = SegmentIndexes(
             self._vfs,
             self._folder,
@@ -287,7 +287,10 @@ class SegmentScan:
             self._fault(path, position, offset, message)
 
     def _keyless_before(self) -> bool:
-        """Whether the last batch has a record without a key. False if that was not checked."""
+        """Whether the last batch has a record without a key.
+
+        Returns False if that was not checked.
+        """
         self._gaps_looked_into += 1
         if self._before is None or self._gaps_looked_into > _GAPS_LOOKED_INTO_MAX:
             return False
@@ -323,7 +326,10 @@ class SegmentScan:
     def _judge_batches(
         self, file: VfsFile, size: int, base_offset: int, following: int | None, leader_epoch: int
     ) -> list[LogVerdict]:
-        """This reads the segment again, so only a fault causes it."""
+        """Return the verdicts on a segment's bad batches.
+
+        This reads the segment again, so it is called only after a fault.
+        """
         if self._end is not None:
             return []
         judged = self._verdicts.of_batches(file, size, base_offset, following, leader_epoch)

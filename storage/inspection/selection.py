@@ -22,7 +22,9 @@ class LogFolder:
 
 @dataclass(frozen=True, slots=True)
 class Selection:
-    """A log directory and those of its logs to inspect. `whole` means all of them, and itself."""
+    """A log directory and the logs in it to inspect. `whole` selects all logs and the directory
+    itself.
+    """
 
     directory: str
     whole: bool

@@ -22,7 +22,7 @@ COLUMNS = (
     "verdict",
 )
 LINES_MAX = 50
-"""The limit for one directory, unless the user asks for everything."""
+"""The most lines of problems for one directory, unless the user asks for everything."""
 
 
 def table_rows(directory: DirectoryReport) -> list[list[str]]:
@@ -96,7 +96,9 @@ def _line(finding: Finding) -> str:
 
 
 def verdict_text(log: LogReport) -> str:
-    """Name the verdicts of a log, each once. It is intact only without another one or an error."""
+    """Name each verdict of a log once. A log is intact only if it has no other verdict and no
+    error.
+    """
     found = {one.verdict for one in log.verdicts} - {Verdict.INTACT}
     if found:
         return ", ".join(one.value for one in Verdict if one in found)

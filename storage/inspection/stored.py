@@ -107,7 +107,7 @@ class StoredLog:
     snapshots: dict[int, ProducerState | None]  # by offset; None if damaged
     manifest: bytes | None = None  # the copy of the manifest
     is_unclean: bool = False  # whether the log was not opened since an unclean stop
-    stop_timestamp_ms: int | None = None  # of the last clean stop of its directory
+    stop_timestamp_ms: int | None = None  # the time of its directory's last clean stop
 
     @classmethod
     def unknown(cls) -> StoredLog:

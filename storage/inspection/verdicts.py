@@ -86,7 +86,9 @@ class Verdicts:
         return self.survey.completes_swap and swap is not None and swap[0] == base_offset
 
     def of_files(self) -> Iterator[LogVerdict]:
-        """Those on whole files. A short file is left to `of_batches`, which finds its end."""
+        """Yield the verdicts on whole files. A short file is left to `of_batches`, which finds its
+        end.
+        """
         for finding in self.judgement.findings:
             file = self.survey.files.get(finding.base_offset)
             if finding.verdict is not Verdict.MISSING or not (file and file.size):
@@ -127,7 +129,7 @@ class Verdicts:
         return LogVerdict(verdict, Severity.INFO, path, base_offset, end_offset, reason, next_start)
 
     def of_short_log(self, end_offset: int) -> LogVerdict:
-        """The log ends at `end_offset`, below `synced_offset`."""
+        """Return the verdict on a log that ends at `end_offset`, below `synced_offset`."""
         return LogVerdict(
             Verdict.MISSING,
             Severity.ERROR,
@@ -141,7 +143,10 @@ class Verdicts:
     def of_batches(
         self, file: VfsFile, size: int, base_offset: int, following: int | None, leader_epoch: int
     ) -> Iterator[LogVerdict]:
-        """Those on the bad batches in a segment, in order. `leader_epoch` is that before it."""
+        """Yield the verdicts on the bad batches in a segment, in order.
+
+        `leader_epoch` is the last leader epoch before the segment.
+        """
         circumstances, path = self._circumstances, self.path_of(base_offset)
         batches = Batches(
             file,
@@ -203,12 +208,15 @@ class Verdicts:
         )
 
     def content_of(self, base_offset: int) -> Content | None:
-        """What the manifest says about the first bytes of a segment."""
+        """Return what the manifest records about the first bytes of a segment."""
         entry = self._entries.get(base_offset)
         return entry.content if entry else None
 
     def of_other_content(self, base_offset: int) -> LogVerdict | None:
-        """The batches of a segment contradict its digest. None if a broker has changed both."""
+        """Return the verdict on a segment whose batches contradict its digest.
+
+        Returns None if a running broker has changed the segment and its digest meanwhile.
+        """
         entry = self._entries[base_offset]
         if self._survey_again().record.entry_at(base_offset) != entry:
             return None
