@@ -16,7 +16,10 @@ from storage.log.state import SharedState
 
 
 class Checkpointer:
-    """`commit` and `unlink_removed` run in worker threads."""
+    """Saves a log's state in the checkpoints.
+
+    `commit` and `unlink_removed` run in worker threads.
+    """
 
     def __init__(
         self,
@@ -35,7 +38,8 @@ class Checkpointer:
         """What the checkpoints hold, or will hold after the next commit."""
 
     def note(self) -> None:
-        """Hand the recovery point, the log's start and the epochs over to the checkpoints."""
+        """Note the recovery point, the log start offset and the leader epochs in
+        the checkpoints."""
         log = self._log
         checkpoint = LogCheckpoint(
             log.recovery_point,
@@ -67,9 +71,9 @@ class Checkpointer:
         return log.segment_list.has_removed_files or log.recorder.has_start_marker
 
     def unlink_removed(self, now_ms: int) -> None:
-        """Unlink removed files whose time has come. Blocks. OSError: the disk.
+        """Unlink the removed files that are due. Blocks. Raises OSError if the disk fails.
 
-        They stay until the checkpoints have the new log start, which a log without a manifest
+        The files stay until the checkpoints have the new log start, which a log without a manifest
         depends on. On a full disk, freeing space comes first.
         """
         log = self._log

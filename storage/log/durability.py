@@ -50,7 +50,7 @@ class Durability:
 
     @property
     def has_sealed_dirt(self) -> bool:
-        """Whether `Log.flush_sealed` has something to do."""
+        """Whether `Log.flush_sealed` has anything to sync."""
         if self.names_dirty or self._recorder.is_dirty:
             return True
         return any(segment.dirty for segment in self._log.segment_list.rolled())
@@ -73,7 +73,10 @@ class Durability:
     def flush(
         self, *, everything: bool, closing: bool = False, then: Callable[[], None] | None = None
     ) -> None:
-        """Sync, and then call `then`. Blocks. KAFKA_STORAGE_ERROR: the disk."""
+        """Sync the log, and then call `then`.
+
+        Blocks. Raises KAFKA_STORAGE_ERROR if the disk fails.
+        """
         log = self._log
         log.health.check_usable()
         try:
@@ -85,7 +88,8 @@ class Durability:
                 log.health.disk_failed(error)
             if isinstance(error, FileNotFoundError) and log.health.fault is not None:
                 return  # deleted meanwhile
-            # Also when the disk is full: the kernel may have dropped pages that it could not write.
+            # Fail the directory even if the disk is only full: the kernel may have dropped pages
+            # that it could not write.
             log.directory.fail(error)
             log.health.disk_failed(error)
         if everything:
@@ -106,9 +110,9 @@ class Durability:
             log_end_offset = log.log_end_offset
             segments = log.segments
             log.write_queued()
-            start = segments[-1].base_offset  # of the active one
+            start = segments[-1].base_offset  # of the active segment
             for segment in segments if everything else segments[:-1]:
-                growing = segment is segments[-1]  # only this one still has to save its indexes
+                growing = segment is segments[-1]  # only the active segment has unsaved indexes
                 if (segment.dirty or (closing and growing)) and segment.flush(closing=closing):
                     self.names_dirty = True
             if self.names_dirty or closing or self._recorder.is_dirty:
@@ -125,7 +129,7 @@ class Durability:
     def _save_indexes(self, segment: Segment, entry: SegmentEntry, truncations: int) -> None:
         """Raise the index point to the end of `entry` in a growing segment, after a flush. Blocks.
 
-        `truncations` is that number at the time when the log ended there.
+        `truncations` is the number of truncations at the time when the log ended there.
         """
         log, end_offset = self._log, entry.end_offset
         with self._flush_lock:
@@ -147,7 +151,10 @@ class Durability:
     def _sync_and_record(
         self, segments: list[Segment], tail: SegmentEntry, truncations: int
     ) -> None:
-        """`tail` is the synced part of the last segment. The others are synced whole."""
+        """Sync the folder, and record the synced segments in the manifest.
+
+        `tail` is the synced part of the last segment. The other segments are synced completely.
+        """
         has_file = segments[-1].files.is_created  # before the sync, which then covers its name
         self.names_dirty = True
         self._sync_names()

@@ -45,7 +45,8 @@ def _newest_ms(log: Log, segment: Segment) -> int | None:
 
 
 def roll_deadline_ms(log: Log) -> int:
-    """The wall time after which the active segment is too old. Only its first batch sets it.
+    """Return the wall time after which the active segment is too old. Only its first batch sets
+    that time.
 
     `segment.ms` counts from the arrival of the first batch, if this process saw it. Otherwise
     a producer of old timestamps would get a new segment with each check.
@@ -90,13 +91,14 @@ def retention_deadline_ms(log: Log, hold: Hold) -> int:
 def delete_old_segments(
     log: Log, timestamp_ms: int, high_watermark: int, hold: Hold = NO_HOLD
 ) -> int:
-    """Delete the segments that retention does not keep; returns how many.
+    """Delete the segments that retention does not keep, and return their number.
 
-    Never anything at or above `high_watermark`: it may not be in the cluster for good.
+    Nothing at or above `high_watermark` is deleted, since those records are not committed yet.
     """
     log.health.check_usable()
     ages = [SegmentAge(one.size, one.next_offset, _newest_ms(log, one)) for one in log.segments]
-    if len(ages) > 1 and not ages[0].size:  # the file for removed segments is newer than they
+    # a file that replaces removed segments is newer than they were
+    if len(ages) > 1 and not ages[0].size:
         ages[0] = SegmentAge(0, ages[0].next_offset, ages[1].timestamp_ms)
     count = decide_deletable(
         ages,

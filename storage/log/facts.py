@@ -49,7 +49,10 @@ class LogFacts:
             log.queue_change(partial(log.recorder.change, edit))
 
     def record_start(self) -> bool:
-        """Queue a commit of both starts. False if the log has no manifest that needs it."""
+        """Queue a commit of the log start offset and `deleted_below`.
+
+        Returns False if the log has no manifest that needs the commit.
+        """
         log = self._log
         if not (log.health.usable and log.directory.has_manifests):
             return False
@@ -66,13 +69,18 @@ class LogFacts:
         self.record(partial(Manifest.changed, deletions=state))
 
     def forget_content(self, segment: Segment) -> None:
-        """Call this before other batches are written into a segment. The next check of all its
-        batches records them."""
+        """Forget a segment's checksums. Call this before other batches are written into the
+        segment.
+
+        The next check of all its batches records new checksums.
+        """
         segment.checksums.replace(None)
         self.record(partial(Manifest.without_content, base_offset=segment.base_offset))
 
     def note_compared(self) -> None:
-        """The log agrees with a leader's, or its replica leads because no other one can."""
+        """Mark the log as sound: it agrees with a leader's log, or it leads because no other
+        replica can.
+        """
         if self.standing is not Standing.SOUND:
             self.standing = Standing.SOUND
             with contextlib.suppress(ProtocolError):  # the next append finds the log offline
@@ -85,7 +93,9 @@ class LogFacts:
                 self.record(partial(Manifest.changed, is_refilling=is_refilling))
 
     def ask_for_manifest(self) -> None:
-        """The directory has begun to use manifests. The next sync writes this log's."""
+        """Make the next sync write this log's manifest, after the directory has begun to use
+        manifests.
+        """
         log = self._log
         if log.log_start_offset != log.recorder.manifest.start_offset:
             self.record_start()

@@ -68,7 +68,7 @@ def append_batches(log: Follower, data: memoryview, timestamp_ms: int | None) ->
 
 
 def append_first(log: Follower, data: memoryview, timestamp_ms: int | None) -> None:
-    """The same for a log without records."""
+    """Check each batch, and then append all of them to a log without records."""
     if not (batches := check_replicated(data, 0, -1, log.name)):
         return
     start_offset, deleted_below = log.log_start_offset, log.deleted_below
@@ -76,7 +76,7 @@ def append_first(log: Follower, data: memoryview, timestamp_ms: int | None) -> N
     _begin_with(log, batches[0][1])
     try:
         _append_copies(log, data, batches, timestamp_ms)
-    finally:  # `_begin_with` may have begun the log anew
+    finally:  # `_begin_with` may have reset the log
         log.move_start(min(start_offset, log.log_end_offset))
         log.deleted_below = min(deleted_below, log.log_start_offset)
 
@@ -125,7 +125,7 @@ def _write_run(
     of_producers: Sequence[CheckedBatch],
     timestamp_ms: int,
 ) -> None:
-    """Like `Log.write_checked`, for a run that fits into one segment."""
+    """Queue a run that fits into one segment and note it in memory, like `Log.write_checked`."""
     log.reserve_space(len(run.batches))
     last = run.last
     if log.config.compacts and last.base_offset > log.log_end_offset:
@@ -147,7 +147,7 @@ def _write_run(
 
 
 def append_placeholder(log: Follower, end_offset: int, leader_epoch: int) -> None:
-    """Implement `Log.append_placeholder`."""
+    """Append the offsets up to `end_offset` as a damaged range, for `Log.append_placeholder`."""
     log.health.check_usable()
     offset, timestamp_ms = log.log_end_offset, log.clock.timestamp_ms()
     log.epochs.truncate_to(offset)
@@ -174,13 +174,13 @@ def append_placeholder(log: Follower, end_offset: int, leader_epoch: int) -> Non
 
 
 def _begin_with(log: Follower, header: BatchHeader) -> None:
-    """Make a log without records ready for its first batch, which is the leader's.
+    """Prepare a log without records for its first batch from the leader.
 
-    If deleting records cut into that batch, the batch begins below the log's start, and then
-    so does its segment. The log's start stays. The batch can also be of an older epoch than
-    the deleted records, after an unclean election: the files must not hold both.
+    If a deletion of records cut into that batch, the batch and its segment begin below the log
+    start offset, which does not change. After an unclean election, the batch can also have an older
+    leader epoch than the deleted records. The files must not hold both.
 
-    OFFSET_OUT_OF_RANGE: the batch ends at or below the log's end.
+    Raises OFFSET_OUT_OF_RANGE if the batch ends at or below the log end offset.
     """
     end_offset = log.log_end_offset
     if header.next_offset <= end_offset:
@@ -196,12 +196,17 @@ def _begin_with(log: Follower, header: BatchHeader) -> None:
 
 
 def _kept(data: memoryview) -> Buffer:
-    """A small part of a large message is copied, or the queue would keep all of it in memory."""
+    """Return `data`, or a copy if it is a small part of a large message.
+
+    Otherwise the queue would keep the whole message in memory.
+    """
     return data.tobytes() if 2 * len(data) < memoryview(data.obj).nbytes else data
 
 
 def _last_gap_end(offset: int, batches: Iterable[CheckedBatch]) -> int:
-    """Where the last gap ends (exclusive) if these batches follow `offset`. 0 if there is none."""
+    """Return the exclusive end of the last gap if these batches follow `offset`, or 0 if there is
+    no gap.
+    """
     end_offset = 0
     for _, header, _ in batches:
         if header.base_offset > offset:

@@ -27,7 +27,7 @@ logger = logging.getLogger(__name__)
 
 
 class LogHealth:
-    """`name` is TOPIC-PARTITION and appears in error messages.
+    """Tracks whether one log can be used. `name` is TOPIC-PARTITION and appears in error messages.
 
     Any thread may report a fault, and `on_change` is called in that thread. The directory's
     `health_lock` guards `fault` and `usable`.
@@ -54,7 +54,9 @@ class LogHealth:
         return self.fault is None and self._directory.running and not self._directory.offline
 
     def compare(self) -> None:
-        """For the checked mode."""
+        """Compare the cached `usable` with a newly computed value. Only the checked mode calls
+        this.
+        """
         with self._directory.health_lock:
             checked.compare(self._name, self.usable, self._is_healthy())
 
@@ -105,7 +107,7 @@ class LogHealth:
         raise LogDamaged(f"{self._name}: {error}") from error
 
     def write_failed(self, error: OSError) -> None:
-        """A change of the files broke off. Runs in any thread."""
+        """Take the log offline after a change of its files has failed. Runs in any thread."""
         self.stop(f"its files could not be changed: {error}")
         with contextlib.suppress(ProtocolError):
             self.disk_failed(error)

@@ -97,15 +97,17 @@ from storage.vfs import Buffer, Vfs
 __all__ = ["Append", "Log", "LogConfig", "LogSlice", "TimestampType"]
 
 _COPIED_BYTES_MAX = 512
-"""Copying such a batch costs less than finding out whether its buffer may be kept."""
+"""A batch up to this size is copied. That costs less than finding out whether its buffer may be
+kept.
+"""
 
 
 @dataclass(slots=True)
 class Append:
-    """Where a batch is in the log. Offsets inclusive; a duplicate's are those of the first time.
+    """The result of an append. Both offsets are inclusive. A duplicate has the original's offsets.
 
-    `batch` is what is written: the caller's, patched (see `lasting`), or another one that the
-    topic's settings made of it; empty for a duplicate.
+    `batch` is what is written: the caller's batch, patched (see `lasting`), or a batch that was
+    rewritten for the topic's settings. It is empty for a duplicate.
     """
 
     base_offset: int
@@ -145,16 +147,18 @@ class Log:
         self.folder = folder
         self.config = config
         self.on_configured: Callable[[Any], object] = lambda _: None
-        """Receives this log when it has other settings."""
+        """Receives this log after its settings have changed."""
         self.appended: dict[Any, str] = {}
         """Where an append reports this log and its file to housekeeping (manager/agenda.py)."""
         self.high_watermarks: dict[Any, int] = {}
-        """Those that the checkpoints lack, by log. The open logs share one dictionary."""
+        """The high watermarks that the checkpoints lack, by log. The open logs share one
+        dictionary.
+        """
         self.on_written: Callable[[bool], object] = lambda _: None
         """Called when the directory's writer has run the queue. The argument is True if the disk
         was full, so that the log has dropped its unwritten batches."""
         self.on_rewritten: Callable[[], object] = lambda: None
-        """Called during any change but an append that gives a read another result."""
+        """Called during any change, other than an append, that alters the result of a read."""
         self.key = LogKey(directory.directory_id, topic_id, partition)
         self.clock = clock
         self.vfs = vfs
@@ -175,9 +179,11 @@ class Log:
         self.written_end_offset = self.log_end_offset
         """The files have all records below this offset. The thread that writes raises it."""
         self.recovery_point = loaded.recovery_point
-        """Everything below is synced. Only `Durability` changes it."""
+        """Everything below this offset is synced. Only `Durability` changes it."""
         self.deleted_below = manifest.deleted_below
-        """Everything below was deleted on purpose. Only this offset lets another replica delete."""
+        """Everything below this offset was deleted on purpose. Only this offset lets another
+        replica delete.
+        """
         self.writes = WriteQueue(
             self, on_names_changed=self.note_names_changed, fail=self.health.write_failed
         )
@@ -198,8 +204,8 @@ class Log:
         self.checkpointer = Checkpointer(
             self, checkpoints, self.durability, self.snapshots, self.facts
         )
-        # A snapshot that recovery did not believe must not be believed later, when the recovery
-        # point has passed it.
+        # Drop the snapshots that recovery did not trust. Otherwise they would be trusted later,
+        # when the recovery point has passed them.
         noted = self.checkpointer.noted
         self.snapshots.stored.drop_above(noted.recovery_point if noted else -1)
         self.rewrites = Rewrites(self, checkpoints)
@@ -215,8 +221,9 @@ class Log:
         if loaded.scanned_bytes:
             self.snapshots.take()
         if noted and noted.log_start_offset > self.log_end_offset:
-            # The tail is lost, up to before a start that deleting records had moved. Offsets will
-            # be given again: another crash must not find the old start and hide their records.
+            # The log has lost its tail, and ends below a log start that a deletion of records had
+            # raised. These offsets will be assigned again. After another crash, the old log start
+            # must not hide their records.
             self.checkpointer.note()
             checkpoints.commit()
 
@@ -231,7 +238,7 @@ class Log:
         self.directory.cut_paths.update({one.path: None for one in files if not one.is_torn})
 
     def configure(self, config: LogConfig) -> None:
-        """Obey other settings from now on."""
+        """Apply new settings."""
         self.config = self.segment_list.active.expected.config = config
         self.segment_list.active.limits = None
         self.on_configured(self)
@@ -245,14 +252,16 @@ class Log:
         self.on_change(self)
 
     def note_high_watermark(self, offset: int) -> None:
-        """Retention and compaction obey it at once, and the next checkpoint saves it."""
+        """Note the high watermark. Retention and compaction use it at once, and the next checkpoint
+        saves it.
+        """
         self.high_watermarks[self] = offset
 
     # Reading
 
     @property
     def segments(self) -> list[Segment]:
-        """The segments as they are now, oldest first, never none."""
+        """The current segments, oldest first. There is always at least one."""
         return self.segment_list.all()
 
     @property
@@ -265,7 +274,7 @@ class Log:
 
     @property
     def last_epoch(self) -> int | None:
-        """The leader epoch of the last record (what an empty log remembers of one, included)."""
+        """The leader epoch of the last record. An empty log may still remember that epoch."""
         return self.epochs.epoch_at(self.log_end_offset - 1)
 
     @property
@@ -275,12 +284,15 @@ class Log:
     def read(
         self, offset: int, max_bytes: int, *, end_offset: int, at_least_one: bool = True
     ) -> LogSlice | None:
-        """Whole batches of one segment, from the one that holds `offset` on, at most `max_bytes`.
+        """Return whole batches of one segment, from the batch with `offset` on, at most
+        `max_bytes`.
 
-        No batch reaches beyond `end_offset` (exclusive). `at_least_one`: a first batch larger than
-        `max_bytes` is returned whole. None: nothing to read there.
-        OFFSET_OUT_OF_RANGE: outside [log_start_offset, log_end_offset].
-        NotRepaired: `offset` is damaged. A slice ends before a damaged range.
+        No batch reaches beyond `end_offset` (exclusive), and a slice ends before a damaged range.
+        With `at_least_one`, a first batch larger than `max_bytes` is returned whole. Returns None
+        if there is nothing to read.
+
+        Raises OFFSET_OUT_OF_RANGE if `offset` is outside [log_start_offset, log_end_offset], and
+        NotRepaired if `offset` is damaged.
         """
         self.health.check_readable()
         log_end_offset = self.log_end_offset
@@ -297,33 +309,37 @@ class Log:
     def offset_for_timestamp(
         self, timestamp_ms: int, end_offset: int, start_offset: int = 0
     ) -> Found | None:
-        """(timestamp, offset, leader epoch) of the first record at or after `timestamp_ms`.
+        """Return (timestamp, offset, leader epoch) of the first record at or after `timestamp_ms`.
 
-        None when there is none in [`start_offset`, `end_offset`).
+        Returns None if there is no such record in [`start_offset`, `end_offset`).
         """
         start_offset = max(start_offset, self.log_start_offset)
         return self.reader.find_timestamp(timestamp_ms, start_offset, end_offset)
 
     def max_timestamp_offset(self, end_offset: int) -> Found | None:
-        """(timestamp, offset, leader epoch) of the first record with the largest timestamp.
+        """Return (timestamp, offset, leader epoch) of the first record with the largest timestamp.
 
-        None when no record below `end_offset` (exclusive) has one.
+        Returns None if no record below `end_offset` (exclusive) has a timestamp.
         """
         return self.reader.find_max_timestamp(self.log_start_offset, end_offset)
 
     def aborted_transactions(self, offset: int, end_offset: int) -> list[AbortedTransaction]:
-        """Those that have records in [offset, end_offset), for readers of committed records."""
+        """Return the aborted transactions with records in [offset, end_offset),
+        for read_committed."""
         return self.reader.find_aborted(offset, end_offset)
 
     # Leader epochs
 
     def begin_epoch(self, leader_epoch: int, start_offset: int) -> None:
-        """This broker leads from `start_offset`, the log end, on; records may or may not follow."""
+        """Begin this broker's leader epoch at `start_offset`, the log end. Records may or may not
+        follow.
+        """
         self.limit_epochs(leader_epoch)
         self.epochs.assign(leader_epoch, start_offset)
 
     def limit_epochs(self, leader_epoch: int) -> None:
-        """`leader_epoch` is the partition's. A last batch that claims a higher one is damaged.
+        """Treat a last batch as damaged if it claims a higher epoch than the partition's
+        `leader_epoch`.
 
         A follower would otherwise truncate that batch, although it may be committed.
         """
@@ -337,7 +353,9 @@ class Log:
             self.on_change(self)
 
     def forget_empty_epoch(self) -> None:
-        """Another broker leads. Its log has no epoch that began here and received no records."""
+        """Forget a leader epoch without records when another broker leads, since the leader's log
+        lacks that epoch.
+        """
         self.epochs.truncate_to(self.log_end_offset)
 
     # Appending
@@ -354,9 +372,10 @@ class Log:
     ) -> Append:
         """Append the one batch in `batch`, which is borrowed until the return and patched.
 
-        `internal`: from a coordinator of ours, to whose batches the topic's message rules do not
-        apply. Errors: those of `validate_batch`, of `ProducerState.check`, of `apply_rules`, and
-        KAFKA_STORAGE_ERROR. `prepared`: the batch is validated, and the rules are applied.
+        `internal` marks a batch from one of this broker's coordinators, to which the topic's
+        message rules do not apply. If `prepared` is given, the batch is already validated and the
+        rules are applied. Raises KAFKA_STORAGE_ERROR, and the errors of `validate_batch`,
+        `ProducerState.check` and `apply_rules`.
         """
         if not self.health.usable:
             self.health.check_usable()
@@ -415,17 +434,19 @@ class Log:
     def append_as_follower(
         self, batches: memoryview, timestamp_ms: int | None = None, *, is_checked: bool = False
     ) -> None:
-        """Append whole batches from the leader as they are; all are checked before any is written.
+        """Append whole batches from the leader unchanged. All are checked before any is written.
 
         The caller must not change `batches` afterwards. Offsets may leave gaps where the leader's
         log was compacted. The first batch of a log without records may begin below its start: see
         following.py. A caller with many appends reads the clock once, and passes `timestamp_ms`.
 
-        `is_checked`: a checksum has proved that these are batches of a log. They are then appended
-        in runs, without a check of each (segments/runs.py). An error may follow the first runs.
+        Set `is_checked` if a checksum has proved that these are batches of a log. They are then
+        appended in runs, without a check of each batch (segments/runs.py). An error may follow the
+        first runs.
 
-        OFFSET_OUT_OF_RANGE: a batch that begins below the log end or the batch before it.
-        CORRUPT_MESSAGE: a torn batch, a wrong CRC, or a leader epoch that falls.
+        Raises OFFSET_OUT_OF_RANGE if a batch begins below the log end or overlaps the previous
+        batch. Raises CORRUPT_MESSAGE for a torn batch, a wrong CRC, or a leader epoch that
+        decreases.
         """
         if not self.health.usable:
             self.health.check_usable()
@@ -442,14 +463,19 @@ class Log:
 
     @no_pauses
     def append_placeholder(self, end_offset: int, leader_epoch: int) -> None:
-        """Cover the offsets up to `end_offset`, which are damaged at the leader, as damaged."""
+        """Append the offsets up to `end_offset` as a damaged range, because the leader's copy is
+        damaged.
+        """
         following.append_placeholder(self, end_offset, leader_epoch)
 
     # The steps of an append. following.py uses them too.
 
     def reserve_space(self, size: int) -> None:
-        """KAFKA_STORAGE_ERROR when the disk has no room for `size` bytes above its reserve, or
-        is too far behind."""
+        """Reserve `size` bytes of the directory's free space.
+
+        Raises KAFKA_STORAGE_ERROR if the disk lacks that space above its reserve, or is too far
+        behind with its writes.
+        """
         if self.directory.writer.is_overloaded:
             raise overloaded(self.directory)
         self.directory.free_space.left -= size
@@ -462,7 +488,7 @@ class Log:
     def append_checked(
         self, data: Buffer, batches: Sequence[CheckedBatch], timestamp_ms: int
     ) -> None:
-        """Append checked batches, the leader's and the follower's alike."""
+        """Append checked batches, as a leader or as a follower."""
         active, last = self.segment_list.active, batches[-1][1]
         end_offset = last.base_offset + last.last_offset_delta + 1
         if checked.is_on and active.limits is not None:
@@ -523,7 +549,7 @@ class Log:
         timestamp_ms: int,
     ) -> None:
         """Queue batches for `file`, the active segment's, and note them in the memory."""
-        # First the queue and last the log end: a flush in another thread relies on this order.
+        # Queue first and raise the log end last: a flush in another thread relies on this order.
         self.writes.append(file, self.segment_list.active.size, data, end_offset)
         start = batches[0][0]
         for position, header, marker in batches:
@@ -609,7 +635,7 @@ class Log:
         self.health.check_usable()
 
     def write_queued(self) -> None:
-        """Run the queue now, in this thread. Blocks. KAFKA_STORAGE_ERROR if something is left."""
+        """Run the queue now, in this thread. Blocks. Raises KAFKA_STORAGE_ERROR if steps remain."""
         writes = self.writes
         writes.run()
         if (error := writes.refusal or writes.shortage) is not None:
@@ -617,8 +643,9 @@ class Log:
         self.health.check_usable()
 
     def note_written(self) -> None:
-        """The queue has run. Drop the batches that the disk has refused, and notify
-        `on_written`."""
+        """Drop the batches that the disk has refused, and call `on_written`, after the queue has
+        run.
+        """
         writes = self.writes
         is_refused = writes.refusal is not None and self.health.usable
         if is_refused:
@@ -637,8 +664,9 @@ class Log:
     def advance_log_start(self, offset: int) -> None:
         """Delete the records below `offset`. Retention then removes whole segments.
 
-        This raises both starts, and never lowers one. `facts.record_start` makes that durable.
-        OFFSET_OUT_OF_RANGE: above the log end.
+        This raises `log_start_offset` and `deleted_below`, and never lowers them.
+        `facts.record_start` makes that durable. Raises OFFSET_OUT_OF_RANGE if `offset` is above the
+        log end.
         """
         if offset > self.log_end_offset:
             raise ProtocolError(
@@ -658,26 +686,32 @@ class Log:
 
     @property
     def truncations(self) -> int:
-        """Rises with every truncation. A copy of the log that was begun before is then useless."""
+        """A counter that rises with every truncation. A copy of the log that was begun before is
+        then useless.
+        """
         return self.durability.truncations
 
     @no_pauses
     def truncate_to(self, offset: int) -> None:
-        """Drop everything from `offset` on; a batch or damaged range that holds it goes whole."""
+        """Drop everything from `offset` on, including all of a batch or damaged range that contains
+        `offset`.
+        """
         truncating.truncate_to(self, offset)
 
     def reset_to(self, offset: int, *, start_stays: bool = False) -> None:
-        """Drop everything; the log starts anew, empty, at `offset`.
+        """Drop everything, and restart the empty log at `offset`.
 
-        `start_stays`: on disk the log's start remains where it is, above `offset`. The caller
-        appends a batch that reaches beyond it, and calls `advance_log_start`. If a crash comes in
-        between, the next start finds an empty log and lowers its start to `offset`.
+        With `start_stays`, the log start on disk remains where it is, above `offset`. The caller
+        then appends a batch that reaches beyond that start, and calls `advance_log_start`. After a
+        crash in between, recovery finds an empty log and lowers its start to `offset`.
         """
         truncating.reset_to(self, offset, start_stays=start_stays)
 
     @property
     def unlink_ms(self) -> int:
-        """From when on files that leave the log may be unlinked (`file.delete.delay.ms`)."""
+        """The earliest time at which files that are removed now may be unlinked
+        (`file.delete.delay.ms`).
+        """
         return self.clock.now_ms() + self.config.file_delete_delay_ms
 
     # Syncing and closing
@@ -701,7 +735,7 @@ class Log:
             self.abandon("it is closed")
 
     def abandon(self, reason: str) -> None:
-        """Refuse everything from now on; files in flight stay readable."""
+        """Reject all further requests. Files that are being read stay readable."""
         self.health.stop(reason)
         self.writes.stop()
         self.on_written = lambda _: None

@@ -55,7 +55,7 @@ from storage.process.threads import codecs, unpacked
 logger = logging.getLogger(__name__)
 
 _COMPRESSED_BYTES_MAX = 8 << 10
-"""More bytes of records are compressed in a thread."""
+"""Records with more bytes than this are compressed in a thread."""
 _BATCH_STEPS = 32
 _RATIO_MAX = 16
 _RATIO_OF_BYTES_MIN = 1 << 20
@@ -74,22 +74,28 @@ class Prepared:
     outcome: memoryview | ProtocolError
 
     def result(self) -> memoryview:
-        """The log calls this after its check for duplicates, since a stored batch is never refused.
-        Its timestamps may have become too old meanwhile."""
+        """Return the batch to append, or raise the error of the rules.
+
+        The log calls this after its check for duplicates, since a stored batch is never refused.
+        The timestamps of a duplicate may have become too old meanwhile.
+        """
         if isinstance(self.outcome, ProtocolError):
             raise self.outcome
         return self.outcome
 
 
 def prepare(batch: memoryview, config: LogConfig, timestamp_ms: int, pace: Pace) -> Prepared:
-    """`validate_batch`, whose errors are raised, and `apply_rules`."""
+    """Validate a batch and apply the topic's rules.
+
+    The errors of `validate_batch` are raised. The errors of `apply_rules` are kept in the result.
+    """
     pace.step(_BATCH_STEPS)
     validate = partial(validate_batch, batch, config, internal=False)
     header = pace.in_thread(codecs, validate) if len(batch) > CHECKED_BYTES_MAX else validate()
     try:
         return Prepared(header, apply_rules(batch, header, config, timestamp_ms, pace))
     except ProtocolError as error:
-        # Without its causes, which refer to the decompressed records.
+        # Drop the error's causes, which refer to the decompressed records.
         error.__cause__ = error.__context__ = None
         return Prepared(header, error.with_traceback(None))
 
@@ -180,7 +186,7 @@ def _recompressed(
 
 @lru_cache(maxsize=len(Compression))
 def _log_once(reason: str, *, minute: int) -> None:
-    """The cache drops the repeats of one minute."""
+    """Log the error once a minute. The cache suppresses repeats within `minute`."""
     logger.error("batches are stored as they were sent, despite compression.type: %s", reason)
 
 

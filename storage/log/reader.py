@@ -30,7 +30,9 @@ Found: TypeAlias = tuple[int, int, int]
 
 
 class LogReader:
-    """The read methods of `Log` document the results of the `find_` methods."""
+    """Performs a log's look-ups. The read methods of `Log` document the results of the `find_`
+    methods.
+    """
 
     def __init__(
         self,
@@ -127,7 +129,9 @@ class LogReader:
                 self._health.read_failed(error)
 
     def fail_reading(self, error: OSError) -> NoReturn:
-        """The disk did not return what a slice holds: NotRepaired or KAFKA_STORAGE_ERROR."""
+        """Raise NotRepaired or KAFKA_STORAGE_ERROR after the disk has failed to return a slice's
+        bytes.
+        """
         if isinstance(error, DamagedBatch):
             raise self._damage.error(error) from error
         self._health.disk_failed(error)

@@ -41,7 +41,10 @@ _CHUNK_BYTES: Final = 1 << 20
 
 @dataclass(frozen=True, slots=True)
 class Rewrite:
-    """The bytes of `segment` from `position` on stay. `aborted` are their aborted transactions."""
+    """A plan to keep only the bytes of `segment` from `position` on.
+
+    `aborted` are the aborted transactions of those bytes.
+    """
 
     segment: Segment
     position: int
@@ -147,9 +150,9 @@ def write_copy(vfs: Vfs, log: Log, rewrite: Rewrite) -> SegmentEntry:
 
 
 async def replace_segments(log: Log, sources: Sequence[Segment], entry: SegmentEntry) -> bool:
-    """Put the segment that was written as `*.cleaned` in the place of its sources.
+    """Replace the sources with the segment that was written as `*.cleaned`.
 
-    False if the sources have changed meanwhile. Raises KAFKA_STORAGE_ERROR.
+    Returns False if the sources have changed meanwhile. Raises KAFKA_STORAGE_ERROR.
     """
     truncations = log.truncations
     cleaned = await asyncio.to_thread(log.rewrites.open_cleaned, entry)

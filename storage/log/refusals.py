@@ -11,9 +11,9 @@ from storage.log.state import SharedState
 def is_excused(log: SharedState, header: BatchHeader, error: ProtocolError) -> bool:
     """Whether damage explains why the producer state has refused a batch with `error`.
 
-    On a full disk a gap is not the producer's fault: the broker refused the batch before. If
-    the client received OUT_OF_ORDER_SEQUENCE_NUMBER, it would begin a new epoch and send the
-    batches that it is not sure of twice.
+    On a full or slow disk, this raises the disk's error instead. A gap is then not the producer's
+    fault: the broker refused the previous batch. If the client received
+    OUT_OF_ORDER_SEQUENCE_NUMBER, it would begin a new epoch and send its unconfirmed batches twice.
     """
     if error.code is ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER:
         if log.directory.free_space.full:

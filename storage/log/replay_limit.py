@@ -18,10 +18,13 @@ from storage.log.health import LogHealth
 T = TypeVar("T")
 
 WORK_MAX: Final = 200_000
-"""For all logs of a broker together."""
+"""The most work that a start should replay, for all logs of a broker together."""
 BYTES_PER_BATCH: Final = 8192
 AGE_MS_MAX: Final = 600_000
-"""A start cannot know when each replayed batch arrived. This bounds its error."""
+"""The longest time that an append waits for a recovery snapshot.
+
+A start cannot know when each replayed batch arrived, and this limit bounds its error.
+"""
 LOGS_PER_ROUND_MAX: Final = 50
 
 
@@ -31,11 +34,13 @@ class Replay:
 
     work: int = 0
     since_ms: int = 0
-    """The wall time of the first of these appends; 0 if a snapshot is due at once."""
+    """The wall time of the first append to replay, or 0 if a snapshot is due at once."""
 
 
 def choose_due(replays: Mapping[T, Replay], work_max: int, timestamp_ms: int) -> list[T]:
-    """The logs with the most work while the sum exceeds `work_max`, and then the overdue ones."""
+    """Choose the logs with the most work while the sum exceeds `work_max`, and then the overdue
+    logs.
+    """
     excess = sum(replay.work for replay in replays.values()) - work_max
     due: dict[T, None] = {}
     if excess > 0:
@@ -70,7 +75,7 @@ class Backlog(Generic[LogT]):
         self._work = self._oldest_ms = self._newest_ms = 0
 
     def add(self, logs: Mapping[LogT, object]) -> None:
-        """The replays of the keys of `logs` may have changed."""
+        """Note that the replay work of the logs in `logs` may have changed."""
         self._logs.update(logs)
         self._is_stale = True
 
@@ -78,7 +83,7 @@ class Backlog(Generic[LogT]):
         self._logs.pop(log, None)
 
     def candidates(self, work_max: int, timestamp_ms: int) -> dict[LogT, Replay]:
-        """The input of `choose_due`, or nothing if that would choose no log."""
+        """Return the input for `choose_due`, or an empty dictionary if that would choose no log."""
         if self._is_stale:
             self._sum_up()
         age_ms = max(timestamp_ms - self._oldest_ms, self._newest_ms - timestamp_ms)

@@ -16,9 +16,13 @@ class Hold:
     end_offset: int = NEVER
     """Nothing at or above this offset is deleted or compacted."""
     is_suspended: bool = False
-    """The topic is restored and not released: it loses neither old records nor tombstones."""
+    """Whether the topic is restored and not yet released. It then loses neither old records nor
+    tombstones.
+    """
     tiered_start_offset: int | None = None
-    """The start of a partition that the archive has as tiered. Local retention needs that."""
+    """The start offset of a partition that the archive has as tiered. Local retention applies only
+    if this is set.
+    """
 
 
 NO_HOLD: Final = Hold()
@@ -26,7 +30,9 @@ NO_HOLD: Final = Hold()
 
 @dataclass(frozen=True, slots=True)
 class Retention:
-    """The limits that apply to a log. None is no limit. `name` begins the names of the settings."""
+    """The retention limits of a log. None means no limit. `name` is the prefix of the settings'
+    names.
+    """
 
     age_ms: int | None = None
     size: int | None = None
@@ -34,7 +40,10 @@ class Retention:
 
     @classmethod
     def of(cls, config: LogConfig, hold: Hold) -> Retention:
-        """The total retention of a tiered topic is applied to the archive, never to a log."""
+        """Return the limits for a log.
+
+        The total retention of a tiered topic applies to the archive, never to a log.
+        """
         if config.is_tiered:
             if hold.tiered_start_offset is None or config.is_copy_disabled:
                 return cls()

@@ -1,4 +1,4 @@
-"""Puts other files in the place of a log's segments: after a compaction, a repair or reclaiming.py.
+"""Replaces a log's segments with other files, after a compaction, a repair or reclaiming.py.
 
 All methods but `open_cleaned` run on the event loop's thread.
 """
@@ -31,11 +31,11 @@ class Rewrites:
         """Whether a compaction, a repair or reclaiming.py is writing `*.cleaned` files."""
         stored = checkpoints.clean_offset(log.key) or 0
         self.clean_offset = min(max(stored, log.segment_list.base_offsets[0]), log.log_end_offset)
-        """Compaction has seen everything below."""
+        """Compaction has processed everything below this offset."""
 
     @property
     def count(self) -> int:
-        """Rises with every truncation and every repair."""
+        """A counter that rises with every truncation and every repair."""
         return self._log.truncations + self._repairs
 
     # Compaction
@@ -45,14 +45,16 @@ class Rewrites:
         return Compacted(self.clean_offset, self._log.deletions.removed.end_offset)
 
     def note_clean_offset(self, offset: int) -> None:
-        """A compaction pass has seen everything below `offset` (exclusive), and nothing above."""
+        """Note that compaction has processed everything below `offset` (exclusive), and nothing
+        above.
+        """
         self.clean_offset = offset
         self._checkpoints.note_clean_offset(self._log.key, offset)
 
     def open_cleaned(self, entry: SegmentEntry) -> Segment:
         """Open the segment that was written as `*.cleaned`, for `replace_segments`.
 
-        Blocks. KAFKA_STORAGE_ERROR: the disk.
+        Blocks. Raises KAFKA_STORAGE_ERROR if the disk fails.
         """
         log = self._log
         assert entry.content is not None
@@ -75,11 +77,12 @@ class Rewrites:
         return cleaned
 
     def replace_segments(self, sources: Sequence[Segment], cleaned: Segment) -> bool:
-        """Put `cleaned` in the place of the sources. Its files keep their ending until the queue
-        has run.
+        """Replace the sources with `cleaned`, whose files keep their ending until the queue has
+        run.
 
-        False, and nothing is changed: they are not a run of sealed segments of this log any more.
-        KAFKA_STORAGE_ERROR: the disk; the next start then completes it.
+        Returns False and changes nothing unless the sources are still consecutive sealed segments
+        of this log. Raises KAFKA_STORAGE_ERROR if the disk fails. The next start then completes the
+        swap.
         """
         log = self._log
         log.health.check_usable()
@@ -96,7 +99,7 @@ class Rewrites:
     # Repairs
 
     def replace_file(self, segment: Segment, copy: Segment) -> None:
-        """See `Segments.replace_file`."""
+        """Replace a segment's file with a repaired copy. See `Segments.replace_file`."""
         log = self._log
         log.health.check_usable()
         begin = partial(log.recorder.begin_swap, copy.entry, is_one_file=True)
@@ -106,7 +109,7 @@ class Rewrites:
         log.submit()
 
     def set_aside(self, segment: Segment, reason: str) -> None:
-        """Make all offsets of a segment damaged, because its file has other batches."""
+        """Mark all offsets of a segment as damaged, because its file has other batches."""
         log = self._log
         log.seal(segment)
         log.segment_list.set_aside(segment, reason, log.clock.timestamp_ms())
@@ -117,7 +120,10 @@ class Rewrites:
         log.damage.refresh()
 
     def note_repaired(self, other_epochs: Sequence[BatchHeader]) -> None:
-        """Batches have replaced damage. The given ones contradict the known leader epochs."""
+        """Note that batches have replaced damage.
+
+        `other_epochs` are the batches that contradict the known leader epochs.
+        """
         log = self._log
         self._repairs += 1
         log.on_rewritten()

@@ -18,11 +18,15 @@ from storage.segments.scan import NEAR_WINDOW
 from storage.segments.segment import Segment
 
 READ_OFFSETS: Final = 100
-"""How far back a start reads. More would delay a broker with thousands of logs by seconds."""
+"""How many offsets back a start reads. More would delay a broker with thousands of logs by seconds.
+"""
 
 
 def load_skipped(segments: Sequence[Segment], producers: ProducerState) -> SkippedOffsets:
-    """Damage and failing disks are left to the readers of the log, which report them."""
+    """Return the markers and aborted records among the last offsets of a log.
+
+    Damage and disk errors are ignored here, since the log's readers report them.
+    """
     skipped = SkippedOffsets()
     with contextlib.suppress(DecodeError, OSError):
         last = next((one for one in reversed(segments) if one.size), segments[-1])

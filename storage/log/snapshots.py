@@ -22,7 +22,7 @@ class LogSnapshots:
     def take(self, encoded: bytes | None = None) -> None:
         """Take a snapshot at the log end. `encoded` is that snapshot, if the caller has it."""
         log = self._log
-        if log.damage.replay_offset is None:  # otherwise the older ones have to stay
+        if log.damage.replay_offset is None:  # otherwise the older snapshots have to stay
             self.stored.take(log.producers, log.log_end_offset, encoded)
 
     def take_periodic(self) -> None:
@@ -43,7 +43,8 @@ class LogSnapshots:
             self.ask()
 
     def rebuild_producers(self) -> None:
-        """Make the producer state of what is left: a snapshot and the batches after it."""
+        """Rebuild the producer state after a truncation, from a snapshot and the batches
+        after it."""
         log = self._log
         if not len(log.producers):
             return

@@ -22,7 +22,9 @@ from storage.vfs import Vfs
 
 
 class SharedState(Protocol):
-    """A part that needs another part receives it as an argument."""
+    """The members of a log that its parts share. A part that needs another part receives it as an
+    argument.
+    """
 
     key: LogKey
     folder: str

@@ -26,7 +26,7 @@ from storage.segments.write_queue import WriteQueue
 
 
 class Truncatable(SharedState, Protocol):
-    """A truncation concerns nearly every part of a log."""
+    """The members of a log that a truncation needs, which are nearly all its parts."""
 
     written_end_offset: int
     writes: WriteQueue
@@ -42,7 +42,7 @@ class Truncatable(SharedState, Protocol):
 
 
 def truncate_to(log: Truncatable, offset: int) -> None:
-    """Implement `Log.truncate_to`."""
+    """Drop everything from `offset` on, for `Log.truncate_to`."""
     if offset >= log.log_end_offset:
         return
     oldest = log.segment_list.at(0)
