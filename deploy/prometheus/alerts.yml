@@ -362,6 +362,15 @@ groups:
           remedy: "Reuse producers, or shorten producer.id.expiration.ms with 'ottla config set'; 'ottla doctor' names the topics."
           procedure: "docs/operate/recovery.md#too-many-producers"
 
+      - alert: OttlaRequestsRefused
+        expr: ottla_node_problem{kind="requests_refused"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} keeps refusing the requests for a partition or a coordinator"
+          remedy: "Resolve the other alerts first; 'ottla doctor' names the partitions and the error."
+          procedure: "docs/operate/recovery.md#a-broker-keeps-refusing-requests"
+
       - alert: OttlaInternalTopicMissing
         expr: ottla_node_problem{kind="internal_topic_missing"} == 1
         for: 5m

@@ -451,6 +451,7 @@ tests:
       - {series: 'ottla_node_problem{instance="a",kind="undeleted_log_missing"}', values: "0x8 1x30 0x8"}
       - {series: 'ottla_node_problem{instance="a",kind="memory_short"}', values: "0x8 1x30 0x8"}
       - {series: 'ottla_node_problem{instance="a",kind="too_many_producers"}', values: "0x8 1x30 0x8"}
+      - {series: 'ottla_node_problem{instance="a",kind="requests_refused"}', values: "0x8 1x30 0x8"}
       - {series: 'ottla_node_problem{instance="a",kind="internal_topic_missing"}', values: "0x8 1x30 0x8"}
       - {series: 'ottla_node_problem{instance="a",kind="archive_behind"}', values: "0x8 1x30 0x8"}
       - {series: 'ottla_node_problem{instance="a",kind="archive_foreign"}', values: "0x8 1x30 0x8"}
@@ -489,6 +490,7 @@ tests:
           - {labels: '{alertname="OttlaUndeletedLogMissing", kind="undeleted_log_missing"}', value: 1}
           - {labels: '{alertname="OttlaMemoryShort", kind="memory_short"}', value: 1}
           - {labels: '{alertname="OttlaTooManyProducers", kind="too_many_producers"}', value: 1}
+          - {labels: '{alertname="OttlaRequestsRefused", kind="requests_refused"}', value: 1}
           - {labels: '{alertname="OttlaInternalTopicMissing", kind="internal_topic_missing"}', value: 1}
           - {labels: '{alertname="OttlaArchiveBehind", kind="archive_behind"}', value: 1}
           - {labels: '{alertname="OttlaArchiveForeign", kind="archive_foreign"}', value: 1}

@@ -5,8 +5,9 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import Counter
+from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import Final
+from typing import Final, TypeAlias
 
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey
@@ -36,20 +37,28 @@ _REFUSALS: Final = frozenset(
 )
 
 
+Subject: TypeAlias = tuple[str | bytes, int] | str
+"""A partition by its topic's name or id and its index, or a group, or a transactional id."""
+
+
 class ErrorCounts:
     """Bounded by the APIs and the error codes that there are."""
 
-    __slots__ = ("counts", "refusals")
+    __slots__ = ("counts", "on_error", "refusals")
 
     def __init__(self) -> None:
         self.counts: Counter[tuple[ApiKey, int]] = Counter()
         self.refusals = 0
         """How many of the errors refused a client that lacks a right."""
+        self.on_error: Callable[[ApiKey, int, Subject], None] = lambda *_: None
+        """Receives the errors whose subject is known, also those that are not counted."""
 
-    def note(self, api_key: ApiKey, error_code: int) -> None:
+    def note(self, api_key: ApiKey, error_code: int, subject: Subject | None = None) -> None:
         self.counts[api_key, error_code] += 1
         if error_code in _REFUSALS:
             self.refusals += 1
+        if subject is not None:
+            self.on_error(api_key, error_code, subject)
 
 
 PERIOD_SECONDS = 0.1

@@ -98,10 +98,11 @@ def _add(
         added = transactions.add_partitions(
             requested.transactional_id, identity, partitions, verify_only=requested.verify_only
         )
-    return _added(requested, partitions, faults, added, context.api_version)
+    return _added(services, requested, partitions, faults, added, context.api_version)
 
 
 async def _added(
+    services: BrokerServices,
     requested: AddPartitionsToTxnTransaction,
     partitions: list[TopicPartition],
     faults: Mapping[TopicPartition, ErrorCode],
@@ -115,6 +116,7 @@ async def _added(
         added_codes = await added
     except ProtocolError as error:
         code = fenced_code(error.code, is_new=version >= _FENCED)
+        services.errors.on_error(ApiKey.ADD_PARTITIONS_TO_TXN, code, requested.transactional_id)
         return _result(requested, dict.fromkeys(partitions, code))
     # A partition that fails the verification has Kafka's code.
     added_codes = [

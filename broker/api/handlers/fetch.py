@@ -451,7 +451,8 @@ class Fetch:
             data.diverging_epoch = read.diverging
         elif read.error is not None:
             data.error_code = int(read.error.code)
-            self._services.errors.note(ApiKey.FETCH, read.error.code)
+            subject = (read.requested.topic, read.requested.index)
+            self._services.errors.note(ApiKey.FETCH, read.error.code, subject)
             # Earlier versions lack the leader's address. kafka-python then stops fetching from it.
             if read.error.code in _NEW_LEADER_CODES and self._version >= 16:
                 self._add_hint(read.requested, data, endpoints)

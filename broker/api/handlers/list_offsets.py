@@ -109,6 +109,7 @@ def _result(
         timestamp, offset, leader_epoch = patiently(look_up)
     except ProtocolError as error:
         result.error_code = int(error.code)
+        services.errors.on_error(ApiKey.LIST_OFFSETS, error.code, (topic, result.partition_index))
         return result
     if version == 0:
         result.old_style_offsets = [offset] if offset >= 0 else []

@@ -131,6 +131,10 @@ def _referral(
     state = services.metadata.state
     if refer_to_others(response, state, verdict, serves_partition=survey.serves_partition):
         close_after_response(context.session, reason)
+        for topic in paced(response.topics):
+            for entry in paced(topic.partitions):
+                subject = (topic.topic_id, entry.partition_index)
+                services.errors.on_error(ApiKey.METADATA, entry.error_code, subject)
     return response
 
 

@@ -78,8 +78,19 @@ def handle(
     return respond_when_done(
         services.groups.commit(committing),
         partial(_committed, request, codes),
-        partial(fail, request, version),
+        partial(_refuse, services, request, version),
     )
+
+
+def _refuse(
+    services: BrokerServices,
+    request: OffsetCommitRequest,
+    version: int,
+    code: ErrorCode,
+    message: str | None,
+) -> OffsetCommitResponse:
+    services.errors.on_error(ApiKey.OFFSET_COMMIT, code, request.group_id)
+    return fail(request, version, code, message)
 
 
 def _topic(

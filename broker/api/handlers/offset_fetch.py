@@ -72,6 +72,8 @@ def handle(
         group = groups[0]
 
         def respond(entry: OffsetFetchResponseGroup) -> OffsetFetchResponse:
+            if entry.error_code:
+                services.errors.on_error(ApiKey.OFFSET_FETCH, entry.error_code, group.group_id)
             if version >= 2 and is_librdkafka(context.session):
                 _make_librdkafka_retry(group, entry)
             return _response(version, [entry])
@@ -97,6 +99,7 @@ async def _respond_to_many(
     entries = []
     async for group, result in outcomes:
         if isinstance(result, ProtocolError):
+            services.errors.on_error(ApiKey.OFFSET_FETCH, result.code, group.group_id)
             entries.append(_failed(group, version, result.code))
         else:
             entries.append(_fetched(services, version, group, result, stable, may_describe))

@@ -295,7 +295,7 @@ class Produce:
 
     def note_error(self, batch: Batch, error: ProtocolError) -> None:
         self.has_errors = True
-        self._services.errors.note(ApiKey.PRODUCE, error.code)
+        self._services.errors.note(ApiKey.PRODUCE, error.code, (batch.topic, batch.index))
         batch.error = error_result(batch.index, error.code, error.message, self._version)
         if self._version >= 8 and isinstance(error, RecordsRefused):
             errors = [BatchIndexAndErrorMessage(*one) for one in error.record_errors]

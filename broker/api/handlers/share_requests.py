@@ -109,7 +109,7 @@ def note_error(
     services: BrokerServices, context: RequestContext, key: ShareKey, error: ProtocolError
 ) -> LeaderHint | None:
     """Count the error of a partition. Return its leader if the client may have the wrong one."""
-    services.errors.note(context.api_key, error.code)
+    services.errors.note(context.api_key, error.code, (key.topic_id, key.index))
     if error.code is not ErrorCode.NOT_LEADER_OR_FOLLOWER:
         return None
     state = services.metadata.state

@@ -95,6 +95,7 @@ async def _respond(
     try:
         committed = await _commit(services, context, request, committing)
     except ProtocolError as error:
+        services.errors.on_error(ApiKey.TXN_OFFSET_COMMIT, error.code, request.group_id)
         return respond([error.code] * len(codes))
     results = iter(committed)
     return respond([next(results) if code is None else code for code in codes])

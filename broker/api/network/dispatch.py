@@ -31,6 +31,7 @@ from broker.api.handlers.spec import (
     RequestContext,
     Response,
 )
+from broker.api.lasting_refusals import coordinator_key
 from broker.api.network import gate
 from broker.api.network.access_control import AccessControl
 from broker.api.network.client_times import client_times
@@ -261,7 +262,7 @@ class Dispatcher:
                 exc_info=error,
                 extra=exchange.log_fields(),
             )
-        self.errors.note(spec.api_key, code)
+        self.errors.note(spec.api_key, code, coordinator_key(spec.api_key, exchange.request))
         exchange.is_counted = True
         return error_response(spec, exchange.request, exchange.route.version, code, message)
 
@@ -289,7 +290,8 @@ class Dispatcher:
             if row.has_error_code and exchange.reply.__class__ is row.response_type:
                 code = exchange.reply.error_code
                 if code and not exchange.is_counted:
-                    self.errors.note(row.spec.api_key, code)
+                    key = coordinator_key(row.spec.api_key, exchange.request)
+                    self.errors.note(row.spec.api_key, code, key)
             return parts
         except Exception as error:
             del out[before:]

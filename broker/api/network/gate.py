@@ -86,6 +86,9 @@ def admit(services: BrokerServices, context: RequestContext, request: Any) -> Br
             if not all(map(covers, partitions)):
                 raise ProtocolError(ErrorCode.NOT_COORDINATOR, UNCONFIRMED)
             is_confirmed = bool(partitions) or not verdict.is_cut_off
+            if not is_confirmed and context.api_key is ApiKey.INIT_PRODUCER_ID:
+                # An idempotent producer needs only an id from the block that this broker has.
+                is_confirmed = confirmation.survey.serves_partition and services.producer_ids.has_id
         case Need.COORDINATOR_ROUTES:
             is_confirmed = verdict.is_metadata_current or all(
                 covers(partition) or (partition and verdict.agrees_with(partition.leader_id))

@@ -410,6 +410,11 @@ class ProducerIds:
         self._end = 0  # exclusive
         self._lock = asyncio.Lock()
 
+    @property
+    def has_id(self) -> bool:
+        """Whether `maybe_take` would return an id."""
+        return self._next < self._end and not self._is_outdated()
+
     def maybe_take(self) -> int | None:
         """An id from the current block, or None if the block is used up."""
         if self._is_outdated():

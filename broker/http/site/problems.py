@@ -6,6 +6,7 @@ done.
 
 from __future__ import annotations
 
+import html
 import json
 from collections.abc import Mapping
 from http import HTTPStatus
@@ -60,6 +61,18 @@ class Problem(OttlaError):
         self.code = code
         self.headers = {"retry-after": "1"} if status in (429, 503) else {}
         self.headers |= headers or {}
+
+    def page(self, console_path: str) -> bytes:
+        """Return the body of the response to a browser. It needs no web process."""
+        title, console = HTTPStatus(self.status).phrase, html.escape(console_path)
+        return (
+            '<!doctype html>\n<html lang="en">\n<meta charset="utf-8">\n'
+            '<meta name="viewport" content="width=device-width, initial-scale=1">\n'
+            f"<title>{title} · Ottla</title>\n"
+            f'<link rel="stylesheet" href="{console}/static/console.css">\n'
+            f"<main>\n<h1>{title}</h1>\n<p>{html.escape(self.detail)}</p>\n"
+            f'<p><a href="{console}/">Open the console again</a></p>\n</main>\n</html>\n'
+        ).encode()
 
     def json(self) -> bytes:
         """The body of the response: one line."""

@@ -144,6 +144,8 @@ class WebSite:
             media_type, body = PROBLEM_JSON, problem.json()
             if exchange.is_registry:
                 media_type, body = REGISTRY_JSON, registry_error(problem.status, problem.detail)
+            elif not exchange.is_api and "text/html" in request.headers.get("accept", ""):
+                media_type, body = "text/html; charset=utf-8", problem.page(self.base + CONSOLE)
             headers = {**problem.headers, "content-type": media_type}
             await exchange.respond(Respond(problem.status, headers, body, False))
 

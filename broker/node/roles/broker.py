@@ -13,14 +13,15 @@ from broker.api import resolved
 from broker.api.discovery.referral import CLOSE_DELAY_MS
 from broker.api.handlers import handlers, load_later
 from broker.api.handlers.services import BrokerServices
+from broker.api.lasting_refusals import LastingRefusals
 from broker.api.network.client_times import client_times
 from broker.api.network.cut_offs import enforce_cut_offs
 from broker.api.network.descriptors import Descriptors
 from broker.api.network.dispatch import Dispatcher
-from broker.api.network.gate import UNCONFIRMED
 from broker.api.network.listener import Listener, Server
 from broker.api.network.opening import open_listeners, warn_of_unresolved
 from broker.api.security.sasl.credentials import Credentials
+from broker.confirmation.verdict import UNCONFIRMED
 from broker.control.metadata_cache import MetadataCache
 from broker.coordinators.transactions.producer_limit import ProducerLimit
 from broker.http.gateway.gateway import Gateway
@@ -118,7 +119,7 @@ class BrokerRole:
         self._parts.readiness.add_serving(
             lambda: iter(() if broker.client.unfenced.is_set() else (FENCED,))
         )
-        self._parts.readiness.add_serving(lambda: map(str, broker.confirmation.problems()))
+        self._parts.readiness.add_serving(broker.confirmation.serving_reasons)
         self._parts.readiness.add_catching_up(
             lambda: (
                 replica_reasons(cache.state, settings.node_id, able_only=True)
@@ -128,7 +129,9 @@ class BrokerRole:
         )
         self._parts.ok_to_stop.metadata = lambda: cache.state if broker.client.caught_up else None
         broker.services.problems = self._parts.readiness.problems
-        for part in (broker.client, broker.confirmation, logs, broker.replicas):
+        refusals = LastingRefusals(broker.services)
+        broker.services.errors.on_error = refusals.note
+        for part in (broker.client, broker.confirmation, logs, broker.replicas, refusals):
             self._parts.readiness.add_problems(part.problems)
         for coordinator in (broker.groups, broker.transactions, broker.share_coordinator):
             self._parts.readiness.add_problems(coordinator.topic.problems)
@@ -215,6 +218,7 @@ class BrokerRole:
         self._parts.memory.clients = server
         server.connection_delay_ms = broker.connection_rates.delay_ms
         enforce_cut_offs(server, broker.services.metadata, broker.services.cut_off_effects)
+        broker.confirmation.on_refusals = lambda: _on_refusals(server)
         broker.confirmation.on_isolation = lambda: _on_isolation(server, broker)
         client_times.open_sessions = server.sessions
         self._watch_load(group, broker.services)
@@ -233,6 +237,7 @@ class BrokerRole:
         self._parts.start(group, broker.confirmation.run())
         if self._gateway is not None:
             self._gateway.open(server)
+            self._parts.readiness.add_serving(self._gateway.serving_reasons)
             self._parts.web.open(self._gateway)
         self._parts.start(group, load_later())
         shown = ", ".join(str(listener) for listener in self._parts.settings.addresses.listeners)
@@ -310,19 +315,27 @@ class BrokerRole:
             self._parts.readiness.add_serving(keys.reasons)
         proxies, own = self._parts.settings.network.proxies, self._parts.settings.of_listeners
         return [
-            replace(one, proxies=proxies.networks(own.get(one.name, {})))
+            replace(
+                one,
+                proxies=proxies.networks(own.get(one.name, {})),
+                is_pooled=proxies.is_pooled(own.get(one.name, {})),
+            )
             for one in opened.listeners
         ]
 
 
+def _on_refusals(server: Server) -> None:
+    """Let each consumer fetch again, and pass the gate with all partitions of its session."""
+    resolved.invalidate()
+    server.end_waits()
+
+
 def _on_isolation(server: Server, broker: Broker) -> None:
     """The isolation begins or ends. The requests that wait at its beginning would wait in vain."""
-    resolved.invalidate()
     if not broker.confirmation.is_isolated:
         return
     # The delay lets the requests in the gate, and each consumer's next fetch, get their referral.
     reasons = dict.fromkeys(server.sessions(), UNCONFIRMED)
-    server.end_waits()
     asyncio.get_running_loop().call_later(CLOSE_DELAY_MS / 1000, server.disconnect, reasons.get)
 
 

@@ -5,7 +5,9 @@ import json
 import pytest
 from confluent_kafka import OFFSET_BEGINNING, Consumer, TopicPartition
 
+from ottla.client import Admin
 from ottla.client.administration.isolation import serve_reads
+from ottla.client.model import NewTopic
 from ottla.client.options import ClientOptions
 from ottla.testing import Cluster
 from ottla.tools.local.isolation import isolation_at
@@ -110,3 +112,24 @@ def test_a_secure_survivor_checks_the_rights_to_serve_reads_without_a_controller
         wait_until(lambda: isolation_at(cluster.address(1), options.security))
         serve_reads(cluster.address(1), options, 1, validate_only=False)
         wait_until(lambda: "declares the silent brokers dead" in cluster.log(1))
+
+
+def test_two_survivors_serve_what_they_confirm_and_the_rest_after_the_command():
+    with Cluster(4, settings={"auto.leader.rebalance.enable": False}) as cluster:
+        with Admin(cluster.bootstrap) as admin:
+            replicas = {"full": (3, 4, 1), "pair": (3, 1)}
+            admin.create_topics(
+                [NewTopic(name, assignments={0: replicas[name]}) for name in replicas]
+            )
+        for name in replicas:
+            write(cluster, name, range(3))
+        cluster.pause(1)
+        cluster.pause(2)
+        assert read_with_librdkafka(cluster.address(3), "full", 3) == [0, 1, 2]
+        only = ("--bootstrap", cluster.address(3))
+        wait_until(lambda: ottla(cluster, "ottla broker serve-reads 3", *only).code == 0)
+        assert read_with_librdkafka(cluster.address(3), "pair", 3) == [0, 1, 2]
+        consumed = ottla(cluster, CONSUME.replace("TOPIC", "full").replace("N", "0"), *only, code=0)
+        assert consumed.output.split() == ["0", "1", "2"]
+        with client(cluster, 3) as http:
+            assert http.get("/health/serving").status_code == 200

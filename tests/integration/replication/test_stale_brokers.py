@@ -157,7 +157,7 @@ def test_a_broker_that_is_cut_off_contradicts_nothing_and_sends_its_clients_away
     assert heartbeat.error_code == offsets.error_code == ErrorCode.NOT_COORDINATOR
     named = [MetadataRequestTopic(name="orders"), MetadataRequestTopic(name="new")]
     metadata = ask(cluster, cut, ApiKey.METADATA, MetadataRequest(named))
-    assert {broker.node_id for broker in metadata.brokers} == {other, third}
+    assert {broker.node_id for broker in metadata.brokers} == {cut, other, third}  # for `single`
     assert metadata.topics[0].partitions[0].leader_id == -1
     assert metadata.topics[1].error_code == ErrorCode.LEADER_NOT_AVAILABLE
     assert produce_error(cluster, cut, "single", acks=1) == ErrorCode.NONE

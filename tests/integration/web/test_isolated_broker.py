@@ -59,6 +59,10 @@ def test_a_cut_off_broker_refuses_every_route_that_reads_its_own_state(cluster):
             response = cut_off.get(path)
             assert f"broker {old} may be cut off from its cluster" in problem(response, 503)
             assert response.headers["retry-after"] == "1"
+        page = cut_off.get("/console/topics", headers={"accept": "text/html,*/*;q=0.8"})
+        assert (page.status_code, page.headers["content-type"]) == (503, "text/html; charset=utf-8")
+        assert f"<p>broker {old} may be cut off from its cluster" in page.text
+        assert "run &#x27;ottla doctor&#x27;" in page.text
         problem(cut_off.post(f"/v1/topics/{topic}/records", content=b"late"), 503)
 
         wait_until(lambda: cut_off.get("/health/serving").status_code == 503)

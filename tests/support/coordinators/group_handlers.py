@@ -11,6 +11,7 @@ from broker.api.handlers.spec import RequestContext
 from broker.api.security.authorizer import AllowAll
 from broker.api.security.session import Session
 from ottla.protocol.api import api_spec
+from storage.process.measures import ErrorCounts
 from tests.support.broker.authorizer import Refusing
 from tests.support.coordinators.group_cluster import GroupCluster
 
@@ -25,6 +26,7 @@ def services_of(cluster: GroupCluster, *refused: str) -> BrokerServices:
         share_groups=cluster.share_groups,
         metadata=cluster.metadata,
         confirmation=None,
+        errors=ErrorCounts(),
         authorizer=Refusing(*refused) if refused else AllowAll(),
     )
     return cast(BrokerServices, services)

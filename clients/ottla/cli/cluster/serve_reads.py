@@ -1,4 +1,4 @@
-"""`ottla broker serve-reads`: lets clients read from a broker whose peers are all silent."""
+"""`ottla broker serve-reads`: lets clients read from a broker whose peers are silent."""
 
 from __future__ import annotations
 
@@ -24,11 +24,12 @@ def serve_reads(
     bootstrap: BootstrapOption = None,
     json_output: JsonOption = False,
 ) -> None:
-    """Let clients read from an isolated broker while all other nodes are down.
+    """Let clients read from a broker while the controllers and other replicas are down.
 
-    If the others are only cut off, the broker may lack their newer records, and its clients get no
-    error. The effect ends when one of those nodes responds again. The command needs no controller,
-    but the broker's address must be among the bootstrap addresses.
+    The broker then also reports end offsets and committed offsets that a silent replica would have
+    to confirm. If the others are only cut off, the broker may lack their newer records, and its
+    clients get no error. The effect ends when one of those nodes responds again. The command needs
+    no controller, but the broker's address must be among the bootstrap addresses.
 
     Example:
 

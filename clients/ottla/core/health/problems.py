@@ -72,6 +72,8 @@ class ProblemKind(Enum):
     """This broker cannot replicate with a broker that the controller reports as alive."""
     BROKER_ISOLATED = "broker_isolated"
     """This broker may have been replaced without its knowledge, and sends its clients away."""
+    REQUESTS_REFUSED = "requests_refused"
+    """A partition or a coordinator of this broker has returned a retriable error for a minute."""
     UNKNOWN_LOGS = "unknown_logs"
     """A log directory contains logs of topics that the metadata has never named."""
     UNDELETED_LOG_MISSING = "undeleted_log_missing"
@@ -112,6 +114,7 @@ _WARNINGS: Final = frozenset(
         ProblemKind.UNKNOWN_QUORUM,
         ProblemKind.FOREIGN_CONTROLLER,
         ProblemKind.BROKER_UNREACHABLE,
+        ProblemKind.REQUESTS_REFUSED,
         ProblemKind.CERTIFICATE_REFUSED,
         ProblemKind.DISK_SLOW,
         ProblemKind.MEMORY_SHORT,

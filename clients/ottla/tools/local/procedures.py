@@ -34,6 +34,7 @@ _BY_KIND: Final = {
     "certificate_refused": "docs/operate/recovery.md#clients-refuse-a-brokers-certificate",
     "broker_unreachable": "docs/operate/recovery.md#two-brokers-cannot-reach-each-other",
     "broker_isolated": "docs/operate/recovery.md#a-broker-is-isolated",
+    "requests_refused": "docs/operate/recovery.md#a-broker-keeps-refusing-requests",
     "directory_missing": "docs/operate/recovery.md#partitions-have-no-leader-after-a-restart",
     "log_damaged": "docs/operate/recovery.md#the-only-copy-of-a-partition-is-damaged",
     "log_set_aside": "docs/operate/recovery.md#a-folder-ends-in--diverged",

@@ -36,6 +36,7 @@ from ottla.protocol.messages.txn_offset_commit_request import (
     TxnOffsetCommitRequestPartition,
     TxnOffsetCommitRequestTopic,
 )
+from storage.process.measures import ErrorCounts
 from tests.support.coordinators.transaction_handlers import TOPICS, Broker
 from tests.support.in_loop import in_loop, turns
 
@@ -55,6 +56,7 @@ class Coordinators(Broker):
         super().__init__()
         self.committed.set()
         self.old, self.new = Session("old", "L"), Session("new", "L")
+        self.errors = ErrorCounts()
         self.offset_connections = ProducerConnections()
         self.groups.wait_partition = self._wait_partition
         self.groups.commit_in_transaction = self._commit_offsets

@@ -13,6 +13,7 @@ from ottla.protocol.messages.txn_offset_commit_request import (
     TxnOffsetCommitRequestPartition,
     TxnOffsetCommitRequestTopic,
 )
+from storage.process.measures import ErrorCounts
 from tests.support.coordinators.group_handlers import TOPIC_ID, call, ready_cluster, versions
 from tests.support.in_loop import in_loop
 
@@ -26,7 +27,10 @@ def test_a_group_id_that_no_group_may_have_joins_no_transaction(
     async def test() -> None:
         cluster = await ready_cluster()
         # Without `transaction_gate` and `replicas`: whoever asks them fails.
-        services = cast(Any, SimpleNamespace(groups=cluster.groups, metadata=cluster.metadata))
+        services = cast(
+            Any,
+            SimpleNamespace(groups=cluster.groups, metadata=cluster.metadata, errors=ErrorCounts()),
+        )
         partition = TxnOffsetCommitRequestPartition(0, 7)
         request = TxnOffsetCommitRequest(
             transactional_id="x",

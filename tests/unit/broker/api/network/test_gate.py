@@ -13,6 +13,7 @@ from broker.api.network import gate
 from broker.api.network.needs import NEEDS, Need
 from broker.api.security.forwarded import FORWARDED
 from broker.api.security.session import Session
+from broker.coordinators.transactions.transaction_coordinator import ProducerIds
 from broker.shares.state.interfaces import ShareKey
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey, api_spec
@@ -48,11 +49,13 @@ class Request:
         coordinator = SimpleNamespace(
             partition_of=lambda name: broker.state.topic_named(name).partitions[0]
         )
+        self.producer_ids = ProducerIds()
         self._services = SimpleNamespace(
             node_id=1,
             confirmation=broker.confirmation,
             metadata=broker.metadata,
             replicas=SimpleNamespace(partition=lambda topic, index: topic),
+            producer_ids=self.producer_ids,
             groups=coordinator,
             transactions=coordinator,
         )
@@ -222,3 +225,14 @@ async def test_a_share_request_is_checked_only_for_the_partitions_that_it_uses()
         with pytest.raises(ProtocolError) as refusal:
             check(ShareKey("g", broker.state.topic_ids["t"], 0))
         assert refusal.value.code is ErrorCode.NOT_LEADER_OR_FOLLOWER
+
+
+@on_virtual_time
+async def test_an_isolated_broker_with_a_single_replica_gives_out_the_producer_ids_that_it_has():
+    async with doubting_broker() as broker:
+        await silence(broker, 2, 3)
+        request = Request(broker, ApiKey.INIT_PRODUCER_ID, transactional_id=None)
+        with pytest.raises(ProtocolError):
+            await request.admit()
+        await request.producer_ids.take(lambda: asyncio.sleep(0, (0, 2)))
+        await request.admit()
