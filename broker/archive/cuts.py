@@ -30,7 +30,7 @@ TRANSACTION_TOPIC: Final = "__transaction_state"
 CALL_MS_MAX: Final = 1_500
 CATCH_UP_MS_MAX: Final = 10_000
 REFILLING: Final = -2
-"""In place of the high watermark of a leader that waits for the archive."""
+"""The value that a leader reports as its high watermark while it waits for the archive."""
 
 Call: TypeAlias = Callable[[int, pb.Request, int], Awaitable[bytes]]
 """(broker id, request, time-out in ms) → response. Raises ProtocolError."""
@@ -40,18 +40,22 @@ class Position(NamedTuple):
     leader_id: int
     leader_epoch: int
     start_offset: int
-    """Of the leader's local log."""
+    """The start offset of the leader's local log."""
     high_watermark: int
     size: int
-    """Of a compacted log, in bytes."""
+    """The size of the log in bytes if it is compacted, and otherwise 0."""
     lost_below_offset: int = 0
-    """Somebody has removed the segments below it. Only leaders up to release 0.4.0 report it."""
+    """The segments below this offset were removed from the disk without a deletion. Only leaders up
+    to release 0.4.0 report this offset.
+    """
     unproven_count: int = 0
     """How many offsets directly below `start_offset` the leader lacks without a known deletion."""
 
     @property
     def deleted_below(self) -> int:
-        """Only this offset lets the archive drop records (SAFETY rule I)."""
+        """The offset below which records are proven to be deleted. The archive may drop only those
+        records (SAFETY.md, rule 48).
+        """
         return self.start_offset - self.unproven_count
 
 
@@ -59,15 +63,18 @@ class Position(NamedTuple):
 class Cut:
     timestamp_ms: int
     positions: dict[tuple[Uuid, int], Position] = field(default_factory=dict)
-    """By topic id and index, for the partitions whose leader responded."""
+    """The positions by topic id and index, for the partitions whose leader responded."""
     obstacle: str | None = None
-    """Why the positions are no restore point. Each of them is committed all the same."""
+    """Why the positions do not form a restore point. Each position is committed even then."""
     refilling: dict[tuple[Uuid, int], int] = field(default_factory=dict)
-    """The local start of each leader that waits for the archive, and so has no position."""
+    """The local start offset of each leader that waits for the archive, and so has no position."""
 
 
 class Cutter:
-    """`topics` returns those to read. `is_backed_up` selects those that a restore point needs."""
+    """Takes cuts: reads the offsets of all partitions as one consistent state.
+
+    `topics` returns the topics to read. `is_backed_up` selects those that a restore point needs.
+    """
 
     def __init__(
         self,
@@ -84,7 +91,10 @@ class Cutter:
         self._is_backed_up = is_backed_up
 
     async def take(self, timestamp_ms: int, token: int) -> Cut:
-        """`token` is new for each call. Raises ProtocolError if no controller responds."""
+        """Take a cut. `token` must be new for each call.
+
+        Raises ProtocolError if no controller responds.
+        """
         cut = Cut(timestamp_ms)
         topics = await Work(self._topics)
         transactions = self._state().topic_named(TRANSACTION_TOPIC)
@@ -179,7 +189,7 @@ class Cutter:
 
 
 def _requests(topics: Iterable[TopicMetadata]) -> dict[int, pb.Request]:
-    """By leader."""
+    """Build the request that reads the offsets from each leader, by the leader's id."""
     requests: dict[int, pb.Request] = {}
     for topic in topics:
         entries: dict[int, pb.TopicPartitions] = {}

@@ -1,4 +1,4 @@
-"""Which cluster may write where in an archive. All functions may raise ArchiveError.
+"""Decides which cluster may write where in an archive. All functions may raise ArchiveError.
 
 A *history* is a chain of manifests below one prefix. Its id is the id of its cluster, with a suffix
 if another history has used that. People copy settings files and disks, so an id proves nothing. A
@@ -32,7 +32,7 @@ from storage.archive.store import ArchiveError, DamagedObject, MissingObject, St
 from storage.generated.archive_pb2 import Head, Manifest, Member, Pin
 
 SEEDING: Final = "-seeding"
-"""Ends the name of a pin that lasts only until its restore is finished."""
+"""The suffix in the name of a pin that lasts only until its restore is finished."""
 
 
 class ForeignArchive(ArchiveError):
@@ -82,7 +82,7 @@ class PinInfo(NamedTuple):
     name: str
 
     def reader(self, history_ids: Iterable[str]) -> str | None:
-        """The one of these histories that has written the pin."""
+        """Return the id in `history_ids` of the history that wrote the pin, or None."""
         return next((one for one in history_ids if f"{self.name}-".startswith(f"{one}-")), None)
 
 
@@ -92,7 +92,7 @@ def history_id(state: ClusterState) -> str:
 
 
 async def is_highest(store: Store, head: ArchiveHead) -> bool:
-    """Whether a head is published and has no successor. It needs no listing."""
+    """Return whether a head is published and has no successor, without listing the store."""
     owner_id = layout.owner_of(head.manifest_key)
     return (
         await _published(store, owner_id, head.generation + 1) is None
@@ -101,8 +101,11 @@ async def is_highest(store: Store, head: ArchiveHead) -> bool:
 
 
 async def check_owner(store: Store, cluster_id: str, head: ArchiveHead | None) -> bool:
-    """Raise unless a cluster with this committed head may write. Returns whether the head is
-    published. An error is true only if the head is still the committed one afterwards."""
+    """Raise unless a cluster with this committed head may write. Return whether the head is
+    published.
+
+    An error is valid only if `head` is still the committed head after the call.
+    """
     own_id = cluster_id if head is None else layout.owner_of(head.manifest_key)
     members = await cluster_ids(store)
     if members and own_id not in members:
@@ -142,7 +145,10 @@ async def check_owner(store: Store, cluster_id: str, head: ArchiveHead | None) -
 
 
 async def _published(store: Store, owner_id: str, generation: int) -> str | None:
-    """The manifest that a head names. None if the head is missing, and empty if it is damaged."""
+    """Return the key of the manifest that a head names.
+
+    Returns None if the head is missing, and an empty string if it is damaged.
+    """
     try:
         return (await read_message(store, Head, layout.head_key(owner_id, generation))).manifest_key
     except DamagedObject as error:
@@ -150,7 +156,7 @@ async def _published(store: Store, owner_id: str, generation: int) -> str | None
 
 
 async def _has_history(store: Store, owner_id: str) -> bool:
-    """Whether a manifest was committed below this id, even if all heads are lost."""
+    """Return whether a manifest was committed under this id, even if all heads are lost."""
     if await highest_head(store, owner_id):
         return True
     return any(
@@ -159,7 +165,10 @@ async def _has_history(store: Store, owner_id: str) -> bool:
 
 
 async def is_used(store: Store, cluster_id: str) -> bool:
-    """Whether a history has had this id. The sweeps of its successor delete what is below it."""
+    """Return whether a history has had this id.
+
+    If that history is retired, the sweeps of its successor delete all objects under the id.
+    """
     return bool(await _retired_by(store, cluster_id)) or await _has_history(store, cluster_id)
 
 
@@ -172,7 +181,7 @@ async def _retired_by(store: Store, cluster_id: str) -> str | None:
 
 
 async def join(store: Store, own_id: str, timestamp_ms: int) -> None:
-    """Become a member, unless this history is one."""
+    """Make this history a member of the archive, unless it is a member already."""
     member = Member(cluster_id=own_id, joined_timestamp_ms=timestamp_ms)
     await _write_once(store, layout.member_key(own_id), member)
 
@@ -199,7 +208,9 @@ async def list_pins(store: Store, owner_ids: Iterable[str]) -> list[PinInfo]:
 
 
 async def _write_once(store: Store, key: str, message: Message) -> None:
-    """A locked bucket refuses to replace an object."""
+    """Write an object unless it exists intact, because a locked bucket refuses to
+    replace objects.
+    """
     with contextlib.suppress(DamagedObject):
         await read_message(store, type(message), key)
         return

@@ -6,8 +6,9 @@ from ottla.core.health.problems import NAMES_MAX
 
 
 class Notes:
-    """What the operator should know. Each sentence has one place `{}` for the names that it is
-    about."""
+    """Collects sentences for the operator. Each sentence has one `{}` for the names that it is
+    about.
+    """
 
     def __init__(self) -> None:
         self._names: dict[str, dict[str, None]] = {}

@@ -39,7 +39,7 @@ MANIFEST_WAIT_MS: Final = 1_000
 
 
 class RemoteTier:
-    """One for each broker with an archive. `ReplicaManager.use_archive` connects it."""
+    """Connects a broker's logs with the archive. Pass it to `ReplicaManager.use_archive`."""
 
     def __init__(
         self,
@@ -57,7 +57,7 @@ class RemoteTier:
         view.subscribe(lambda: wake(self._waiters))
 
     def hold(self, log: Log) -> Hold:
-        """What retention and compaction must leave in `log`."""
+        """Return which records retention and compaction must leave in `log`."""
         state, config = self.metadata.state, log.config
         if rules_of(state) < Level.ARCHIVE:
             return NO_HOLD
@@ -71,9 +71,9 @@ class RemoteTier:
             return Hold(0, is_suspended)
         end_offset = _matching_end(archived, log) if self._is_compared(archived, log) else 0
         if config.is_tiered or config.compacts:
-            # The archive must have a transaction's marker first. A replica that begins inside the
-            # transaction does not know where that began. And a restore may abort it, and then needs
-            # the values that compaction would have replaced.
+            # The archive must have a transaction's marker first. A replica whose log begins inside
+            # the transaction does not know where the transaction began. A restore may also abort
+            # the transaction, and then needs the values that compaction would have replaced.
             opened = (one.first_offset for one in archived.open_transactions)
             end_offset = min([end_offset, *opened])
         if not config.is_tiered:
@@ -87,15 +87,18 @@ class RemoteTier:
         return info is not None and self._comparisons.is_equal(log, archived, info.leader_epoch)
 
     def open(self, log: Log, *, is_leader: bool = False) -> TieredLog:
-        """Both tiers of a tiered topic's log, for one look-up."""
+        """Return a view of both tiers of a tiered topic's log, for one look-up."""
         return TieredLog(self, log, is_leader)
 
     def is_tiered(self, log: Log) -> bool:
-        """Whether the manifest has the log as tiered. It follows the topic's setting later."""
+        """Return whether the manifest lists the log as tiered.
+
+        The manifest follows the topic's setting with a delay.
+        """
         return self.archived(log, True) is not None
 
     def call_after_change(self, waiter: Callable[[], object]) -> None:
-        """Call `waiter` once, after the next manifest. That may move the start of a partition."""
+        """Call `waiter` once after the next manifest, which may move the start of a partition."""
         self._waiters[waiter] = None
 
     def archived(self, log: Log, must_be_tiered: bool) -> Archived | None:
@@ -105,7 +108,7 @@ class RemoteTier:
         return topic.partitions[log.partition] if topic.is_tiered or not must_be_tiered else None
 
     def no_manifest(self, log: Log) -> NotDownloaded:
-        """The error for a look-up that needs a newer manifest."""
+        """Return the error for a look-up that needs a newer manifest."""
         view = self.view
         return NotDownloaded(
             f"this broker does not know yet where the archive has {log.topic}-{log.partition}",
@@ -148,14 +151,17 @@ class TieredLog:
             if self._is_known:  # the archive has nothing that the log lacks
                 start_offset = log.log_start_offset
         self.log_start_offset = min(start_offset, log.log_end_offset)
-        """The start that clients see. It may be too low until `check_known` passes."""
+        """The start offset that clients see. It may be too low until `check_known` passes."""
 
     def check_known(self) -> None:
         if not self._is_known:
             raise self._tier.no_manifest(self._log)
 
     def archived_end_offset(self) -> int | None:
-        """Exclusive. None if the archive has no record of the partition as a tiered one."""
+        """Return the end offset in the archive (exclusive).
+
+        Returns None if the archive has no tiered record of the partition.
+        """
         self.check_known()
         archived = self._archived
         if archived is None or archived.end_offset <= self.log_start_offset:
@@ -164,8 +170,11 @@ class TieredLog:
 
     @property
     def epochs(self) -> LeaderEpochCache:
-        """Without a manifest, those of the local log. An older epoch then seems to end at the local
-        start, which never makes a consumer go back."""
+        """The leader epochs of both tiers, or those of the local log if there is no manifest.
+
+        Without a manifest, an older epoch seems to end at the local start, which never makes a
+        consumer rewind.
+        """
         log, archived = self._log, self._archived
         if archived is None or archived.end_offset < log.log_start_offset:
             return log.epochs
@@ -211,7 +220,7 @@ class TieredLog:
             for one in self._remote(remote_end).aborted_transactions(offset, remote_end)
         }
         if end_offset > local_start:
-            # Each must be listed once: librdkafka forgets one entry at each marker.
+            # List each transaction once: librdkafka forgets one entry at each marker.
             for aborted in log.aborted_transactions(local_start, end_offset):
                 found.setdefault(aborted.last_offset, aborted)
         both = [*found.values(), *self._aborted_by_restore(remote_end)]
@@ -220,9 +229,9 @@ class TieredLog:
     def _aborted_by_restore(self, end_offset: int) -> Iterator[AbortedTransaction]:
         """Yield the transactions below `end_offset` whose markers the archive lacks.
 
-        The hold keeps such a transaction local. So either a restore has aborted it, or this broker
-        has an old manifest. Only a leader is sure to know the manifest that allowed its local
-        start.
+        `RemoteTier.hold` keeps such a transaction in the local log. So either a restore has aborted
+        it, or this broker has an old manifest. Only a leader is sure to know the manifest that
+        allowed its local start.
         """
         tier, log, archived = self._tier, self._log, self._archived
         for opened in archived.open_transactions if archived else ():
@@ -252,7 +261,10 @@ class TieredLog:
         return self._remote(log.log_start_offset).find_max_timestamp(found)
 
     def _remote(self, end_offset: int) -> ArchivedRecords:
-        """What only the archive has. The view must reach `end_offset`."""
+        """Return the records that only the archive has.
+
+        Raises NotDownloaded unless this broker's copy of the manifest reaches `end_offset`.
+        """
         archived, log = self._archived, self._log
         if archived is None or archived.end_offset < end_offset:
             raise self._tier.no_manifest(log)
@@ -262,8 +274,10 @@ class TieredLog:
 
 
 def _matching_end(archived: Archived, log: Log) -> int:
-    """Below this offset, the archive has the records of this log. After an unclean election, it may
-    have other records at the same offsets."""
+    """Return the offset below which the archive has the records of this log.
+
+    After an unclean election, the archive may have other records at the same offsets.
+    """
     end_offset = archived.end_offset
     for entry in reversed(archived.epochs):
         found = log.epochs.end_offset_for(entry.leader_epoch, log.log_end_offset)

@@ -39,7 +39,7 @@ def described(cluster_id: str, points: Iterable[pb.RestorePoint]) -> list[Restor
 
 
 async def all_points(store: Store, cluster_id: str | None) -> list[RestorePoint]:
-    """The points of one cluster, or of all. ArchiveError."""
+    """Return the points of one cluster, or of all if `cluster_id` is None. Raises ArchiveError."""
     points: list[RestorePoint] = []
     for owner_id, found in await list_points(store, cluster_id):
         points += await Work(partial(described, owner_id, found))
@@ -47,7 +47,7 @@ async def all_points(store: Store, cluster_id: str | None) -> list[RestorePoint]
 
 
 async def pin_notes(archive: Archive) -> list[str]:
-    """Which clusters read from this one, and which it reads from."""
+    """Describe which clusters read this cluster's objects, and whose objects this cluster reads."""
     if (manifest := archive.view.manifest) is None:
         return []
     own = (manifest.cluster_id, *manifest.retired_cluster_ids)
@@ -104,7 +104,10 @@ def _deletion_notes(manifest: pb.Manifest) -> Iterator[str]:
 def status_of(
     archive: Archive, cluster_id: str, timestamp_ms: int, notes: Iterable[str] = ()
 ) -> BackupStatus:
-    """Run it in slices. Only the archive coordinator knows all of it."""
+    """Return the status of the backup. Only the archive coordinator knows all its fields.
+
+    Run this function in slices.
+    """
     manifest, own = archive.view.manifest or pb.Manifest(), archive.status()
     cluster_id, deletions = manifest.cluster_id or cluster_id, manifest.deletions
     complete = [point for point in manifest.points if not point.lacks]

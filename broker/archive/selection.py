@@ -1,4 +1,4 @@
-"""Which topics belong into the archive. Pure."""
+"""Decides which topics belong in the archive. Pure."""
 
 from __future__ import annotations
 
@@ -13,13 +13,17 @@ from storage.config import LogConfig
 from storage.process.slicing import paced
 
 SCHEMAS_TOPIC: Final = "_schemas"
-"""If the registry uses another topic, it turns that topic's backup on itself."""
+"""The registry's default topic. If the registry uses another topic, it enables that topic's backup
+itself.
+"""
 
 
 def archived_topics(
     state: ClusterState, log_config: Callable[[TopicMetadata], LogConfig]
 ) -> list[TopicMetadata]:
-    """The topics that belong into the archive. One that is still downloaded does not."""
+    """Return the topics that belong in the archive, without those that are still
+    being downloaded.
+    """
     found = []
     for topic in paced([*state.topics.values()]):
         restore, config = state.restores.get(topic.topic_id), log_config(topic)
@@ -32,7 +36,7 @@ def archived_topics(
 
 
 def is_backed_up(state: ClusterState, topic: TopicMetadata, config: LogConfig) -> bool:
-    """Whether restore points have the topic."""
+    """Return whether restore points contain the topic."""
     restore = state.restores.get(topic.topic_id)
     if restore is not None and not restore.is_finished:
         return False
@@ -40,7 +44,10 @@ def is_backed_up(state: ClusterState, topic: TopicMetadata, config: LogConfig) -
 
 
 def wants_backup(state: ClusterState, name: str, config: LogConfig) -> bool:
-    """Offsets, transactional ids and schemas are backed up whatever the settings say."""
+    """Return whether the topic should be backed up.
+
+    Offsets, transactional ids and schemas are backed up regardless of the settings.
+    """
     if name == TRANSACTION_TOPIC:
         return rules_of(state) >= Level.ARCHIVE_FORMAT_2
     return config.is_backed_up or name in INTERNAL_TOPICS or name == SCHEMAS_TOPIC

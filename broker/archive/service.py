@@ -50,7 +50,9 @@ logger = logging.getLogger(__name__)
 
 FLUSH_MS_MAX: Final = 5_000
 PATIENCE_MS_MIN: Final = 5_000
-"""A failover interrupts the archive for a moment. That is no problem yet."""
+"""The shortest interruption of the archive that is reported as a problem. A failover interrupts the
+archive for a moment.
+"""
 _PROBED: Final = ("heads", "pins", "clusters")
 _AFTER_DOWNLOAD: Final = (
     "that is intended after a restore with --download; to back this cluster up once its topics "
@@ -60,7 +62,7 @@ _AFTER_DOWNLOAD: Final = (
 
 @dataclass(slots=True)
 class Counts:
-    """Of this broker's calls of the store."""
+    """Counts this broker's requests to the store."""
 
     requests: int = 0
     errors: int = 0
@@ -70,7 +72,7 @@ class Counts:
 
 class Status(NamedTuple):
     is_coordinator: bool
-    """The other fields are empty on all other brokers."""
+    """Whether this broker is the archive coordinator. If not, the other fields are empty."""
     lag: int
     """How many offsets of the last cut are not in the archive."""
     obstacle: str | None
@@ -78,7 +80,10 @@ class Status(NamedTuple):
 
 
 class Archive:
-    """`transport` reaches `serve` of other brokers."""
+    """Builds and runs all parts of a broker that use the archive.
+
+    `transport` calls `serve` on other brokers.
+    """
 
     def __init__(
         self,
@@ -262,7 +267,10 @@ class Archive:
         self.coordinator.note_metadata()
 
     async def _check_store(self) -> None:
-        """A folder that is not mounted, or not shared, looks like an empty archive."""
+        """Raise ArchiveError unless this broker sees its cluster's archive.
+
+        A folder that is not mounted, or not shared, looks like an empty archive.
+        """
         if self.view.manifest is None or self.view.error is not None:
             await self.store.get(layout.member_key(history_id(self._metadata.state)))
 

@@ -22,24 +22,29 @@ RETRY_MS_MAX: Final = 15_000
 
 
 class ArchiveView:
-    """Follows the manifest that the metadata names. The copy may be older, and is never changed.
+    """Follows the manifest that the metadata names. The copy may be outdated, and is never
+    modified.
 
-    `committed_key` returns the key of that manifest, or None before the first.
+    `committed_key` returns the key of that manifest, or None before the first commit.
     """
 
     def __init__(self, store: Store, committed_key: Callable[[], str | None]) -> None:
         self.store = store
         self.key: str | None = None
         self.manifest: Manifest | None = None
-        """None before the first manifest, and after a start until the store has responded."""
+        """The copy of the manifest. It is None before the first commit, and after a start until the
+        store has responded.
+        """
         self.error: ArchiveError | None = None
         """Why the copy is out of date."""
         self.refusal: ArchiveError | None = None
         """Why this cluster may not write to the archive."""
         self.is_owned = True
-        """False while the archive is not known to continue the committed manifest."""
+        """Whether the archive is known to continue the committed manifest."""
         self.proposed: tuple[str, Manifest] | None = None
-        """What this broker is committing. If that succeeds, it need not be read."""
+        """The key and the manifest that this broker is committing. If the commit succeeds, the
+        manifest need not be read from the store.
+        """
         self._committed_key = committed_key
         self._refused_key: str | None = None
         self._topics: dict[bytes, Topic] = {}
@@ -59,7 +64,7 @@ class ArchiveView:
         return self._topics.get(topic_id)
 
     def subscribe(self, listener: Callable[[], object]) -> None:
-        """`listener` is called after each new manifest."""
+        """Call `listener` after each new manifest."""
         self._listeners.append(listener)
 
     def note_metadata(self) -> None:

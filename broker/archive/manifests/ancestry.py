@@ -25,20 +25,24 @@ from storage.generated.archive_pb2 import Manifest, Term
 
 TERMS_MAX: Final = 1_000
 KEY_TERMS_MAX: Final = 8
-"""The name of a pin contains that of a manifest, and a file's name has at most 255 bytes."""
+"""The most terms in a manifest's key. A pin's name contains the manifest's name, and a file name
+has at most 255 bytes.
+"""
 
 _TERM: Final = re.compile(r"\.([0-9a-f]{8})([0-9a-f]{1,12})")
 
 
 class Ancestry:
-    """Each coordinator has its own."""
+    """Records the terms in the manifests that one coordinator writes."""
 
     def __init__(self) -> None:
         self._term_id: int | None = None
 
     def extend(self, manifest: Manifest, committed_key: str, unique: str) -> str:
-        """Add the successor of the committed manifest to its own terms. Returns `unique` with the
-        suffix for its key."""
+        """Record the terms in `manifest`, which succeeds the committed manifest.
+
+        Returns `unique` with the suffix that lists the terms in the manifest's key.
+        """
         terms, generation = _terms(committed_key, manifest), manifest.generation
         if not terms or terms[-1].term_id != self._term_id:
             self._term_id = crc32c(unique.encode())
@@ -51,14 +55,20 @@ class Ancestry:
 
 
 def shared_generation(own_key: str, own: Manifest, other_key: str, other: Manifest) -> int:
-    """The last generation that both are proven to share, or 0. A lost manifest is an empty one."""
+    """Return the last generation that two manifests are proven to share, or 0.
+
+    Pass an empty manifest for one that is lost.
+    """
     ours = {one.term_id: one.last_generation for one in _terms(own_key, own)}
     theirs = _terms(other_key, other)
     return max((min(one.last_generation, ours.get(one.term_id, 0)) for one in theirs), default=0)
 
 
 def _terms(key: str, manifest: Manifest) -> list[Term]:
-    """Copies of those in both, oldest first. A key of 0.3.0 has none, and is a term by itself."""
+    """Return copies of the terms in the key and in the manifest, oldest first.
+
+    A key that release 0.3.0 wrote lists no terms, and counts as one term.
+    """
     terms = {one.term_id: Term.FromString(one.SerializeToString()) for one in manifest.terms}
     ends = [(int(i, 16), int(last, 16)) for i, last in _TERM.findall(key.rpartition("/")[2])]
     if key and not ends:
@@ -71,8 +81,10 @@ def _terms(key: str, manifest: Manifest) -> list[Term]:
 
 
 def _thinned(terms: Sequence[Term], count: int) -> list[Term]:
-    """The newest term, and those that are longest for their age. A crash loop therefore does not
-    displace the long terms, in which most copies are made."""
+    """Return at most `count` terms: the newest, and those that are longest for their age.
+
+    A crash loop therefore does not displace the long terms, in which most copies of disks are made.
+    """
     end = max(one.last_generation for one in terms) + 1
 
     def share(term: Term) -> float:

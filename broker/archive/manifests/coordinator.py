@@ -60,7 +60,7 @@ NAME_CHARACTERS_MAX: Final = 100
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Cluster:
-    """What the coordinator needs of its broker."""
+    """The parts of its broker that the coordinator uses."""
 
     cluster_id: str
     node_id: int
@@ -73,8 +73,11 @@ class Cluster:
 
 
 class Coordinator:
-    """Its methods raise ProtocolError and ArchiveError. NOT_CONTROLLER: another broker has the
-    role."""
+    """Writes, commits and publishes the manifests of the archive.
+
+    Its methods raise ProtocolError and ArchiveError. They raise NOT_CONTROLLER if another broker is
+    the coordinator.
+    """
 
     def __init__(
         self,
@@ -89,9 +92,11 @@ class Coordinator:
         self.error: ArchiveError | ProtocolError | None = None
         """Why the last attempt committed nothing."""
         self.failing_since_ms: int | None = None
-        """Since when there is an obstacle or an error."""
+        """The time since which each attempt has met an obstacle or an error."""
         self.succeeded_ms = clock.now_ms()
-        """When an attempt last had neither, or this broker last had no attempt to make."""
+        """The last time at which an attempt met no obstacle and no error, or this broker had no
+        attempt to make.
+        """
         self.lag = 0
         """How many offsets of the last cut are not in the archive."""
         self.sweeper = Sweeper(view.store, cluster.cluster_id)
@@ -108,9 +113,9 @@ class Coordinator:
             cluster.call, cluster.state, cluster.catch_up, self._topics, self._is_backed_up
         )
         self._own_key: str | None = None
-        """The manifest that this process has committed and published last."""
+        """The key of the last manifest that this process has committed and published."""
         self._aged_ms = clock.now_ms()
-        """The ages in the committed manifest are those of this time, or of an earlier one."""
+        """The time at which the ages in the committed manifest were computed, or a later time."""
         self._history_suffix = ""
         self._ancestry = Ancestry()
         self._flushing = asyncio.Lock()
@@ -138,7 +143,9 @@ class Coordinator:
         self._aged_ms = self._clock.now_ms()
 
     def note_metadata(self) -> None:
-        """A new role and a change of the restores do not wait for the interval."""
+        """Begin the next manifest immediately if this broker's role or the restores
+        have changed.
+        """
         restores = self._cluster.state().restores.values()
         seen = (self.has_role, frozenset((one.topic_id, one.is_finished) for one in restores))
         if seen != self._seen:
@@ -167,7 +174,7 @@ class Coordinator:
     # ---- for operators
 
     async def create_point(self, name: str) -> RestorePoint:
-        """Make a point with everything that was acknowledged before the call."""
+        """Make a restore point with all records that were acknowledged before the call."""
         if not (0 < len(name) <= NAME_CHARACTERS_MAX and name.isprintable()):
             raise invalid(
                 f"the name of a point has 1 to {NAME_CHARACTERS_MAX} printable characters"
@@ -186,7 +193,10 @@ class Coordinator:
         raise invalid(f"no restore point can be made now: {self.obstacle}")
 
     async def flush(self) -> None:
-        """Make a point for a broker that stops. Brokers that stop together share one."""
+        """Make a restore point for a broker that stops.
+
+        Brokers that stop together share one point.
+        """
         asked_ms = self._clock.now_ms()
         async with self._flushing:
             if self._flushed_ms < asked_ms:
@@ -196,8 +206,12 @@ class Coordinator:
                 self._flushed_ms = began_ms
 
     async def current(self) -> tuple[str, Manifest]:
-        """The committed manifest and its key, after all checks. Both are empty before the first."""
-        await self.check_owner()  # a slow listing holds up no manifest
+        """Check the role and the ownership, and return the committed manifest's key and the
+        manifest.
+
+        Both are empty before the first commit.
+        """
+        await self.check_owner()  # outside the lock, so a slow listing delays no manifest
         async with self.writing:
             await self.check_role()
             return await self._committed(is_routine=True)
@@ -229,7 +243,7 @@ class Coordinator:
             await self.advance(is_routine=is_routine, repacks=repacks, is_last=is_last)
         except (ArchiveError, ProtocolError) as error:
             self._note_outcome(None, error if self.has_role else None)
-        except Exception as error:  # the broker keeps serving, and holds what is not archived
+        except Exception as error:  # the broker keeps serving, and keeps unarchived records
             logger.exception("the archive's next manifest failed")
             self._note_outcome(None, ArchiveError(f"a bug, see the node's log: {error!r}"))
         return self.failing_since_ms is None
@@ -258,12 +272,13 @@ class Coordinator:
     ) -> Manifest:
         """Commit the next manifest. If it is a restore point, it gets `name`.
 
-        Nobody waits for a routine manifest, so it spares the producers. Its upload begins slowly.
-        If it follows this broker's own, only its cut proves that the metadata is current, since
-        each proof is a write of the quorum.
+        No caller waits for a routine manifest, so its upload begins slowly to spare the producers.
+        If it follows a manifest of this broker, only its cut proves that the metadata is current,
+        because each proof costs a write of the quorum.
 
-        `repacks`: spend some time on repacking.py first. `is_last`: the cluster may stop, so even a
-        partial point is worth keeping. `is_hurried`: end the delays of all deletions.
+        With `repacks`, spend some time on repacking first (repacking.py). `is_last` means that the
+        cluster may stop, so even a partial point is worth keeping. `is_hurried` ends the delays of
+        all deletions.
         """
         if is_routine:
             self._uploads.hurry.clear()
@@ -318,7 +333,11 @@ class Coordinator:
             return manifest
 
     def _is_partial_due(self, manifest: Manifest, is_last: bool) -> bool:
-        """A failover is over before a partial point is made. 0.3.0 would take one for complete."""
+        """Return whether the manifest should become a partial restore point.
+
+        The pause lets a failover end first. Older metadata versions get no partial points, because
+        release 0.3.0 would treat them as complete.
+        """
         state, since_ms, now_ms = self._cluster.state(), self.failing_since_ms, self._clock.now_ms()
         if rules_of(state) < Level.ARCHIVE_FORMAT_2 or _restoring(state):
             return False
@@ -340,7 +359,7 @@ class Coordinator:
         return await self._cutter.take(self.timestamp_ms(), self._chance.getrandbits(63))
 
     async def check_owner(self, *, is_routine: bool = False) -> bool:
-        """See `membership.check_owner`. A refusal is based on current metadata."""
+        """Call `membership.check_owner`, and raise its refusal only if the metadata is current."""
         head = self._cluster.state().archive_head
         if is_routine and head is not None and await membership.is_highest(self._store, head):
             return True
@@ -349,7 +368,7 @@ class Coordinator:
         except (ForeignArchive, DamagedObject) as error:
             await self._cluster.catch_up(CATCH_UP_MS_MAX)
             if self._cluster.state().archive_head != head:
-                return True  # the check before that commit has passed
+                return True  # a newer manifest is committed, and its check has passed
             self._view.refuse(error)
             if self.has_role:
                 self._note_outcome(None, error)
@@ -368,7 +387,9 @@ class Coordinator:
             raise ProtocolError(ErrorCode.NOT_CONTROLLER, "another broker maintains the archive")
 
     def _own_manifest(self) -> Manifest | None:
-        """The manifest that the metadata names, if this process has committed and published it."""
+        """Return the manifest that the metadata names, or None unless this process has committed
+        and published it.
+        """
         head = self._cluster.state().archive_head
         is_own = head is not None and head.manifest_key == self._own_key == self._view.key
         return self._view.manifest if is_own else None
@@ -388,7 +409,7 @@ class Coordinator:
         return head.manifest_key, own
 
     async def _store_pages(self, manifest: Manifest, settings: bytes) -> None:
-        """Store what the manifest names beside records, in one object."""
+        """Store the cluster's settings and the manifest's new pages, together in one object."""
         packer = Packer(self._store, partial(self.new_data_key, manifest.generation))
         try:
             before = manifest.cluster_settings
@@ -426,7 +447,7 @@ class Coordinator:
             self.maintenance_due.set()
 
     async def _publish(self, key: str, manifest: Manifest, *, is_published: bool) -> None:
-        """Let a restore find a manifest that is committed."""
+        """Publish a committed manifest, so that a restore can find it."""
         self._view.install(key, manifest)
         if not is_published:
             head_key = layout.head_key(manifest.cluster_id, manifest.generation)
@@ -447,7 +468,11 @@ class Coordinator:
         return layout.manifest_key(history_id, manifest.generation, unique)
 
     def new_history_id(self) -> str:
-        """The same until it is used, so that failed attempts leave only one in the archive."""
+        """Return an id for a new history.
+
+        The id stays the same until it is used, so that failed attempts leave only one id in the
+        archive.
+        """
         self._history_suffix = self._history_suffix or f"{self._chance.getrandbits(32):08x}"
         return f"{self._cluster.cluster_id}.{self._history_suffix}"
 
@@ -458,7 +483,7 @@ class Coordinator:
         return client_timestamp_ms(self._clock)
 
     def _topics(self) -> list[TopicMetadata]:
-        """Those that belong into the archive."""
+        """Return the topics that belong in the archive."""
         return selection.archived_topics(self._cluster.state(), self._cluster.log_config)
 
     def _is_backed_up(self, topic: TopicMetadata) -> bool:
@@ -471,7 +496,9 @@ def coordinator_id(state: ClusterState) -> int | None:
 
 
 def _mark_topics(manifest: Manifest, before: Manifest, cut: Cut) -> None:
-    """Note which topics do not reach the cut, and whether one has left the archive."""
+    """Mark the topics that do not reach the cut as partial. If a topic has left the backup, mark
+    the last point as preceding a deletion.
+    """
     left = {topic.topic_id for topic in paced(before.topics) if topic.is_backed_up}
     for topic in manifest.topics:
         if topic.is_backed_up:
@@ -486,7 +513,10 @@ def _mark_topics(manifest: Manifest, before: Manifest, cut: Cut) -> None:
 
 
 def _restoring(state: ClusterState) -> str | None:
-    """A point without the offsets of the groups would be worse than none."""
+    """Return an obstacle while an internal topic is being restored, or else None.
+
+    A point without the offsets of the groups would be worse than no point.
+    """
     for restore in state.restores.values():
         topic = state.topics.get(restore.topic_id)
         if topic is not None and topic.internal and not restore.is_finished:

@@ -26,8 +26,9 @@ from storage.process.slicing import Work, paced
 logger = logging.getLogger(__name__)
 
 CUT: Final = -1
-"""The `compared_leader_epoch` of a partition whose history a point keeps already. Finding the
-common prefix can take several cuts."""
+"""The `compared_leader_epoch` of a partition whose diverged history is already kept by a restore
+point. Finding the common prefix can take several cuts.
+"""
 
 
 class Wanted(NamedTuple):
@@ -35,7 +36,7 @@ class Wanted(NamedTuple):
     partition: Partition
     range: Range
     whole_bytes: int
-    """The size of a log that is uploaded whole, or 0."""
+    """The size of the log in bytes if it is uploaded whole, and otherwise 0."""
 
 
 class Draft:
@@ -46,13 +47,13 @@ class Draft:
         if committed.HasField("cluster_settings"):
             self.manifest.cluster_settings.CopyFrom(committed.cluster_settings)
         self.error: str | None = None
-        """Why something was not uploaded."""
+        """Why a partition was not uploaded, or None."""
         self.has_progressed = False
         self._store = store
         self._committed = committed
         self._before = {topic.topic_id: topic for topic in committed.topics}
         self._configs: dict[bytes, LogConfig] = {}
-        """Of the topics whose retention is the coordinator's to apply."""
+        """The settings of the topics whose retention the coordinator applies, by topic id."""
         self._timestamp_ms = 0
         self._allows_partial_points = False
 
@@ -65,7 +66,7 @@ class Draft:
     ) -> list[Wanted]:
         """List the topics, and return what their leaders have to upload."""
         self._timestamp_ms = cut.timestamp_ms
-        # 0.3.0 takes partial points for complete ones.
+        # Release 0.3.0 treats partial points as complete.
         self._allows_partial_points = rules_of(state) >= Level.ARCHIVE_FORMAT_2
         self.manifest.next_producer_id = state.next_producer_id
         waiting = await self._adopt(state, topics)
@@ -84,7 +85,10 @@ class Draft:
         return await Work(list_topics)
 
     async def _adopt(self, state: ClusterState, topics: Sequence[TopicMetadata]) -> set[bytes]:
-        """Begin restored topics with the extents of their sources. Returns those that must wait."""
+        """Start each restored topic with the extents of its source.
+
+        Returns the ids of the topics that must wait because their source cannot be read.
+        """
         sources: dict[str, dict[bytes, Topic]] = {}
         waiting = set()
         for topic in topics if state.restores else ():
@@ -115,7 +119,7 @@ class Draft:
             name=topic.name,
             settings=state.configs.get((TOPIC, topic.name), {}),
             replication_factor=topic.replication_factor,
-            # The first tiered manifest must have the start of each leader.
+            # The first tiered manifest needs the start offset of each leader.
             is_tiered=config.is_tiered and (before.is_tiered or None not in positions),
             is_backed_up=selection.is_backed_up(state, topic, config),
             is_compacted=config.compacts,
@@ -129,7 +133,7 @@ class Draft:
             partition = entry.partitions.add()
             if index < len(before.partitions):
                 partition.CopyFrom(before.partitions[index])
-            # The floor may be newer than the cut.
+            # The start offset from DeleteRecords may be newer than the cut.
             end_offset = partition.end_offset if position is None else position.high_watermark
             floor = min(state.archive_floors.get((topic.topic_id, index), 0), end_offset)
             planning.raise_start(partition, floor)
@@ -164,7 +168,7 @@ class Draft:
             planning.raise_start(partition, position.start_offset)
 
     async def add(self, wanted: Sequence[Wanted], results: Sequence[RangeResult]) -> None:
-        """Note the response of one leader."""
+        """Add the results of one leader's upload to the manifest."""
         diverged = []
 
         def add_all() -> None:
@@ -186,10 +190,13 @@ class Draft:
                 self.error = f"{one.name} cannot follow its new leader: {error}"
 
     async def _truncate(self, wanted: Wanted, result: RangeResult) -> None:
-        """Follow a leader whose history has diverged. A named point keeps the archive's."""
+        """Truncate the archived partition to follow a leader whose history has diverged.
+
+        A named restore point keeps the history that the archive had.
+        """
         partition = wanted.partition
         if wanted.name == f"{TRANSACTION_TOPIC}-{wanted.range.index}":
-            # It is never refilled. A named point would keep all other topics for ever.
+            # This topic is never refilled. A named point would keep all other topics for ever.
             logger.warning("%s: its leader lacks archived records, and uploads anew", wanted.name)
             partition.Clear()
             self.has_progressed = True
@@ -211,8 +218,10 @@ class Draft:
         )
 
     def _set_aside(self, event: str) -> str:
-        """Keep the committed manifest as a named point, or else the last point. Returns a phrase
-        for the node's log."""
+        """Keep the committed manifest as a named point, or else give the last point a name.
+
+        Returns a phrase that names the point in the node's log.
+        """
         points, committed = self.manifest.points, self._committed
         last_generation = points[-1].generation if points else 0
         if self._allows_partial_points and last_generation != committed.generation:
@@ -230,8 +239,9 @@ class Draft:
         return f"the restore point '{points[-1].name}'"
 
     def finish(self, cut: Cut, clock: Clock) -> tuple[int, str | None]:
-        """Apply retention. Returns the offsets that are not uploaded, and why the manifest is no
-        restore point."""
+        """Apply retention, and return two values: the number of offsets that are not uploaded, and
+        why the manifest is not a restore point (None if it is one).
+        """
         lag, lacking = 0, []
         expiry_ms, node_time = expiry_timestamp_ms(clock), partial(node_timestamp_ms, clock)
         for topic in self.manifest.topics:
@@ -270,7 +280,7 @@ async def cut_at(store: Store, partition: Partition, offset: int) -> None:
 
 
 def _may_return(state: ClusterState, topic_id: bytes) -> bool:
-    """Whether the topic can be undeleted, or the metadata has never heard of it."""
+    """Return whether the topic can be undeleted, or is unknown to the metadata."""
     if topic_id in state.topics:
         return False
     return topic_id in state.deleted_partitions or topic_id not in state.deleted_topics

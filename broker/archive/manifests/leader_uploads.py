@@ -16,12 +16,15 @@ from ottla.core.errors import ProtocolError
 UPLOAD_MS_MIN: Final = 5_000
 """Leaders upload for the interval between manifests, but at least this long."""
 SLOW_SHARE: Final = 6
-"""A routine upload is slow for this fraction of the lag. The interval takes a half, so a third is
-left for the rest of the upload."""
+"""A routine upload is slow for the lag limit divided by this number. The interval between manifests
+takes half of the limit, which leaves a third for the rest of the upload.
+"""
 UPLOAD_SLACK_MS: Final = 180_000
 WHOLE_BYTES_PER_MS_MIN: Final = 1_000
-"""A leader has so much longer for its last objects, and for the compacted logs that it uploads
-whole. After that the others go on without it."""
+"""The upload rate that the time-out assumes for compacted logs, which are uploaded whole. A leader
+also gets UPLOAD_SLACK_MS for its last objects. After the time-out, the manifest continues without
+that leader.
+"""
 
 
 class LeaderUploads:
@@ -77,7 +80,10 @@ class LeaderUploads:
 
 
 def _by_leader(wanted: list[Wanted], cut: Cut) -> list[tuple[int, list[Wanted]]]:
-    """Topics with little to upload come first, so that a large one delays only itself."""
+    """Group the ranges by leader.
+
+    Topics with little to upload come first, so that a large topic delays only itself.
+    """
     lags: defaultdict[bytes, int] = defaultdict(int)
     for one in wanted:
         lags[one.range.topic_id] += one.range.to_offset - one.range.archived_offset

@@ -1,4 +1,4 @@
-"""Sentences about what another history has and this cluster lacks, for `retire` and `take-over`."""
+"""Describes what another history has and this cluster lacks, for `retire` and `take-over`."""
 
 from __future__ import annotations
 
@@ -23,7 +23,10 @@ NAMES_MAX: Final = 100
 
 
 def of_take_over(latest: Manifest) -> str:
-    """`latest` ends a history that has continued without this cluster."""
+    """Describe what a take-over leaves behind.
+
+    `latest` is the last manifest of a history that has continued without this cluster.
+    """
     return (
         f"The archive has a state of {time_text(latest)} that this cluster lacks, and its newer "
         "records do not return with a take-over. To get them, run 'ottla restore "
@@ -32,7 +35,7 @@ def of_take_over(latest: Manifest) -> str:
 
 
 async def of_retirement(store: Store, own: Manifest, cluster_id: str) -> list[str]:
-    """Raises ArchiveError."""
+    """Describe what is lost if the cluster `cluster_id` is retired. Raises ArchiveError."""
     if (found := await latest_manifest(store, cluster_id)) is None:
         return [f"The archive has no manifest of cluster {cluster_id}."]
     latest = found[1]
@@ -59,13 +62,13 @@ async def of_retirement(store: Store, own: Manifest, cluster_id: str) -> list[st
 
 
 def in_full(names: Sequence[str]) -> str:
-    """Before a deletion, a few examples are not enough."""
+    """Join up to NAMES_MAX names. Before a deletion, a few examples are not enough."""
     more = len(names) - NAMES_MAX
     return ", ".join(names[:NAMES_MAX]) + (f" and {more} more" if more > 0 else "")
 
 
 async def _last_states(store: Store, latest: Manifest) -> list[Topic]:
-    """The users' topics of a history, also those that only its points have."""
+    """Return the users' topics of a history, including those that only its restore points have."""
     topics = {topic.topic_id: topic for topic in latest.topics}
     marked = [point for point in latest.points[1:] if point.name or point.precedes_deletion]
     for point in reversed([*latest.points[:1], *marked[-POINTS_READ_MAX:]]):
@@ -77,8 +80,11 @@ async def _last_states(store: Store, latest: Manifest) -> list[Topic]:
 
 
 class _Comparison:
-    """Compares both ends of each partition. After a rollback, two histories have different records
-    at the same offsets and leader epochs, so it reads the last batch."""
+    """Compares the start and the end of each partition in two histories.
+
+    After a rollback, two histories have different records at the same offsets and leader epochs, so
+    the comparison reads the last batch.
+    """
 
     def __init__(self, store: Store) -> None:
         self.lacking: list[str] = []
@@ -119,7 +125,11 @@ class _Comparison:
         return found
 
     async def _batch_at(self, extent: Extent, offset: int) -> tuple[int, bytes] | None:
-        """Its time and its records. A download changes the producer id, and with it the CRC."""
+        """Return the timestamp and the records of the batch that contains `offset`, or None.
+
+        The rest of the header is left out, because a download changes the producer id and so the
+        CRC.
+        """
         data = await read_location(self._store, extent.location)
         self._read_bytes += len(data)
 

@@ -35,17 +35,20 @@ logger = logging.getLogger(__name__)
 TAKE_OVER_PAUSE_MS: Final = 5_000
 SILENCE_WAIT_MS_MAX: Final = 5_000
 UNUSED_PIN_MS: Final = 600_000
-"""A restore writes its pins before its topics, so an unused pin stays this long."""
+"""How long an unused pin is kept. A restore writes its pins before it creates its topics."""
 
 
 class Maintenance:
-    """Its methods raise as those of `Coordinator` do."""
+    """Sweeps the archive, and runs the operators' commands on it.
+
+    Its methods raise the same errors as those of `Coordinator`.
+    """
 
     def __init__(
         self, cluster: Cluster, coordinator: Coordinator, view: ArchiveView, clock: Clock
     ) -> None:
         self._sweep_errors: list[str] = []
-        """Of the last two sweeps, as far as they have failed in a row."""
+        """The errors of the last two sweeps. A successful sweep clears the list."""
         self._swept = Pruned(0, 0)
         """What all sweeps of this process have deleted."""
         self._cluster = cluster
@@ -57,13 +60,16 @@ class Maintenance:
         self._surveyed_ms: int | None = None
         self._unused_pins: dict[str, int] = {}
         self._seen_heads: dict[str, tuple[int, int]] = {}
-        """By history: its latest generation, and since when this process knows that."""
+        """For each history, its latest generation and the time at which this process first saw it.
+        """
         self._silent_at_ms: dict[str, int] = {}
-        """By retired history whose pins the last prune has kept: when the next can free them."""
+        """For each retired history whose pins the last prune has kept, the time from which a prune
+        can free them.
+        """
 
     @property
     def failure(self) -> str | None:
-        """Why deleted records stay in the archive."""
+        """Why deleted records stay in the archive, or None."""
         errors = self._sweep_errors
         return errors[-1] if len(errors) > 1 else self._coordinator.repacker.error
 
@@ -115,12 +121,17 @@ class Maintenance:
         return await losses.of_retirement(self._store, own, cluster_id)
 
     def pin_wait_ms(self, cluster_id: str) -> int:
-        """The time until `prune` can free the pins that it has kept for a retired cluster."""
+        """Return the time until `prune` can free the pins that it has kept for a
+        retired cluster.
+        """
         now_ms = self._clock.now_ms()
         return max(self._silent_at_ms.get(cluster_id, now_ms) - now_ms, 0)
 
     def _age_ms(self, latest: Manifest) -> int:
-        """A manifest with a time in the future ages while this process sees no newer one."""
+        """Return the age of a history's latest manifest.
+
+        A manifest with a future timestamp ages from the time at which this process first saw it.
+        """
         return max(self._coordinator.timestamp_ms() - latest.timestamp_ms, self._seen_ms(latest))
 
     def _seen_ms(self, latest: Manifest) -> int:
@@ -130,8 +141,11 @@ class Maintenance:
         return now_ms - seen[1]
 
     async def undelete(self, subject: str, *, is_trial: bool) -> str:
-        """Keep a retired cluster, or a point with this former name or generation. Returns a
-        sentence."""
+        """Cancel the deletion of a retired cluster or of a restore point.
+
+        `subject` is the cluster's id, or the point's former name or generation. Returns a sentence
+        for the operator.
+        """
         sentence = ""
 
         def change(manifest: Manifest) -> None:
@@ -168,9 +182,11 @@ class Maintenance:
         return sentence
 
     async def prune(self, *, is_hurried: bool = False) -> Pruned:
-        """Delete what is due. `is_hurried`: also what could still be undeleted.
+        """Delete the objects that are due. With `is_hurried`, also delete what could still be
+        undeleted.
 
-        The result includes routine sweeps meanwhile, since these manifests can make one due.
+        The result includes the routine sweeps that run meanwhile, because the manifests of this
+        call can make a sweep due.
         """
         coordinator, before = self._coordinator, self._swept
         async with self._lock:
@@ -187,13 +203,16 @@ class Maintenance:
         return pruned
 
     async def _silent_retirements(self) -> list[Retirement]:
-        """The waiting ones whose silence this process has timed. By a wrong wall clock, a running
-        cluster seems silent too."""
+        """Return the waiting retirements of clusters that this process has seen silent for long
+        enough.
+
+        Timestamps are not enough: with a wrong wall clock, a running cluster also seems silent.
+        """
         silent, wait_ms, left_ms, self._silent_at_ms = [], 0, 0, {}
         for retirement in (self._view.manifest or Manifest()).deletions.retirements:
             found = await latest_manifest(self._store, retirement.cluster_ids[0])
             latest = found[1] if found else Manifest()
-            # An earlier one may read through the pins of the later ones.
+            # A cluster that was retired earlier may read through the pins of later ones.
             left_ms = max(left_ms, retiring.silence_ms_min(latest) - self._seen_ms(latest))
             if left_ms > SILENCE_WAIT_MS_MAX:
                 due_ms = self._clock.now_ms() + left_ms
@@ -205,7 +224,10 @@ class Maintenance:
         return silent
 
     async def _sweep(self, silent: Sequence[Retirement] = ()) -> None:
-        """The pins of the `silent` readers are freed, unless their retirement is cancelled."""
+        """Delete the objects that are not needed.
+
+        The pins of the clusters in `silent` are freed, unless their retirement is cancelled.
+        """
         async with self._lock:
             try:
                 await self._settle_retirements(is_hurried=False)
@@ -228,7 +250,11 @@ class Maintenance:
             logger.info("removed %d objects with %d bytes from the archive", *pruned)
 
     async def _settle_retirements(self, *, is_hurried: bool) -> None:
-        """They end in their order, since an earlier one may be of a reader of a later one."""
+        """Complete the retirements that are due, and cancel those that meet an objection.
+
+        Retirements complete in order, because an earlier cluster may read the objects of a later
+        one.
+        """
         manifest, has_waiting = self._view.manifest or Manifest(), False
         for retirement in [*manifest.deletions.retirements]:
             state = self._cluster.state()
@@ -277,7 +303,7 @@ class Maintenance:
     # ---- histories
 
     async def is_member(self) -> bool:
-        """Whether this cluster may write to the archive. Any broker can ask."""
+        """Return whether this cluster may write to the archive. Any broker can call this method."""
         try:
             await self._coordinator.check_owner()
         except ForeignArchive:
@@ -285,7 +311,9 @@ class Maintenance:
         return True
 
     async def join(self) -> None:
-        """Become a member for a restore. Any broker can do that."""
+        """Make this cluster a member of the archive, for a restore. Any broker can call this
+        method.
+        """
         coordinator, cluster_id = self._coordinator, self._cluster.cluster_id
         async with coordinator.writing:
             try:
@@ -338,7 +366,7 @@ class Maintenance:
             return sentences
 
     async def _pin_only(self, keys: list[str], reader_id: str) -> None:
-        """Pin these manifests, in place of those of an attempt that has failed."""
+        """Pin these manifests, and delete the pins that a failed attempt has left."""
         store, old_id = self._store, membership.history_id(self._cluster.state())
         await membership.join(store, reader_id, self._coordinator.timestamp_ms())
         for key in keys:
@@ -363,17 +391,21 @@ class Maintenance:
     # ---- repairing
 
     async def repair(self, *, is_trial: bool) -> list[str]:
-        """Give up what the archive has lost (repairing.py). Returns a sentence for each change."""
+        """Remove lost objects from the manifest (repairing.py).
+
+        Returns a sentence for each change.
+        """
         try:
             return await self._repair(is_trial=is_trial)
-        except OlderArchive:  # another cluster may be continuing it
+        except OlderArchive:  # another cluster may be continuing the history
             sentences = await self.take_over(is_trial=is_trial)
         return sentences if is_trial else sentences + await self._repair(is_trial=False)
 
     async def _repair(self, *, is_trial: bool) -> list[str]:
         coordinator, repair = self._coordinator, Repair(self._store)
         async with self._lock:
-            _, sentences = await self._repaired(repair)  # it reads all, and holds up no manifest
+            # This pass reads all objects, so it runs without the lock that delays manifests.
+            _, sentences = await self._repaired(repair)
             if not sentences:
                 coordinator.sweeper.missing = []  # the objects are back
             if is_trial or not sentences:

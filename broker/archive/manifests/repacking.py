@@ -22,23 +22,29 @@ _Place = tuple[str, int]
 
 
 class Repacker:
-    """Only `survey` raises ArchiveError."""
+    """Copies the needed records out of partly deleted objects.
+
+    Only `survey` raises ArchiveError.
+    """
 
     def __init__(self, store: Store) -> None:
         self.error: str | None = None
         """Why an object of the last survey was not copied."""
         self._store = store
         self._objects: set[str] = set()
-        """Those with deleted bytes."""
+        """The keys of the objects that contain deleted bytes."""
         self._finished_pages: set[_Place] = set()
-        """Those that name none of these objects."""
+        """The pages that name no object in `_objects`."""
 
     @property
     def has_work(self) -> bool:
         return bool(self._objects)
 
     async def survey(self, manifest: Manifest) -> None:
-        """Objects of a history that is not retired stay anyway, and are not copied."""
+        """Find the objects of which the manifest names only a part.
+
+        Objects of another history are skipped unless it is retired, because they stay anyway.
+        """
         parts: defaultdict[str, dict[int, int]] = defaultdict(dict)
         pages: dict[_Place, set[str]] = {}
         for partition in (one for topic in manifest.topics for one in topic.partitions):
@@ -68,8 +74,10 @@ class Repacker:
     async def repacked(
         self, committed: Manifest, new_key: Callable[[], str], has_time: Callable[[], bool]
     ) -> Manifest:
-        """A copy of `committed` from which the next manifest is made. `new_key` names the objects
-        of that manifest."""
+        """Return a repacked copy of `committed`, from which the next manifest is made.
+
+        `new_key` returns keys for the objects of the next manifest.
+        """
         manifest, surveyed, is_changed = Manifest(), self._objects, False
         manifest.CopyFrom(committed)
         records, pages = Packer(self._store, new_key), Packer(self._store, new_key)
@@ -101,7 +109,9 @@ class Repacker:
         return entry.location.key in self._objects
 
     async def _move(self, entry: Extent, start_offset: int, records: Packer, pages: Packer) -> bool:
-        """Returns whether the entry has changed."""
+        """Copy an entry's records out of the surveyed objects. Return whether the entry has
+        changed.
+        """
         try:
             extents = await self._extents(entry)
             is_moved = any(one.location.key in self._objects for one in (entry, *extents))

@@ -23,11 +23,14 @@ from storage.archive.store import DamagedObject, Store
 from storage.generated.archive_pb2 import Extent, Location, Manifest, Page, Partition, RestorePoint
 
 _Topics = frozenset[tuple[bytes, str]]
-"""Ids and names."""
+"""A set of topics, each as its id and its name."""
 
 
 class Repair:
-    """Reads each extent once, however many manifests name it. Methods raise StoreError."""
+    """Repairs manifests. It reads each extent once, however many manifests name the extent.
+
+    Its methods raise StoreError.
+    """
 
     def __init__(self, store: Store) -> None:
         self._store = store
@@ -35,9 +38,9 @@ class Repair:
         self._pages: dict[tuple[str, int], bool] = {}
         self._points: dict[str, bool] = {}
         self._topics: dict[str, _Topics] = {}
-        """Of each point whose manifest can be read."""
+        """The backed-up topics of each point whose manifest can be read, by the manifest's key."""
         self._shared: dict[_Topics, _Topics] = {}
-        """Most points have the same topics, and share one set."""
+        """One instance of each set of topics, since most points have the same topics."""
 
     async def apply(self, manifest: Manifest, cut: Cut) -> list[str]:
         """Change the manifest, and return a sentence for each change.
@@ -50,7 +53,8 @@ class Repair:
                 if await self._are_whole(partition.extents):
                     continue
                 name, position = f"{topic.name}-{index}", cut.positions.get((topic.topic_id, index))
-                if (topic.topic_id, index) in cut.refilling:  # it may wait for this manifest
+                # its refill may wait for this manifest
+                if (topic.topic_id, index) in cut.refilling:
                     sentences.append(f"{name} is being refilled: repair again when it serves.")
                     continue
                 if position is None:
@@ -77,7 +81,9 @@ class Repair:
         return sentences + self._lost_topics(manifest, dropped)
 
     def _lost_topics(self, manifest: Manifest, dropped: Sequence[RestorePoint]) -> list[str]:
-        """Name each topic that only the dropped points have, with the first of them that has it."""
+        """Return sentences that name each topic that only dropped points have, with the first such
+        point.
+        """
         seen = {_backed_up(manifest), *(self._topics[one.manifest_key] for one in manifest.points)}
         known = {topic_id for topics in seen for topic_id, _ in topics}
         lost: dict[bytes, str] = {}

@@ -1,4 +1,4 @@
-"""Whether this cluster may take over the objects of a history that is gone.
+"""Decides whether this cluster may take over the objects of a history that is gone.
 
 A restored cluster reads the objects of the old one, and nobody else would ever delete them. Once
 the old history is *retired*, this cluster's sweeps treat its objects like their own. A retirement
@@ -31,7 +31,10 @@ async def plan(
     cluster_id: str,
     age_ms: Callable[[Manifest], int],
 ) -> Retirement | None:
-    """None if the history is retired already. Raises ProtocolError with the reason why not."""
+    """Plan the retirement of a history. Returns None if the history is already retired.
+
+    Raises ProtocolError with the reason if the history cannot be retired.
+    """
     if cluster_id in retired_ids(own):
         return None
     if cluster_id == (own.cluster_id or state.cluster_id):
@@ -60,7 +63,7 @@ async def plan(
 async def objection(
     store: Store, state: ClusterState, own: Manifest, retirement: Retirement
 ) -> str | None:
-    """Why the history is still in use."""
+    """Return why the history is still in use, or None if it is not."""
     cluster_id = retirement.cluster_ids[0]
     if await highest_head(store, cluster_id) != retirement.generation:
         return f"cluster {cluster_id} has written to the archive again"
@@ -78,12 +81,12 @@ async def objection(
 
 
 def silence_ms_min(latest: Manifest) -> int:
-    """A cluster counts as gone if it writes no manifest for this long."""
+    """Return how long a cluster must write no manifest to count as gone."""
     return 2 * _policy(latest).lag_ms_max
 
 
 def retired_ids(own: Manifest) -> list[str]:
-    """With those whose retirement still waits."""
+    """Return the ids of the retired histories, including those whose retirement still waits."""
     waiting = (one for retirement in own.deletions.retirements for one in retirement.cluster_ids)
     return [*own.retired_cluster_ids, *waiting]
 
@@ -97,7 +100,11 @@ def end(manifest: Manifest, retirement: Retirement, *, is_cancelled: bool) -> No
 
 
 def _policy(latest: Manifest) -> Policy:
-    """A manifest of 0.3.0 has none. The intervals between its last points show its lag."""
+    """Return the deletion policy of a manifest.
+
+    A manifest of release 0.3.0 has no policy, so its lag limit is estimated from the intervals
+    between its last points.
+    """
     if latest.deletions.HasField("policy"):
         return latest.deletions.policy
     policy = expiry.policy_of(ArchiveSettings())

@@ -29,10 +29,14 @@ from storage.generated.archive_pb2 import Extent, Manifest, Pin
 from storage.process.slicing import Work, for_each, paced
 
 GRACE_GENERATIONS: Final = 2
-"""What a manifest no longer names stays this long, for brokers that still read an older one."""
+"""An object stays for this many generations after the last manifest that names it, because brokers
+may still read an older manifest.
+"""
 DELETED_AT_ONCE: Final = 1_000
 REFUSALS_MAX: Final = 3
-"""A sweep continues after a refused request, since only some objects may be locked."""
+"""A sweep stops deleting after this many refused requests. It continues after the first, because
+only some objects may be locked.
+"""
 
 
 class Pruned(NamedTuple):
@@ -75,7 +79,7 @@ class _Uses:
 
 
 class Sweeper:
-    """Each coordinator has its own. One sweep runs at a time."""
+    """Deletes unneeded objects for one coordinator. One sweep runs at a time."""
 
     def __init__(self, store: Store, history_id: str) -> None:
         self.history_id = history_id
@@ -85,13 +89,15 @@ class Sweeper:
         """The objects that the last sweep needed, and found missing or damaged."""
         self._store = store
         self._backed_up = _Uses()
-        """By topics that are backed up, which every restore point keeps."""
+        """The objects used by backed-up topics. Every restore point keeps these objects."""
         self._tiered = _Uses()
-        """By the other topics, which a point keeps only for the delay, or if it is pinned."""
+        """The objects used by the other topics. A point keeps these objects only for the delay, or
+        while it is pinned.
+        """
         self._noted: set[str] = set()
 
     async def note(self, key: str, manifest: Manifest) -> None:
-        """Remember what a committed manifest names."""
+        """Remember which objects a committed manifest names."""
         await Work(partial(self._note, key, manifest))
 
     def _note(self, key: str, manifest: Manifest) -> None:
@@ -108,16 +114,20 @@ class Sweeper:
     async def sweep(
         self, key: str, manifest: Manifest, sources: Iterable[str], gone: Iterable[str] = ()
     ) -> Pruned:
-        """`manifest` is committed and published under `key`. `sources` are the manifests of
-        restores. The pins of the retired histories, and of those in `gone`, are deleted.
+        """Delete the objects that are not needed.
 
-        Raises ArchiveError, and deletes nothing, unless it knows all that is needed.
+        `manifest` is committed and published under `key`. `sources` are the manifest keys of
+        restores. The pins of the retired histories, and of the histories in `gone`, are deleted.
+
+        Raises ArchiveError and deletes nothing if the sweep cannot determine all needed objects.
         """
         retired, settled = {*manifest.retired_cluster_ids}, manifest.deletions.settled_generation
         listed = {one.key: one.size async for one in self._store.list(f"{self.history_id}/")}
         recent = range(manifest.generation - GRACE_GENERATIONS, manifest.generation + 1)
         readers, unneeded, pinned = retired.union(gone), [], {key, *sources}
-        unknown = -1  # a pinned manifest that is lost may have named any object up to it
+        # The highest generation of a pinned manifest that is lost. That manifest may have named any
+        # object up to this generation.
+        unknown = -1
         try:
             for pin in await list_pins(self._store, [self.history_id]):
                 if pin.reader(readers):
@@ -139,7 +149,8 @@ class Sweeper:
         absent = promised - listed.keys()
         self.missing = sorted(one for one in absent if self._first_generation(one) < recent.stop)
         young: list[str] = []
-        # One of two manifests may be that of a copy, which needs it to take over.
+        # If a generation has two manifests, one may belong to a copy of the cluster, which needs it
+        # for a take-over.
         prefix = f"{self.history_id}/manifests/"
         rivals = Counter(_generation(name) for name in listed if name.startswith(prefix))
 
@@ -160,7 +171,7 @@ class Sweeper:
         await for_each(sorted(listed.keys() - needed), judge)
         archived_ids = await cluster_ids(self._store) if retired else ()
         if members := retired.intersection(archived_ids):
-            # First, so that no restore begins.
+            # Delete the members first, so that no restore from them begins.
             await self._store.delete([*map(layout.member_key, sorted(members))])
         await self._delete(unneeded, REFUSALS_MAX)
         with contextlib.suppress(StoreError):  # a bucket may lock objects for the delay
@@ -182,7 +193,9 @@ class Sweeper:
     async def _named(
         self, manifest: Manifest, pinned: set[str], recent: range
     ) -> tuple[set[str], set[str]]:
-        """The objects that must exist, and all that are kept."""
+        """Return the keys of the objects that must exist, and the keys of all objects that are
+        kept.
+        """
         points = [*manifest.points, *manifest.deletions.expired_points]
         settled = manifest.deletions.settled_generation
         whole = {one for one in pinned if owner_of(one) == self.history_id}
@@ -204,9 +217,11 @@ class Sweeper:
     async def _needed(
         self, uses: _Uses, promised: set[int], kept: set[int]
     ) -> tuple[set[str], set[str]]:
-        """The objects that each set of generations may name. Forgets the others.
+        """Return the objects that the `promised` generations may name, and the objects that those
+        or the `kept` generations may name. Forget all other objects.
 
-        A repair cannot change what only a pin names, so that may be missing.
+        An object that only a pin names may be missing, because a repair cannot change a pinned
+        manifest.
         """
 
         def is_named(generations: list[int], key: str, last_generation: int) -> bool:
@@ -240,7 +255,10 @@ class Sweeper:
         return found
 
     def _first_generation(self, key: str) -> int:
-        """No manifest before it names the object. That of another cluster may be in any."""
+        """Return the first generation that can name the object.
+
+        An object of another cluster may be in any generation.
+        """
         return _generation(key) if owner_of(key) == self.history_id else 0
 
 

@@ -1,4 +1,4 @@
-"""What a new history takes from the one that its cluster may not continue.
+"""Decides what a new history inherits from the history that its cluster may not continue.
 
 The brokers upload all their records anew. Only the tiered records that they lack are inherited:
 
@@ -40,20 +40,22 @@ from storage.generated.archive_pb2 import Extent, Manifest, Partition, Topic
 class Inheritance:
     topics: list[Topic] = field(default_factory=list)
     sentences: list[str] = field(default_factory=list)
-    """What the cluster loses or leaves."""
+    """Sentences about the records that the cluster loses or leaves behind."""
 
 
 class _Source(NamedTuple):
     manifest: Manifest
     tiered: dict[bytes, Topic]
     shared_generation: int
-    """The last one that it shares with the committed manifest."""
+    """The last generation that this manifest shares with the committed manifest."""
     continues_head: bool
 
 
 async def find_sources(store: Store, state: ClusterState) -> dict[str, Manifest]:
-    """By key: the archive's latest manifest, and the committed one. If that is deleted, the points
-    on both sides of the split stand in, since the other history may have deleted records after it.
+    """Return the archive's latest manifest and the committed manifest, by key.
+
+    If the committed manifest is deleted, the points on both sides of the split replace it, because
+    the other history may have deleted records after the split.
     """
     latest, head = await latest_manifest(store, history_id(state)), state.archive_head
     found = dict([latest] if latest else [])
@@ -78,7 +80,11 @@ async def inherit(
     own: Manifest,
     manifests: Mapping[str, Manifest],
 ) -> Inheritance:
-    """`own` is empty if it is unknown. INVALID_REQUEST if a leader is needed that the cut lacks."""
+    """Decide which tiered records the new history inherits.
+
+    `own` is the committed manifest, or is empty if that is unknown. Raises INVALID_REQUEST if the
+    cut lacks a leader that is needed.
+    """
     ours, sources = _tiered(own), [_source(state, own, *item) for item in manifests.items()]
     result, inventory, unknown, unproven = Inheritance(), Inventory(store), [], []
     result.topics += [
@@ -134,7 +140,7 @@ async def inherit(
 def _left_behind(
     state: ClusterState, cut: Cut, inherited: Sequence[Topic], unproven: list[str]
 ) -> list[str]:
-    """Sentences about the records that only the old history keeps."""
+    """Return sentences about the records that only the old history keeps."""
     sentences, others = [], state.topics.keys() - {topic.topic_id for topic in inherited}
     if unproven:
         sentences.append(
@@ -182,7 +188,8 @@ async def _best(
     *,
     is_refilling: bool,
 ) -> tuple[Partition, int]:
-    """The offer with most proven offsets that the leader may lack. A whole one is preferred.
+    """Return the sources' version of a partition that has the most proven offsets that the leader
+    may lack. A version with all its objects is preferred.
 
     Also returns the end of the offsets that are refused for lack of proof, or 0.
     """
@@ -205,7 +212,7 @@ async def _best(
 
 
 async def _proven_end(store: Store, source: _Source, offer: Partition, local_start: int) -> int:
-    """The offer's records below this offset were archived before the split."""
+    """Return the offset below which the records of `offer` were archived before the split."""
     if not source.shared_generation:
         return 0
     if source.shared_generation == source.manifest.generation:
@@ -217,8 +224,11 @@ async def _proven_end(store: Store, source: _Source, offer: Partition, local_sta
 
 
 async def _shared_end(store: Store, source: _Source, entries: Sequence[Extent]) -> int:
-    """The end of the last extent whose object is older than the split, or 0. It also proves the
-    extents before it: records are replaced only from the end, and repacking only moves them."""
+    """Return the end offset of the last extent whose object is older than the split, or 0.
+
+    That extent also proves the extents before it: records are replaced only from the end, and
+    repacking only moves them.
+    """
     for entry in reversed(entries):
         key = entry.location.key
         is_adopted = layout.owner_of(key) != source.manifest.cluster_id

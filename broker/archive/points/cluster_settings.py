@@ -51,20 +51,22 @@ T = TypeVar("T")
 
 TIMEOUT_MS: Final = 15_000
 COMMANDS_MAX: Final = 32
-"""In flight at once. Each account needs a command of its own."""
+"""The most commands that are in flight at once. Each account needs its own command."""
 _BYTES_AS_TEXT: Final = "latin-1"
 _LIMITS_OF_ADDRESSES: Final = "max.connections.per.ip"
 
 
 def snapshot(state: ClusterState) -> bytes:
-    """Equal settings give equal bytes. It pauses inside `storage.process.slicing.Work`, and returns
-    the settings of the moment of the call."""
+    """Encode the settings as they are at the moment of the call. Equal settings give equal bytes.
+
+    The function pauses when it runs inside `storage.process.slicing.Work`.
+    """
     return encode(_records(state))
 
 
 def encode(records: Iterable[Record]) -> bytes:
-    """The snapshot of these records, whatever their order."""
-    # Joined messages are read as one.
+    """Encode records as a snapshot. The bytes do not depend on the order of the records."""
+    # Protobuf reads concatenated messages as one message.
     parts = [
         pb.Snapshot(records=[record_message(record)])
         .SerializeToString(deterministic=True)
@@ -91,7 +93,10 @@ def _records(state: ClusterState) -> Iterator[Record]:
 
 
 def decode(key: str, data: bytes) -> ClusterState:
-    """A state with only the settings in the object `key`. Blocks. Raises ArchiveError."""
+    """Decode `data`, the object `key`, into a state that has only the settings.
+
+    This function blocks. Raises ArchiveError.
+    """
     try:
         return decode_snapshot(data)[0]
     except (DecodeError, ValueError) as error:
@@ -101,7 +106,10 @@ def decode(key: str, data: bytes) -> ClusterState:
 
 
 async def known_defaults(store: Store, manifest: Manifest) -> dict[str, str]:
-    """The defaults of a point's topics. One of 0.3.0 or Kafka has only those set at run time."""
+    """Return the defaults of a restore point's topics.
+
+    A point from release 0.3.0 or from Kafka has only the defaults that were set at run time.
+    """
     if manifest.HasField("topic_defaults"):
         return {**BUILT_IN, **manifest.topic_defaults.values}
     if (location := manifest.cluster_settings).key:
@@ -119,9 +127,10 @@ def missing(
     notes: Notes,
     operator: str | None = None,
 ) -> ClusterState:
-    """Those of the `old` settings that `state` lacks, fitted to its cluster.
+    """Return the settings in `old` that `state` lacks, fitted to the cluster of `state`.
 
-    The principal `operator` gets no groups and no cut-off, since either could lock it out.
+    The principal `operator` gets no groups and no cut-off, since either could lock the operator
+    out.
     """
 
     def lacking(values: Mapping[str, T], own: Mapping[str, T]) -> dict[str, T]:
@@ -198,7 +207,7 @@ def check_access(
 
 
 async def apply(new: ClusterState, controller: ControllerClient) -> None:
-    """Add the settings to the cluster. Raises the ProtocolError of the first that is refused."""
+    """Add the settings to the cluster. Raises the ProtocolError of the first refused setting."""
     # Rights first: no restored user may act before the entries that deny it something exist.
     acls = sorted(new.acls, key=lambda acl: acl.permission)  # denials first
     _check((one.code, one.message) for one in await controller.acls.create(acls, TIMEOUT_MS))

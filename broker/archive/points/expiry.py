@@ -25,17 +25,19 @@ THINNING: Final = (
     (2 * HOUR_MS, 30 * MINUTE_MS),
     (15 * MINUTE_MS, 5 * MINUTE_MS),
 )
-"""From each age on, one point is kept in each such interval. Each interval divides the longer."""
+"""Pairs of an age and an interval: from that age on, one point is kept in each interval. Each
+interval divides the longer ones.
+"""
 POINTS_MAX: Final = 3_000
-"""Of the points that are not thinned out, whatever the interval between them."""
+"""At most this many young points escape thinning, however short the interval between them."""
 NEWEST_POINTS: Final = 3
-"""So many complete points never expire."""
+"""This many of the newest complete points never expire."""
 BEFORE_DELETIONS_MAX: Final = 20
-"""So many of the points that were the last with a topic are not thinned out."""
+"""This many of the points that were the last to contain a topic escape thinning."""
 DELAY_MS_MAX: Final = 1 << 60
-"""A time plus the delay fits into 64 bits."""
+"""The longest delay, chosen so that a time plus the delay fits into 64 bits."""
 STEP_MS_MAX: Final = 10 * MINUTE_MS
-"""One manifest adds at most this much to the ages, beside the lag."""
+"""One manifest adds at most the lag limit plus this time to the ages."""
 
 
 def policy_of(settings: ArchiveSettings) -> Policy:
@@ -59,9 +61,10 @@ def advance(
     is_hurried: bool,
     is_damaged: bool = False,
 ) -> None:
-    """Let a manifest that is about to be committed age. `is_hurried` ends all delays.
+    """Advance the ages in a manifest that is about to be committed, and expire its old points.
 
-    `is_damaged`: objects are missing. Old points may be the only whole ones, and do not expire.
+    `is_hurried` ends all delays. `is_damaged` means that objects are missing. Old points may then
+    be the only intact ones, so they do not expire.
     """
     elapsed_ms = min(elapsed_ms, wanted.lag_ms_max + STEP_MS_MAX)
     before_ms, deletions = manifest.expiry_timestamp_ms, manifest.deletions
@@ -115,7 +118,10 @@ def _newest(points: Sequence[RestorePoint]) -> set[int]:
 
 
 def _thinned(points: Sequence[RestorePoint], now_ms: int) -> list[RestorePoint]:
-    """A partial point never replaces a complete one."""
+    """Return the points that remain after thinning.
+
+    A partial point never replaces a complete one.
+    """
     last_of_topics = [point.generation for point in points if point.precedes_deletion]
     exempt = _newest(points).union(last_of_topics[-BEFORE_DELETIONS_MAX:])
     kept = []
@@ -136,8 +142,10 @@ def _thinned(points: Sequence[RestorePoint], now_ms: int) -> list[RestorePoint]:
 def _split(
     points: Sequence[RestorePoint], retention_ms: int
 ) -> tuple[list[RestorePoint], list[RestorePoint]]:
-    """The kept and the expired points. Ages count from the newest point, so none expires while no
-    new ones can be made."""
+    """Return the kept points and the expired points.
+
+    Ages count from the newest point, so no point expires while no new points can be made.
+    """
     newest = _newest(points)
     kept: list[RestorePoint] = []
     expired: list[RestorePoint] = []

@@ -28,7 +28,7 @@ class Source:
     point: RestorePoint
     manifest: Manifest
     notes: tuple[str, ...] = ()
-    """What the point lacks, and why no newer one is chosen."""
+    """Notes on what the point lacks, and on why no newer point is chosen."""
 
     @property
     def key(self) -> str:
@@ -39,7 +39,7 @@ class Source:
 
 
 async def read_source(store: Store, key: str) -> Source:
-    """The point that a restore has begun with."""
+    """Read the restore point that a restore has begun with, by the key of its manifest."""
     manifest = await read_message(store, Manifest, key)
     point = RestorePoint(
         generation=manifest.generation, timestamp_ms=manifest.timestamp_ms, manifest_key=key
@@ -51,7 +51,7 @@ async def read_source(store: Store, key: str) -> Source:
 async def points_of(
     view: ArchiveView, cluster_id: str, faults: list[DamagedObject] | None = None
 ) -> Sequence[RestorePoint]:
-    """The points that a cluster keeps at this moment, oldest first."""
+    """Return the points that a cluster keeps at this moment, oldest first."""
     latest = await latest_manifest(view.store, cluster_id, faults)
     manifests = [latest[1]] if latest else []
     if view.is_owned and view.manifest is not None and view.manifest.cluster_id == cluster_id:
@@ -60,9 +60,11 @@ async def points_of(
 
 
 async def choose(view: ArchiveView, own_id: str, request: RestoreRequest) -> Source:
-    """Raises RESOURCE_NOT_FOUND, INVALID_REQUEST if several clusters fit, and ArchiveError.
+    """Choose the restore point for a request.
 
-    One topic comes from this cluster by default, and a whole cluster from the only other one.
+    By default, a single topic comes from this cluster, and a whole cluster comes from the only
+    other cluster in the archive. Raises RESOURCE_NOT_FOUND if no point fits, INVALID_REQUEST if
+    several clusters fit, and ArchiveError.
     """
     store, members = view.store, await cluster_ids(view.store)
     if request.cluster_id is not None:
@@ -126,11 +128,14 @@ async def choose(view: ArchiveView, own_id: str, request: RestoreRequest) -> Sou
 def _surely_before(
     points: Sequence[RestorePoint], claimed: RestorePoint, timestamp_ms: int
 ) -> tuple[list[RestorePoint], list[str]]:
-    """The points up to a time, without those whose times run backwards. `claimed` is the last point
-    that claims such a time. If it is left out, a note or an INVALID_REQUEST names it.
+    """Return the points up to `timestamp_ms`, without those whose times run backwards, and notes.
 
-    Either the clock was behind for those points, or it was ahead for their predecessors. The
-    coordinator cannot force the times to rise: one clock that is a year ahead would spoil a year.
+    `claimed` is the last point that claims such a time. If it is left out, a note or an
+    INVALID_REQUEST names it.
+
+    Times run backwards if the clock was behind for those points, or ahead for their predecessors.
+    The coordinator cannot force the times to rise: one clock that is a year ahead would spoil the
+    times for a year.
     """
     highest = [*accumulate((point.timestamp_ms for point in points), max)]
     sure = [
@@ -157,8 +162,10 @@ def _surely_before(
 async def _without_partial(
     store: Store, points: list[RestorePoint], request: RestoreRequest
 ) -> tuple[list[RestorePoint], list[str]]:
-    """The points that the request permits, and a note if the newest is not among them. A partial
-    point counts as complete for a topic that is whole in it."""
+    """Return the points that the request permits, and a note if the newest point is not among them.
+
+    A partial point counts as complete for a topic that is complete in it.
+    """
     if request.allows_partial:
         return points, []
     complete, newest = [point for point in points if not point.lacks], points[-1]
@@ -224,8 +231,11 @@ async def _newest(store: Store, points: list[RestorePoint], request: RestoreRequ
 
 
 async def _last_with(store: Store, points: list[RestorePoint], name: str) -> Source | None:
-    """The last point with a topic that the newest point lacks. Before the last SEARCHED_POINTS it
-    reads few manifests, and so may miss a topic that existed only briefly."""
+    """Return the last point that has a topic which the newest point lacks, or None.
+
+    Beyond the last SEARCHED_POINTS points, the search reads few manifests, and so may miss a topic
+    that existed only briefly.
+    """
     low, high, step = 0, len(points) - 1, 1
     found = None
     while low < high:

@@ -38,7 +38,10 @@ def kept_settings(
     has_all_replicas: bool,
     notes: Notes,
 ) -> dict[str, str]:
-    """The topic's own settings in the new cluster. `old` lacks the defaults that are unknown."""
+    """Return the topic's own settings in the new cluster.
+
+    `old` and `new` are the defaults of the two clusters. `old` lacks the defaults that are unknown.
+    """
     configs, new = dict(source.settings), {**BUILT_IN, **new}
     policies = split_list(old.get(_POLICY, "compact" if source.is_compacted else "delete"))
     if source.is_compacted != ("compact" in policies):  # a tiered topic ignores that default
@@ -53,7 +56,7 @@ def kept_settings(
             key == _MIN_ISR and has_all_replicas and int(value) > int(new[key])
         )
         if key in _RETENTION and is_tiered(configs) and topic_configs_fault(configs | {key: value}):
-            configs.pop(f"local.{key}", None)  # it is longer, and so has no effect
+            configs.pop(f"local.{key}", None)  # a local retention above the total one has no effect
         if not is_kept or topic_configs_fault(configs | {key: value}):
             notes.add(f"{key} was {value}, and is {new[key]} by the default here: {{}}.", name)
             continue

@@ -30,11 +30,15 @@ if TYPE_CHECKING:
 logger = logging.getLogger(__name__)
 
 TAIL_BYTES: Final = 16 * 1024 * 1024
-"""Of a tiered partition, this much is copied. The log then recognises the retries of producers."""
+"""How many bytes at the end of a tiered partition are copied, so that the log recognises the
+retries of producers.
+"""
 APPEND_BYTES: Final = 128 * 1024
 """The event loop runs between two appends of this size."""
 UNWRITTEN_BYTES_MAX: Final = 2 * 1024 * 1024
-"""A copy waits for the disk while its directory has more. Producers wait only at BEHIND_BYTES."""
+"""A copy waits for the disk while its log directory has more unwritten bytes than this. Producers
+wait only at BEHIND_BYTES.
+"""
 WRITE_POLL_MS: Final = 2
 
 
@@ -43,7 +47,10 @@ def epochs_of(archived: ArchivedPartition) -> LeaderEpochCache:
 
 
 def tail_offset(archived: ArchivedPartition, is_own: Callable[[Extent], bool]) -> int:
-    """Where the local log of a tiered partition begins. It has all open transactions whole."""
+    """Return the offset at which the local log of a tiered partition begins.
+
+    The log contains each open transaction from its first offset.
+    """
     offset, size = archived.end_offset, 0
     for entry in reversed(archived.extents):
         if size >= TAIL_BYTES or not is_own(entry):
@@ -53,7 +60,11 @@ def tail_offset(archived: ArchivedPartition, is_own: Callable[[Extent], bool]) -
 
 
 class RefillCopy:
-    """One attempt. `on_lost` raises its argument, or returns if the copy may skip that object."""
+    """One attempt to copy the archive's records into a log.
+
+    `on_lost` receives the error of a lost object. It raises that error, or returns if the copy may
+    skip the object.
+    """
 
     def __init__(
         self,
@@ -70,8 +81,11 @@ class RefillCopy:
         self._on_lost = on_lost
 
     async def run(self, shared_offset: int, first_offset: int) -> None:
-        """The log agrees with the archive below `shared_offset`, and needs no record below
-        `first_offset`: those are deleted, or tiered. Raises ArchiveError and ProtocolError."""
+        """Copy the records that the log lacks. Raises ArchiveError and ProtocolError.
+
+        The log agrees with the archive below `shared_offset`. It needs no record below
+        `first_offset`, because those records are deleted or tiered.
+        """
         log, replica = self._log, self._replica
         await self._until_written()
         if shared_offset < first_offset or await self._is_outdated(shared_offset):
@@ -101,7 +115,8 @@ class RefillCopy:
     async def _append(self, data: bytes, end_offset: int) -> None:
         log = self._log
         for batches in filter(None, await Work(partial(self._pieces, data, end_offset))):
-            # Not as a run: older releases may have uploaded a damaged batch under a right CRC.
+            # Check each batch: older releases may have uploaded a damaged batch in an extent whose
+            # CRC is correct.
             log.append_as_follower(memoryview(batches))
             appended_offset = log.log_end_offset
             await asyncio.sleep(0)
@@ -111,7 +126,7 @@ class RefillCopy:
         await self._until_written()
 
     async def _is_outdated(self, shared_offset: int) -> bool:
-        """Whether the archive may lack a tombstone or a marker for the log's records."""
+        """Return whether the archive may lack a tombstone or a marker for the log's records."""
         if not (self._log.config.compacts and self._log.size_bytes):
             return False
         # Leader epochs cannot prove that uncommitted records in a gap belong to the history.
@@ -124,7 +139,9 @@ class RefillCopy:
         return False
 
     async def _extents(self, offset: int) -> AsyncIterator[tuple[Extent, bytes | None]]:
-        """Yield those that end above `offset`, with their batches. None: the object is lost."""
+        """Yield the extents that end above `offset`, each with its batches, or with None if its
+        object is lost.
+        """
         waiting = [*reversed(self._archived.extents)]
         while waiting:
             if (entry := waiting.pop()).end_offset <= offset:
@@ -141,7 +158,10 @@ class RefillCopy:
             yield entry, data
 
     def _pieces(self, data: bytes, end_offset: int) -> list[bytearray]:
-        """The batches that take the log at least to `end_offset`. Empty batches cover the gaps."""
+        """Return the batches that extend the log at least to `end_offset`, in pieces to append.
+
+        Empty batches cover the gaps.
+        """
         log, pieces = self._log, [bytearray()]
         offset, is_empty = log.log_end_offset, log.log_start_offset == log.log_end_offset
         for run in iter_runs(data, offset):
@@ -176,14 +196,18 @@ class RefillCopy:
             self._check_kept(end_offset)
 
     def _check_kept(self, end_offset: int) -> None:
-        """A full disk drops queued batches. The next append would then leave a gap."""
+        """Raise KAFKA_STORAGE_ERROR if the log has lost batches below `end_offset`, or its disk
+        fails.
+
+        A full disk drops queued batches. The next append would then leave a gap.
+        """
         log = self._log
         if log.log_end_offset < end_offset or not log.health.usable or log.directory.is_stuck:
             raise ProtocolError(ErrorCode.KAFKA_STORAGE_ERROR, "the disk refuses the records")
 
 
 def _has_gap(extent: Extent, data: bytes, from_offset: int) -> bool:
-    """Whether compaction has removed a record at or above `from_offset`."""
+    """Return whether compaction has removed a record at or above `from_offset`."""
     offset = max(extent.base_offset, from_offset)
     for run in iter_runs(data, offset):
         if run.end_offset > offset:

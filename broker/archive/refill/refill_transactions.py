@@ -34,7 +34,7 @@ RETRY_MS: Final = 250
 
 
 class Transactions(Protocol):
-    """broker.coordinators.transactions.transaction_coordinator.TransactionCoordinator."""
+    """The part of the broker's `TransactionCoordinator` that this module uses."""
 
     async def list_transactions(self) -> Sequence[Any]: ...
     def describe(self, transactional_id: str) -> Awaitable[Any]: ...
@@ -43,7 +43,10 @@ class Transactions(Protocol):
 async def list_unfinished(
     coordinator: Transactions | None, question: pb.UnfinishedQuestion
 ) -> bytes:
-    """The coordinator's side. Raises ProtocolError while it loads."""
+    """Report which of the producers in `question` still have an unfinished transaction.
+
+    This runs on the coordinator's broker. Raises ProtocolError while the coordinator loads.
+    """
     response, producer_ids = pb.Unfinished(), set(question.producer_ids)
     for listed in await coordinator.list_transactions() if coordinator else ():
         if coordinator and listed.producer_id in producer_ids:
@@ -61,7 +64,10 @@ async def abort_finished(
     state: Callable[[], ClusterState],
     call: Call,
 ) -> None:
-    """The leader's side. Raises KAFKA_STORAGE_ERROR."""
+    """Abort the open transactions of a refilled log that no coordinator reports as unfinished.
+
+    This runs on the leader. Raises KAFKA_STORAGE_ERROR.
+    """
     log = replica.usable_log
     opened = {
         producer_id: producer
@@ -100,7 +106,7 @@ async def abort_finished(
 
 
 def _uploaded_ms(manifest: Manifest, archived: ArchivedPartition) -> int:
-    """A transaction that began after this time has no record in `archived`."""
+    """Return a timestamp such that a transaction that began later has no record in `archived`."""
     last = max(
         (layout.generation_of(e.location.key) or 0 for e in archived.extents[-1:]), default=0
     )
@@ -124,7 +130,7 @@ async def _ask_all(
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(ASK_MS_MAX / 1000):
             while topic := state().topic_named(TRANSACTION_TOPIC):
-                await asyncio.sleep(RETRY_MS / 1000)  # the same election may have chosen them
+                await asyncio.sleep(RETRY_MS / 1000)  # the coordinators may be newly elected too
                 leaders = dict.fromkeys(one.leader_id for one in topic.partitions)
                 if all(await asyncio.gather(*map(ask, leaders))):
                     break

@@ -60,7 +60,9 @@ LOST_WAIT_MS: Final = 60_000
 LOST_WAITS_MAX: Final = 5
 """A refill waits for this many lost objects, and skips further ones at once."""
 COPIES_MAX: Final = 4
-"""At once for users' topics, and as many for internal ones. Each holds an extent twice."""
+"""The most copies that run at once for users' topics. As many run for internal topics. Each copy
+has an extent in memory twice.
+"""
 
 
 @dataclass(slots=True)
@@ -68,13 +70,13 @@ class _Refill:
     leader_epoch: int
     began_ms: int
     wait_ms: int
-    """For the committed manifest."""
+    """How long the leader waits for the committed manifest."""
     may_truncate: bool
     """Whether the records above the log's high watermark are in no committed history."""
     task: asyncio.Task[None] | None = None
     error: Exception | None = None
     lost_since_ms: dict[str, int] = field(default_factory=dict)
-    """By the key of the object."""
+    """When each lost object was first found missing, by its key."""
 
 
 class Refills:
@@ -109,7 +111,10 @@ class Refills:
                     refill.task = refill.task or group.create_task(self._refill(replica, refill))
 
     def must_wait(self, replica: Partition, info: PartitionMetadata) -> bool:
-        """Called before the replica applies `info`. Begins and cancels its refill."""
+        """Return whether the replica must wait for a refill before it leads.
+
+        This is called before the replica applies `info`. It also begins or cancels the refill.
+        """
         log, node_id = replica.log, replica.machine.node_id
         if (refill := self._refills.get(replica)) is not None:
             if refill.leader_epoch >= info.leader_epoch:
@@ -136,8 +141,10 @@ class Refills:
         return True
 
     def begin_late(self, replica: Partition) -> bool:
-        """An upload has found that a leader lacks archived records. Return False if its history
-        has diverged, or is never refilled."""
+        """Begin a refill after an upload has found that a leader lacks archived records.
+
+        Returns False if the leader's history has diverged, or if its topic is never refilled.
+        """
         if replica.topic == TRANSACTION_TOPIC:
             return False
         if not self._view.is_current:
@@ -174,7 +181,10 @@ class Refills:
     # ---- deciding
 
     def _covers(self, log: Log) -> bool:
-        """Whether the archive may have records for the log. A restore seeds its logs itself."""
+        """Return whether the archive may have records to refill the log with.
+
+        The result is False during a restore, which builds its logs itself.
+        """
         if log.topic == TRANSACTION_TOPIC:
             return False
         state = self._metadata.state
@@ -210,8 +220,11 @@ class Refills:
         return max(archived.start_offset, floors.get((log.topic_id, log.partition), 0))
 
     def _shared_offset(self, replica: Partition, refill: _Refill) -> int | None:
-        """The offset from which the archive continues the log, by their leader epochs. None if the
-        log lacks nothing, or has diverged."""
+        """Return the offset from which the archive continues the log, judged by their leader
+        epochs.
+
+        Returns None if the log lacks nothing, or has diverged.
+        """
         log = replica.log
         if log is None or (archived := self._tier.archived(log, False)) is None:
             return None

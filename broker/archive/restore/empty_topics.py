@@ -1,7 +1,7 @@
 """Removes the empty topics whose names a restore needs. Applications create them when they start.
 
-A producer may write between a look and the deletion. So each topic first refuses all batches, and
-is deleted only if every replica that can be elected is still empty after that.
+A producer may write between the check and the deletion. So each topic first refuses all batches,
+and is deleted only if every replica that can be elected is still empty after that.
 """
 
 from __future__ import annotations
@@ -24,7 +24,10 @@ async def remove_empty(
     controller: ControllerClient,
     check_empty: Callable[[], Awaitable[None]],
 ) -> None:
-    """`check_empty` raises ProtocolError if a topic has a record. All topics then stay."""
+    """Delete the topics if all are empty.
+
+    `check_empty` raises ProtocolError if a topic has a record. No topic is deleted then.
+    """
 
     async def set_limit(name: str, value: str | None) -> None:
         operation = ConfigOperation.DELETE if value is None else ConfigOperation.SET

@@ -1,4 +1,4 @@
-"""Makes this broker's coordinators learn how the transactions of a restored cluster ended."""
+"""Reports to this broker's coordinators how the transactions of a restored cluster ended."""
 
 from __future__ import annotations
 
@@ -21,22 +21,31 @@ logger = logging.getLogger(__name__)
 
 
 class Coordinators(Protocol):
-    """Those of this broker. Methods raise ProtocolError and ArchiveError."""
+    """The coordinators of this broker. The methods raise ProtocolError and ArchiveError."""
 
     async def groups_with_offsets(self, restored_topics: set[str]) -> list[str]:
-        """An offset of 0 in `restored_topics` does not count: its empty topic is replaced."""
+        """Return the ids of the groups that have committed offsets.
+
+        An offset of 0 in one of `restored_topics` does not count, because that empty topic is
+        replaced.
+        """
 
     async def create_transaction_topic(self) -> None: ...
 
     def lacking_outcomes(self, manifest_key: str) -> list[int]:
-        """The partitions of __transaction_state that this broker leads, and has to add to."""
+        """Return the partitions of __transaction_state that this broker leads and that lack
+        outcomes.
+        """
 
     async def add_outcomes(self, store: Store, manifest_key: str) -> None:
-        """Add to those of them that are loaded."""
+        """Add the outcomes to the partitions of `lacking_outcomes` that are loaded."""
 
 
 class Outcomes:
-    """Follows the metadata until the restore is released, so a new leader continues the work."""
+    """Adds the outcomes of restored transactions to this broker's coordinators.
+
+    It follows the metadata until the restore is released, so a new leader continues the work.
+    """
 
     def __init__(self, store: Store, metadata: MetadataCache, coordinators: Coordinators) -> None:
         self.coordinators = coordinators
@@ -48,11 +57,18 @@ class Outcomes:
 
     @property
     def delays_restore(self) -> bool:
-        """A restore waits until the back-off reaches its limit, which takes about 30 s."""
+        """Whether a restore must wait for outcomes.
+
+        A restore waits until the back-off reaches its limit, which takes about 30 s.
+        """
         return not self._backoff.is_at_max and self._lacking_key() is not None
 
     async def prepare(self, manifest: Manifest, notes: Notes, *, is_dry_run: bool) -> None:
-        """Call it before the restored topics are created."""
+        """Create the transaction topic if the restore needs it, and add notes about transactional
+        ids.
+
+        Call this method before the restored topics are created.
+        """
         has_ids = any(topic.name == TRANSACTION_TOPIC for topic in manifest.topics)
         if rules_of(self._metadata.state) < Level.ARCHIVE_FORMAT_2:
             notes.add("Transactional ids are left out, since they need metadata.version 28.")

@@ -15,8 +15,11 @@ from storage.archive.store import Store
 
 
 async def preview(store: Store, request: RestoreRequest, broker_count: int) -> RestorePlan:
-    """The point and its topics, with default settings. Raises as `choose` does."""
-    await chosen_clusters(store, request.cluster_id)  # says more about a wrong name
+    """Return the plan of a restore: the point, and its topics with default settings.
+
+    Raises the same errors as `choose`.
+    """
+    await chosen_clusters(store, request.cluster_id)  # reports a wrong id in more detail
     source = await choose(ArchiveView(store, lambda: None), "", request)
     notes, topics = Notes(), []
     old_defaults = await known_defaults(store, source.manifest)

@@ -17,7 +17,10 @@ from storage.process.slicing import paced
 def expired_of(
     topic: TopicMetadata, node_id: int, replicas: ReplicaManager, view: ArchiveView
 ) -> Expired:
-    """Of the partitions that this broker leads. Run it in slices."""
+    """Compute what retention would delete in the topic's partitions that this broker leads.
+
+    Run this function in slices.
+    """
     config, clock, archived = replicas.log_config(topic), replicas.clock, view.topic(topic.topic_id)
     examined_count = total_offsets = expired_offsets = expired_bytes = 0
     for partition in paced(topic.partitions):

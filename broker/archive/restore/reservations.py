@@ -31,16 +31,18 @@ from storage.generated.archive_pb2 import Manifest
 logger = logging.getLogger(__name__)
 
 BLIND_MS_MAX: Final = 30_000
-"""So long after its start, a broker that cannot read the archive reserves everything."""
+"""For this long after its start, a broker that cannot read the archive reserves everything."""
 JOINED_MS_MAX: Final = 10_000
-"""Names stay reserved so long after the first manifest, which may precede a restore's topics."""
+"""How long names stay reserved after the first manifest, which may precede a restore's topics."""
 WAIT_MS_MAX: Final = 1_000
-"""How long a request waits for the look."""
+"""How long a request waits until the broker has read the archive."""
 CATCH_UP_MS: Final = 10_000
 
 
 class Reservations:
-    """One for each broker with an archive."""
+    """Reserves the topic names and producer ids of other histories. Each broker with an archive has
+    one instance.
+    """
 
     def __init__(
         self, store: Store, metadata: MetadataCache, controller: ControllerClient, clock: Clock
@@ -65,7 +67,7 @@ class Reservations:
         return state.archive_head is None and has_restored
 
     async def names_among(self, names: Collection[str]) -> Collection[str]:
-        """Those of the topics that must not be created on first use."""
+        """Return the topics among `names` that must not be created on first use."""
         if await self._is_blind():
             return names
         reserved = self._reserved().intersection(names)
@@ -73,7 +75,7 @@ class Reservations:
         return reserved
 
     async def check_producer_ids(self) -> None:
-        """Raises a retriable error if the cluster's first block of ids has to wait."""
+        """Raise a retriable error if the cluster's first block of producer ids has to wait."""
         if not self._metadata.state.next_producer_id and await self._is_blind():
             raise ProtocolError(
                 ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, "the archive is not read yet"
@@ -91,7 +93,7 @@ class Reservations:
             )
 
     async def run(self) -> None:
-        """Returns after the look."""
+        """Read the other histories in the archive once, retrying after errors, and then return."""
         backoff = Backoff(first_ms=200, max_ms=5_000)
         while self._metadata.state.archive_head is None:
             try:

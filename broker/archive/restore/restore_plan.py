@@ -19,7 +19,9 @@ from ottla.core.identifiers import Uuid
 from storage.generated.archive_pb2 import Topic
 
 LEADER_EPOCH_MARGIN: Final = 1_000
-"""Clients that outlive the old cluster may have seen later epochs than the restore point has."""
+"""How far a restore raises the leader epoch. Clients that outlive the old cluster may have seen
+later epochs than the restore point has.
+"""
 _OF_TIERING: Final = ("local.retention.", "remote.log.")
 
 
@@ -35,8 +37,11 @@ def plan_topic(
     notes: Notes,
     old_defaults: Mapping[str, str] = BUILT_IN,
 ) -> RestoredTopic:
-    """`defaults` are the settings that topics of this cluster have unless they set their own.
-    `old_defaults` are those of the source's cluster, as far as they are known."""
+    """Plan one restored topic, fitted to this cluster.
+
+    `defaults` are the settings that topics of this cluster have unless they set their own.
+    `old_defaults` are the defaults of the source's cluster, as far as they are known.
+    """
     configs = dict(source.settings)
     if name not in INTERNAL_TOPICS:  # their coordinators set what they need
         configs = kept_settings(

@@ -74,26 +74,26 @@ logger = logging.getLogger(__name__)
 CATCH_UP_MS: Final = 10_000
 CALL_SECONDS_MAX: Final = 5.0
 FINISH_PAUSE_MS: Final = (50, 1_000)
-"""The first and the longest pause between two questions whether the replicas are built."""
+"""The first and the longest pause between two checks whether the replicas are built."""
 
 
 @dataclass(frozen=True, slots=True)
 class RestoreHost:
-    """What a restore needs to know of the higher layers of its broker."""
+    """The parts of its broker's higher layers that a restore uses."""
 
     group_ids: Callable[[set[str]], Awaitable[Sequence[str]]]
-    """`Coordinators.groups_with_offsets`."""
+    """Returns the groups that have committed offsets (`Coordinators.groups_with_offsets`)."""
     access_rules: Callable[[Iterable[Acl]], AccessRules] | None
     """Builds the authorizer's rules. None without an authorizer."""
     topic_defaults: Mapping[str, str]
     audit_topic: str | None
-    """It belongs to this cluster, and is never in the way."""
+    """The name of the audit topic. It belongs to this cluster, and never prevents a restore."""
     coordinators: Coordinators | None = None
-    """None if the broker serves no clients."""
+    """The broker's coordinators, or None if the broker serves no clients."""
 
 
 class Restorer:
-    """`links` reaches `serve` of other brokers."""
+    """Runs the restores of one broker. `links` calls `serve` on other brokers."""
 
     def __init__(
         self,
@@ -133,7 +133,7 @@ class Restorer:
         metadata.subscribe(self._on_metadata)
 
     def topic_defaults(self) -> dict[str, str]:
-        """Those from this broker's settings file and its run-time settings."""
+        """Return the topic defaults from this broker's settings file and its run-time settings."""
         dynamic = self._metadata.state.dynamic_broker_configs(self._node_id)
         return {**self._host.topic_defaults, **topic_defaults(dynamic)}
 
@@ -146,7 +146,7 @@ class Restorer:
         yield from self.reservations.problems()
 
     def progress(self) -> list[TopicProgress]:
-        """Run it in slices."""
+        """Return the progress of each restored topic. Run this method in slices."""
         state, found = self._metadata.state, []
         for topic_id, restore in paced([*state.restores.items()]):
             if (topic := state.topics.get(topic_id)) is not None:
@@ -169,7 +169,10 @@ class Restorer:
     # ---- steps 1 to 4
 
     async def restore(self, request: RestoreRequest) -> RestorePlan:
-        """Return when the topics exist. Raises ProtocolError or ArchiveError, which say why not."""
+        """Begin a restore, and return its plan when the topics exist.
+
+        Raises ProtocolError or ArchiveError with the reason if the restore is not possible.
+        """
         _check_request(request)
         async with self._lock:
             await self._controller.catch_up.wait(CATCH_UP_MS)
@@ -185,7 +188,7 @@ class Restorer:
             if sources and not new:
                 notes = Notes()
                 notes.add("This restore was begun before, and is not repeated.")
-                if request.is_joining and not request.is_dry_run:  # a drill becomes the real thing
+                if request.is_joining and not request.is_dry_run:  # a drill becomes a real restore
                     await self._maintenance.join()
                 return await Work(partial(_plan_of, state, source, sources, [], notes))
             settings = ClusterState()
@@ -222,7 +225,10 @@ class Restorer:
             return await Work(partial(_plan_of, state, source, sources, topics, notes))
 
     async def _source_of(self, request: RestoreRequest) -> Source:
-        """The latest point may be another one by now, so a restore that has begun keeps its own."""
+        """Return the point to restore from.
+
+        A restore that has begun keeps its point, because the latest point may have changed since.
+        """
         state = self._metadata.state
         if request.topic is None:
             begun = (one for one in state.restores.values() if one.topic_id == one.source_topic_id)
@@ -239,7 +245,7 @@ class Restorer:
     def _select(
         self, state: ClusterState, source: Source, request: RestoreRequest, notes: Notes
     ) -> dict[str, Topic]:
-        """The topics to restore, by their new names. TOPIC_ALREADY_EXISTS."""
+        """Return the topics to restore, by their new names. Raises TOPIC_ALREADY_EXISTS."""
         if request.topic is not None:
             name, topic = request.new_name or request.topic, source.topic(request.topic)
             restore = _restore_of(state, name)
@@ -257,7 +263,7 @@ class Restorer:
         selected: dict[str, Topic] = {}
         for topic in paced(sorted(source.manifest.topics, key=lambda t: t.name in INTERNAL_TOPICS)):
             if topic.name == TRANSACTION_TOPIC:
-                continue  # outcomes.py
+                continue  # outcomes.py restores this topic
             if not topic.is_backed_up:
                 notes.add("Left out, since their backup was turned off: {}.", topic.name)
             elif topic.name == self._host.audit_topic:
@@ -282,7 +288,7 @@ class Restorer:
         return selected
 
     async def _check_empty(self, topics: Sequence[TopicMetadata]) -> None:
-        """Raises unless it is certain that none of the topics ever had a record."""
+        """Raise unless it is certain that none of the topics ever had a record."""
         state = self._metadata.state
         empty = (
             {topic.topic_id for topic in topics}
@@ -299,7 +305,7 @@ class Restorer:
     async def _check_no_groups(self, restored_topics: Iterable[str]) -> None:
         state = self._metadata.state
         if all(one.internal or one.name == self._host.audit_topic for one in state.topics.values()):
-            return  # there is nothing to have an offset in
+            return  # no topic exists in which a group could have an offset
         broker_ids = [one.broker_id for one in state.brokers.values() if not one.fenced]
         question = RestoringQuestion(asks_groups=True, restored_topics=[*restored_topics])
         responses = [await self._ask(broker_id, question) for broker_id in broker_ids]
@@ -359,8 +365,10 @@ class Restorer:
         ]
 
     async def _join_and_pin(self, source: Source, is_download: bool) -> None:
-        """One pin lasts until the restore is finished. A second one stays, if this cluster will
-        name the objects of another."""
+        """Join the archive, and pin the point until the restore is finished.
+
+        A second pin stays if this cluster's manifests will name the objects of another cluster.
+        """
         await self._maintenance.join()
         own_id, source_id = history_id(self._metadata.state), source.manifest.cluster_id
         await pin(self._store, source.key, own_id, SEEDING)
@@ -377,7 +385,7 @@ class Restorer:
             await pin(self._store, source.key, own_id)
 
     async def _unpin(self, manifest_keys: Iterable[str]) -> None:
-        """If the store refuses, a later sweep does it."""
+        """Delete the pins of a restore. If the store refuses, a later sweep deletes them."""
         own_id = history_id(self._metadata.state)
         with contextlib.suppress(ArchiveError):
             await self._store.delete([pin_key(key, own_id, SEEDING) for key in manifest_keys])
@@ -385,7 +393,12 @@ class Restorer:
     # ---- calls between brokers
 
     async def serve(self, question: RestoringQuestion) -> bytes:
-        """With both fields, the question is which of the topics are empty. That needs level 28."""
+        """Respond to another broker's question about a restore.
+
+        With `asks_groups`, return the groups that have offsets. With `topic_ids`, return the topics
+        whose logs are built. With both, return the topics that are empty, which needs
+        metadata.version 28.
+        """
         response = Restoring()
         if question.asks_groups and question.topic_ids:
             await self._controller.catch_up.wait(CATCH_UP_MS)
@@ -406,7 +419,9 @@ class Restorer:
         return [one.topic_id for one in topics if all(map(is_empty, paced(one.partitions)))]
 
     def _with_logs(self, topic_ids: Iterable[Uuid]) -> list[Uuid]:
-        """Those of the topics whose electable replicas on this broker all have their logs."""
+        """Return the topics among `topic_ids` whose electable replicas on this broker all have
+        logs.
+        """
         topics, logs = self._metadata.state.topics, self._replicas.log_manager
         return [
             topic.topic_id
@@ -461,7 +476,10 @@ class Restorer:
         return [one for one in restores if not one.is_finished and one.topic_id in state.topics]
 
     async def _finish(self, restores: list[Restore]) -> None:
-        """A replica that cannot be elected needs no seed: it must copy a leader before it can."""
+        """Finish the restores whose electable replicas are all built.
+
+        Other replicas are not awaited, because they must copy a leader before they can be elected.
+        """
         state = self._metadata.state
         adopted = [one for one in restores if one.is_download or self._view.topic(one.topic_id)]
         awaited = await Work(partial(_electable, state, adopted))
@@ -469,7 +487,7 @@ class Restorer:
         transactions = state.topic_named(TRANSACTION_TOPIC)
         whole = ready.intersection(one.source_topic_id for one in restores)
         for one in transactions.partitions if transactions and whole else ():
-            if one.leader_id is not None:  # it adds transactional ids
+            if one.leader_id is not None:  # this leader adds transactional ids
                 awaited.setdefault(one.leader_id, set()).update(whole)
         for broker_id, topic_ids in awaited.items():
             built: Sequence[Uuid] = ()
@@ -496,8 +514,10 @@ def _electable_of(partition: PartitionMetadata) -> tuple[int, ...]:
 
 
 def _electable(state: ClusterState, restores: list[Restore]) -> dict[int, set[Uuid]]:
-    """By broker, the topics of which it has a replica that can be elected. Topics with a partition
-    that has no leader are left out."""
+    """Return, for each broker, the topics of which it has a replica that can be elected.
+
+    Topics with a partition that has no leader are left out.
+    """
     awaited: dict[int, set[Uuid]] = {}
     for restore in restores:
         topic = state.topics.get(restore.topic_id)
@@ -566,7 +586,7 @@ def _plan_of(
     new: list[RestoredTopic],
     notes: Notes,
 ) -> RestorePlan:
-    """The topics of `sources` that are not `new` exist already."""
+    """Return the plan to report. The topics in `sources` that are not in `new` exist already."""
     planned = {topic.name: (topic.replication_factor, topic.is_download) for topic in new}
     topics = []
     for name, topic in sources.items():

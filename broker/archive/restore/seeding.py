@@ -38,12 +38,15 @@ T = TypeVar("T")
 
 OFFSETS_TOPIC: Final = "__consumer_offsets"
 SEEDS_MAX: Final = 4
-"""How many logs of users' topics are downloaded at once, and how many others are built. Each holds
-an extent and its copy in memory."""
+"""The most logs of users' topics that are downloaded at once. As many other logs are built at once.
+Each has an extent and its copy in memory.
+"""
 STORE_PAUSE_MS: Final = (200, 15_000)
 """The first and the longest pause before a request to the store is repeated."""
 RESTART_PAUSE_MS: Final = (1_000, 600_000)
-"""The same before a log is begun anew, after a damaged object or an error of the disk."""
+"""The first and the longest pause before a log is built again, after a damaged object or a disk
+error.
+"""
 
 
 @dataclass(slots=True)
@@ -54,7 +57,7 @@ class ReplicaProgress:
     total_bytes: int = 0
     error: str | None = None
     stalled_bytes: int = 0
-    """How far the attempt with that error came."""
+    """How many bytes were downloaded when `error` occurred."""
 
 
 class Seeder:
@@ -70,7 +73,7 @@ class Seeder:
         clock: Clock,
     ) -> None:
         self.progress: dict[Uuid, dict[int, ReplicaProgress]] = {}
-        """By topic id and index: the replicas that this process builds or has built."""
+        """The replicas that this process builds or has built, by topic id and index."""
         self._store = store
         self._metadata = metadata
         self._replica_logs = replica_logs
@@ -136,7 +139,9 @@ class Seeder:
     async def _build(
         self, topic: TopicMetadata, index: int, restore: Restore, progress: ReplicaProgress
     ) -> bool:
-        """Return False if the partition never had a record, so that it needs no folder."""
+        """Build the replica's log. Return False if the partition never had a record, and so needs
+        no folder.
+        """
         manifest, source = await self._retried(partial(self._source, restore), progress)
         if index >= len(source.partitions) or not source.partitions[index].end_offset:
             return False
@@ -223,7 +228,10 @@ def records_bytes(partition: Partition) -> int:
 
 
 async def _in_thread(work: Callable[[], None]) -> None:
-    """A cancellation waits for the thread, which must not write into a folder that is removed."""
+    """Run `work` in a thread.
+
+    A cancellation waits for the thread, which must not write into a folder that is being removed.
+    """
     future = asyncio.ensure_future(asyncio.to_thread(work))
     try:
         await asyncio.shield(future)

@@ -36,10 +36,12 @@ RETRY_MS: Final = 1_000
 async def first_difference(
     store: Store, reader: SliceReader, log: Log, entries: Iterable[Extent]
 ) -> int | None:
-    """Compare the last extent that the log reaches. Return the offset of a batch that differs.
+    """Compare the log with the last extent that it reaches. Return the offset of a batch that
+    differs, or None.
 
-    The store is asked only if the log's bytes lack the extent's CRC. What is damaged or compacted
-    on either side cannot differ. Raises StoreError, ProtocolError and OSError.
+    The extent is downloaded only if its CRC differs from that of the log's bytes. Batches that are
+    damaged or compacted on either side do not count as different. Raises StoreError, ProtocolError
+    and OSError.
     """
     try:
         extent = _last_reached(entries, log)
@@ -79,7 +81,7 @@ def _last_reached(entries: Iterable[Extent], log: Log) -> Extent | None:
 
 
 async def _read(reader: SliceReader, log: Log, extent: Extent) -> tuple[memoryview, int]:
-    """The log's checked batches in the offsets of `extent`, and their CRC."""
+    """Return the log's checked batches within the offsets of `extent`, and their CRC."""
     truncations = log.truncations
 
     def check_unchanged() -> None:
@@ -111,8 +113,9 @@ class Comparisons:
         self._has_work = asyncio.Event()
 
     def is_equal(self, log: Log, archived: Partition, leader_epoch: int) -> bool:
-        """Whether the leader or this replica has compared its log in this leader epoch. If neither
-        has, a comparison begins."""
+        """Return whether the leader or this replica has found its log equal to the archive in this
+        leader epoch. If neither has, begin a comparison.
+        """
         if leader_epoch in (archived.compared_leader_epoch, self._equal_in_epoch.get(log)):
             return True
         self._waiting[log] = (archived, leader_epoch)

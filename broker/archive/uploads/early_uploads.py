@@ -31,13 +31,17 @@ if TYPE_CHECKING:
 logger = logging.getLogger(__name__)
 
 BYTES_MIN: Final = 48 * 1024 * 1024
-"""Of an early upload. It nearly fills an object of a bucket, and so adds few requests."""
+"""The smallest early upload. This size nearly fills an object of a bucket, and so adds few
+requests.
+"""
 CHECK_MS: Final = 250
 READS_AT_ONCE: Final = 8
 UPLOAD_MS_MAX: Final = 2_000
-"""Without its pauses. A request of the coordinator waits for an early upload."""
+"""The longest duration of an early upload, without its pauses. A request of the coordinator waits
+for an early upload.
+"""
 SLOW_SHARE: Final = 3
-"""An early upload is spread over this fraction of the time in which its batches have arrived."""
+"""An early upload is spread over the time in which its batches arrived, divided by this number."""
 
 
 class _Uploaded(NamedTuple):
@@ -47,12 +51,13 @@ class _Uploaded(NamedTuple):
 
 
 class EarlyUploads:
-    """Stands between the coordinator and the uploader, and predicts the coordinator's next request.
+    """Passes the coordinator's requests to the uploader, and predicts the next request.
 
     Between a manifest and the next cut, it uploads committed batches for the next generation. If
-    the request then begins as predicted, only the rest is uploaded, and the response has both.
-    Otherwise the early objects are forgotten, and a sweep deletes them. No sweep does so while
-    their generation can still be committed. Nothing counts as archived before that commit.
+    the request then begins as predicted, only the rest is uploaded, and the response has both
+    parts. Otherwise the early objects are forgotten, and a sweep deletes them. No sweep deletes
+    them while their generation can still be committed. Nothing counts as archived before that
+    commit.
     """
 
     def __init__(
@@ -75,7 +80,7 @@ class EarlyUploads:
         self._ends_ms: int | None = None
         """Until when early uploads may begin. None after a cut, or after a failure."""
         self._began_ms = clock.now_ms()
-        """Of the last upload."""
+        """The time at which the last upload began."""
         self._slow_ms = 0
         self._idle = asyncio.Event()
         self._idle.set()
@@ -97,7 +102,7 @@ class EarlyUploads:
             self._idle.clear()
             try:
                 await self._upload_early()
-            except Exception as error:  # the coordinator's request meets it again, and reports it
+            except Exception as error:  # the coordinator's request repeats and reports it
                 self._ends_ms = None
                 if not isinstance(error, ProtocolError):
                     logger.exception("an early upload failed")
@@ -105,7 +110,9 @@ class EarlyUploads:
                 self._idle.set()
 
     async def serve(self, request: pb.Request) -> bytes:
-        """See `Uploader.serve`."""
+        """Serve a request as `Uploader.serve` does, but skip the batches that were
+        uploaded early.
+        """
         if request.WhichOneof("request") in ("read_offsets", "upload"):
             self._ends_ms = None
             if not self._idle.is_set():
@@ -132,8 +139,11 @@ class EarlyUploads:
         return response.SerializeToString()
 
     async def _are_stored(self, uploaded: Iterable[_Uploaded]) -> bool:
-        """Whether each object still has its last byte. An operator may have replaced the archive
-        with a copy that has all restore points, but not these objects."""
+        """Return whether each object still exists, up to its last byte.
+
+        An operator may have replaced the archive with a copy that has all restore points, but not
+        these objects.
+        """
         sizes: dict[str, int] = {}
 
         def note_sizes() -> None:
@@ -175,7 +185,10 @@ class EarlyUploads:
     def _plan(
         self, upload: pb.Upload, uploaded: dict[tuple[bytes, int], _Uploaded]
     ) -> tuple[list[_Uploaded], int]:
-        """Add the ranges of busy partitions. Returns what each continues, and their bytes."""
+        """Add the ranges of busy partitions to `upload`.
+
+        Returns the uploaded part that each range continues, and the estimated bytes of all ranges.
+        """
         starts, total = [], 0
         for partition in paced(self._replicas.partitions):
             with contextlib.suppress(ProtocolError):
@@ -193,7 +206,10 @@ class EarlyUploads:
         return starts, total
 
     def _predict(self, partition: Partition) -> pb.Range | None:
-        """What the coordinator would ask now. None if that may be the whole log, or nothing."""
+        """Return the range that the coordinator would request now.
+
+        Returns None if the coordinator may request the whole log, or nothing.
+        """
         log, topic = partition.usable_log, self._view.topic(partition.topic_id)
         config = log.config
         if not partition.is_leader or partition.internal or config.compacts:
@@ -216,7 +232,7 @@ class EarlyUploads:
         wanted = planning.next_range(archived, position, compacts=False, timestamp_ms=0)
         assert wanted is not None
         wanted.topic_id, wanted.index = partition.topic_id, partition.index
-        wanted.from_offset = wanted.archived_offset  # it merges no small extents
+        wanted.from_offset = wanted.archived_offset  # an early upload merges no extents
         return wanted
 
 
@@ -235,7 +251,7 @@ def _skip(wanted: pb.Range, uploaded: dict[tuple[bytes, int], _Uploaded]) -> _Up
 
 
 def _premises(wanted: pb.Range) -> tuple[object, ...]:
-    """All that decides what an upload from `archived_offset` on returns."""
+    """Return the fields that determine the result of an upload from `archived_offset` on."""
     compared = wanted.archived_leader_epoch if wanted.HasField("archived_leader_epoch") else None
     known = wanted.open_transactions
     return wanted.leader_epoch, wanted.archived_offset, wanted.is_whole, compared, known

@@ -19,16 +19,20 @@ if TYPE_CHECKING:
     from broker.replication.leader.cold_reads import SliceReader
 
 STEP_BYTES: Final = 128 * 1024
-"""A slow upload pauses after this much. A whole extent at once would take 15 ms from producers."""
+"""A slow upload pauses after this many bytes. Copying a whole extent at once would delay producers
+by 15 ms.
+"""
 STEPS_AT_ONCE: Final = 4
-"""Of an upload without pauses. Together they still fit into the CPU's cache."""
+"""How many steps an upload without pauses copies at once. They still fit into the CPU's cache."""
 PAUSE_MS_MIN: Final = 2
 PAUSE_MS_MAX: Final = 20
 
 
 class Pauses:
-    """Spreads the work of an upload over `slow_ms`. After that time there is no pause, nor
-    is there one if it would be shorter than PAUSE_MS_MIN."""
+    """Spreads the work of an upload over `slow_ms`.
+
+    There are no pauses after that time, and none if a pause would be shorter than PAUSE_MS_MIN.
+    """
 
     def __init__(self, clock: Clock, slow_ms: int) -> None:
         self._clock = clock
@@ -38,7 +42,7 @@ class Pauses:
         self._bytes = 0
 
     def expect(self, size: int) -> None:
-        """The upload has about `size` bytes."""
+        """Choose the length of the pauses for an upload of about `size` bytes."""
         self._pause_ms = min(self._slow_ms // (size // STEP_BYTES + 1), PAUSE_MS_MAX)
         if self._pause_ms < PAUSE_MS_MIN:
             self.end()
@@ -51,7 +55,7 @@ class Pauses:
         self._ends_ms = self._clock.now_ms()
 
     def after(self, size: int) -> float:
-        """The seconds to pause after the work for `size` more bytes; usually 0."""
+        """Return the seconds to pause after copying `size` more bytes. The result is usually 0."""
         before, self._bytes = self._bytes, self._bytes + size
         steps = self._bytes // STEP_BYTES - before // STEP_BYTES
         return steps * self._pause_ms / 1000 if steps and self.are_on else 0
@@ -83,7 +87,10 @@ class ExtentCopy:
         self._check_leader = check_leader
 
     def run(self) -> int:
-        """Return the CRC of `target`. Only for use inside a `Work`. DamagedBatch, OSError."""
+        """Copy the slices, and return the CRC of `target`. Call this method only inside a `Work`.
+
+        Raises DamagedBatch and OSError.
+        """
         position = crc = 0
         for found in self._slices:
             self.offset = found.base_offset
@@ -110,7 +117,10 @@ class ExtentCopy:
         return crc
 
     def _read(self, found: LogSlice, rest: memoryview, start: int, size: int) -> int:
-        """Read up to `size` bytes from the page cache, or else all of `rest`. Return how many."""
+        """Read up to `size` bytes from the page cache, or else all of `rest` in a thread.
+
+        Returns the number of bytes that were read.
+        """
         with contextlib.suppress(OSError):
             if count := read_cached_into(found.file, rest[:size], found.position + start):
                 return count

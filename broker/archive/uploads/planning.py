@@ -24,14 +24,14 @@ from storage.process.slicing import paced
 
 DAY_MS: Final = 86_400_000
 MERGED_EXTENTS_MIN: Final = 8
-"""So many small extents at the end of a partition are uploaded again, as one."""
+"""When a partition ends with this many small extents, they are uploaded again as one extent."""
 REWRITE_SLACK_BYTES: Final = 1024 * 1024
 
 _END_OFFSET: Final = attrgetter("end_offset")
 
 
 def successor(manifest: Manifest) -> Manifest:
-    """The next manifest, with the same points and without topics."""
+    """Return the next manifest, with the same points and without topics."""
     return Manifest(
         generation=manifest.generation + 1,
         points=manifest.points,
@@ -43,13 +43,13 @@ def successor(manifest: Manifest) -> Manifest:
 
 
 def raise_start(partition: Partition, offset: int) -> None:
-    """Drop what lies below `offset`. A lower offset changes nothing."""
+    """Drop the records below `offset`. An offset at or below the start changes nothing."""
     if offset <= partition.start_offset:
         return
     partition.start_offset = offset
     del partition.extents[: bisect_right(partition.extents, offset, key=_END_OFFSET)]
     if not partition.extents:
-        if offset > partition.end_offset:  # their markers may be among what was never uploaded
+        if offset > partition.end_offset:  # their markers may never have been uploaded
             del partition.open_transactions[:]
         partition.end_offset = offset
         del partition.epochs[:]
@@ -75,7 +75,7 @@ def apply_retention(
             SegmentAge(one.records_bytes, one.end_offset, node_time(one.retention_timestamp_ms))
             for one in extents
         ],
-        replace(config, is_tiered=False),  # that of a tiered log would be its local retention
+        replace(config, is_tiered=False),  # the total retention, not the local one
         timestamp_ms=timestamp_ms,
         log_start_offset=partition.start_offset,
         high_watermark=partition.end_offset,
@@ -85,7 +85,7 @@ def apply_retention(
 
 
 def is_at(partition: Partition, position: Position) -> bool:
-    """Whether the archive has exactly the leader's committed records."""
+    """Return whether the archive has exactly the leader's committed records."""
     is_compared = not partition.epochs or partition.compared_leader_epoch == position.leader_epoch
     return is_compared and partition.end_offset == position.high_watermark
 
@@ -93,7 +93,10 @@ def is_at(partition: Partition, position: Position) -> bool:
 def next_range(
     partition: Partition, position: Position, *, compacts: bool, timestamp_ms: int
 ) -> Range | None:
-    """What the leader has to upload, without the partition's name. None if nothing."""
+    """Return the range that the leader has to upload, or None if there is nothing to upload.
+
+    The caller sets the range's topic id and index.
+    """
     is_whole = compacts and _is_rewrite_due(partition, position, timestamp_ms)
     if is_at(partition, position) and not is_whole:
         return None
@@ -115,7 +118,9 @@ def next_range(
 
 
 def _is_rewrite_due(partition: Partition, position: Position, timestamp_ms: int) -> bool:
-    """Whether the archive should follow the compaction of the leader's log."""
+    """Return whether the log should be uploaded whole, so that the archive follows
+    its compaction.
+    """
     if not partition.extents:
         return position.high_watermark > partition.end_offset
     if partition.start_offset < position.start_offset and position.unproven_count:
@@ -127,7 +132,7 @@ def _is_rewrite_due(partition: Partition, position: Position, timestamp_ms: int)
 
 
 def _merged_from(partition: Partition) -> int:
-    """The offset from which small extents are uploaded again.
+    """Return the offset from which small extents are uploaded again.
 
     An extent is merged only with at least as many newer bytes. A byte is therefore uploaded a few
     times, and a quiet partition has few extents.
@@ -145,7 +150,7 @@ def _merged_from(partition: Partition) -> int:
 
 
 def long_partitions(manifest: Manifest) -> list[Partition]:
-    """Those that may have enough extents for a page."""
+    """Return the partitions that may have enough extents for a page."""
     return [
         partition
         for topic in manifest.topics
@@ -155,7 +160,7 @@ def long_partitions(manifest: Manifest) -> list[Partition]:
 
 
 def open_extents(partition: Partition) -> int:
-    """How many extents at the end may still be merged, at most PAGE_EXTENTS."""
+    """Return how many extents at the end may still be merged, at most PAGE_EXTENTS."""
     last = reversed(partition.extents[-PAGE_EXTENTS:])
     return len([*takewhile(lambda extent: extent.records_bytes < SMALL_EXTENT_BYTES, last)])
 

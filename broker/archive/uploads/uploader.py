@@ -1,7 +1,7 @@
 """What a leader does for the archive coordinator: report its offsets, and upload its batches.
 
-It decides nothing. What it uploads counts only once a manifest names it. Every batch is checked,
-and an upload ends before a damaged one.
+The leader decides nothing. An upload counts only once a manifest names it. Every batch is checked,
+and an upload ends before a damaged batch.
 """
 
 from __future__ import annotations
@@ -34,22 +34,23 @@ if TYPE_CHECKING:
     from storage.log.log import Log, LogSlice
 
 SMALL_EXTENT_BYTES: Final = 1024 * 1024
-"""A smaller extent is soon merged with others. Those go into objects of their own, which can then
-be deleted."""
+"""An extent below this size is soon merged with others. Small extents are stored in separate
+objects, which can be deleted after the merge.
+"""
 OWN_OBJECT_BYTES: Final = 16 * 1024 * 1024
 """An object of this size ends with its topic, so that retention frees it as a whole."""
 REPAIR_WAIT_MS: Final = 250
-"""The other partitions of an upload wait this long for the repair of one."""
+"""How long the other partitions of an upload wait for the repair of one partition."""
 
 
 class Replicas(Protocol):
-    """broker.replication.manager.ReplicaManager."""
+    """The part of the broker's `ReplicaManager` that the uploader uses."""
 
     def partition_by_id(self, topic_id: Uuid, index: int) -> Partition: ...
 
 
 class Commits(Protocol):
-    """broker.coordinators.transactions.commit_hold.CommitHold."""
+    """The part of the transaction coordinator's `CommitHold` that the uploader uses."""
 
     async def hold(self, token: Hashable) -> dict[int, int]: ...
     def release(self, token: Hashable) -> dict[int, int]: ...
@@ -86,7 +87,9 @@ class Uploader:
         self._pauses = Pauses(clock, 0)
 
     async def serve(self, request: pb.Request) -> bytes:
-        """Raises ProtocolError."""
+        """Serve a request of the archive coordinator, and return the response. Raises
+        ProtocolError.
+        """
         match request.WhichOneof("request"):
             case "hold":
                 epochs = await self._commits.hold(request.hold.token)
@@ -136,8 +139,10 @@ class Uploader:
         self._pauses.end()
 
     async def upload(self, request: pb.Upload, *, is_early: bool = False) -> pb.Uploaded:
-        """The small extents of an early upload are never merged, so they need no object of their
-        own. Raises ProtocolError."""
+        """Upload the requested ranges. Raises ProtocolError.
+
+        The small extents of an early upload are never merged, so they need no separate object.
+        """
         if self._is_uploading:
             raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, "an earlier upload is under way")
         self._is_uploading = True
@@ -255,7 +260,7 @@ class Uploader:
         return scanner.partition
 
     async def _find_extent(self, log: Log, wanted: pb.Range, offset: int) -> list[LogSlice]:
-        """The batches of one extent from `offset` on. Empty at the end of the range."""
+        """Return the slices of one extent from `offset` on, or none at the end of the range."""
         slices: list[LogSlice] = []
         size = 0
         while size < EXTENT_BYTES_MAX // 2:
@@ -285,7 +290,7 @@ class Uploader:
 
 
 def estimate_bytes(log: Log, wanted: pb.Range) -> int:
-    """Assumes that the records of a segment have equal sizes."""
+    """Estimate the size of a range, assuming that the records of a segment have equal sizes."""
     size = 0
     for segment in reversed(log.segments):
         if segment.next_offset <= wanted.from_offset:
@@ -297,8 +302,9 @@ def estimate_bytes(log: Log, wanted: pb.Range) -> int:
 
 
 def _is_settled(partition: Partition) -> bool:
-    """Whether the high watermark covers all that is committed, with the markers of transactions
-    that ended while the topic was deleted."""
+    """Return whether the high watermark covers all committed records, including the markers of
+    transactions that ended while the topic was deleted. Missed markers are written first.
+    """
     if partition.missed_markers.waiting:
         partition.missed_markers.write(partition)
     return partition.high_watermark >= max(
@@ -307,16 +313,17 @@ def _is_settled(partition: Partition) -> bool:
 
 
 def _has_lost_archived_records(log: Log, wanted: pb.Range) -> bool:
-    """Whether the archive has undeleted records below the start of the log."""
+    """Return whether the archive has records below the log's start that were never deleted."""
     first_offset = max(wanted.from_offset, log.deleted_below)
     return first_offset < min(wanted.archived_offset, log.log_start_offset)
 
 
 def _may_repeat(log: Log, wanted: pb.Range) -> bool:
-    """Whether the log can replace the archive's extents from `from_offset` on.
+    """Return whether the log can replace the archive's extents from `from_offset` on.
 
-    A part of a compacted log cannot: it may lack the tombstone for a record in an earlier extent.
-    Even the active segment may lack one, if its batches were copied from another log.
+    A part of a compacted log cannot, because it may lack the tombstone for a record in an earlier
+    extent. Even the active segment may lack a tombstone, if its batches were copied from another
+    log.
     """
     if wanted.is_whole:
         return True
@@ -333,7 +340,9 @@ def _may_repeat(log: Log, wanted: pb.Range) -> bool:
 
 
 def _uncommitted_at(log: Log, offset: int) -> ArchivedPartition:
-    """The transactions that begin below `offset`, and are aborted at or after it, or still open."""
+    """Return the transactions that begin below `offset`, and are still open or are aborted at or
+    after `offset`.
+    """
     found = ArchivedPartition()
     for one in log.aborted_transactions(offset, offset + 1):
         if one.first_offset < offset:
@@ -347,7 +356,9 @@ def _uncommitted_at(log: Log, offset: int) -> ArchivedPartition:
 
 
 def _diverged_offset(log: Log, wanted: pb.Range) -> int | None:
-    """The offset from which the log lacks what the archive has, or None."""
+    """Return the offset from which the log lacks the archive's records, or None if it
+    lacks none.
+    """
     if not wanted.HasField("archived_leader_epoch"):
         return None
     if wanted.archived_offset <= log.log_start_offset:
