@@ -1,4 +1,4 @@
-"""Accepts the connections of the internal listener, so that a caller without proof costs little."""
+"""Accepts the connections of the internal listener, so that an unverified caller costs little."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from ottla.core.addresses import Address
 logger = logging.getLogger(__name__)
 
 HANDSHAKES_MAX: Final = 128
-"""Unfinished handshakes. Each takes up to 100 KB of memory."""
+"""The most handshakes that may be unfinished at once. Each takes up to 100 KB of memory."""
 HANDSHAKE_SECONDS_MAX: Final = HANDSHAKE_MS_MAX / 1000
 TLS_HANDSHAKE: Final = b"\x16"
 """The first byte of a TLS connection (RFC 8446, 5.1)."""
@@ -55,9 +55,9 @@ class Acceptor:
 
     def __init__(self, make_protocol: Callable[[str], asyncio.BufferedProtocol]) -> None:
         self.tls: ssl.SSLContext | None = None
-        """For new connections; None means plaintext."""
+        """The TLS context for new connections, or None for plaintext."""
         self.accepts_plaintext = False
-        """Whether callers may also come without TLS, because the cluster is changing to it."""
+        """Whether callers may also connect without TLS, because the cluster is migrating to TLS."""
         self._make_protocol = make_protocol
         self._accepting: list[asyncio.Task[None]] = []
         self._unfinished: dict[asyncio.Task[None], str] = {}
@@ -66,11 +66,13 @@ class Acceptor:
         self.port = 0
 
     async def start(self, host: str, port: int) -> None:
-        """Listen. Port 0 chooses a free port. OSError if the address is unavailable."""
+        """Begin to listen. Port 0 chooses a free port. Raises OSError if the address is
+        unavailable.
+        """
         loop = asyncio.get_running_loop()
         hosts = await hosts_to_bind(host)
         bound = await loop.create_server(asyncio.Protocol, hosts, port, start_serving=False)
-        # The server owns its sockets, so this needs its own.
+        # Closing the asyncio server closes its sockets, so duplicate them first.
         sockets = [socket.socket(fileno=os.dup(one.fileno())) for one in bound.sockets]
         bound.close()
         try:
@@ -112,7 +114,7 @@ class Acceptor:
                 self._unfinished[task] = str(name[0])
                 task.add_done_callback(lambda ended: self._unfinished.pop(ended, None))
                 if len(self._unfinished) >= HANDSHAKES_MAX:
-                    await asyncio.sleep(0)  # a task must begin before it is given up
+                    await asyncio.sleep(0)  # a task must begin before it is cancelled
 
     def _give_up_one(self) -> None:
         (busiest, _), *_ = Counter(self._unfinished.values()).most_common(1)
@@ -148,7 +150,10 @@ def _wake(waiting: asyncio.Future[None]) -> None:
 
 
 async def _begins_with_tls(caller: socket.socket) -> bool:
-    """Whether a caller that may use either begins a TLS handshake. Reads nothing. TimeoutError."""
+    """Return whether the caller begins a TLS handshake, without consuming any bytes.
+
+    Raises TimeoutError if the caller sends nothing in time.
+    """
     loop = asyncio.get_running_loop()
     readable = loop.create_future()
     loop.add_reader(caller, _wake, readable)

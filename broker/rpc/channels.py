@@ -19,7 +19,7 @@ RENEWAL_SECONDS: Final = 1.0
 
 
 class StateSource(Protocol):
-    """broker.control.metadata_cache.MetadataCache."""
+    """The part of the broker's `MetadataCache` that the channels use."""
 
     @property
     def state(self) -> ClusterState: ...

@@ -50,10 +50,14 @@ from storage.vfs import Buffer
 logger = logging.getLogger(__name__)
 
 _PART_BYTES_MIN: Final = 4 * 1024
-"""Parts that are smaller on average are joined. With TLS, each part is at least one record."""
+"""A message's parts are joined if their average size is below this. With TLS, each part takes at
+least one TLS record.
+"""
 _WINDOW_UPDATE_FRAME: Final = Struct(">HBBBII")
 _GOAWAY_FIELDS: Final = Struct(">II")
-"""The last stream that the peer processes, and an error code. Text for debugging may follow."""
+"""The fields of GOAWAY: the last stream that the peer processes, and an error code. Text for
+debugging may follow.
+"""
 _RECEIPT: Final = b"arriving"
 _NO_MORE_CALLS: Final = "the peer accepts no more calls on this connection"
 
@@ -61,9 +65,11 @@ _DATA_FRAME_BYTES_MAX: Final = (1 << 24) - 1  # HTTP/2's limit; a frame needs no
 _WINDOW_BYTES_MAX: Final = (1 << 31) - 1
 _INITIAL_WINDOW_BYTES: Final = 65_535
 _HEADER_LIST_BYTES_MAX: Final = 16 * 1024
-"""All headers of a call, decompressed. Each counts its name, its value and 32 bytes (RFC 9113)."""
+"""The most bytes in all headers of a call, decompressed. Each header counts its name, its value and
+32 bytes (RFC 9113).
+"""
 STREAMS_MAX: Final = 100
-"""Concurrent calls of one peer."""
+"""The most concurrent calls of one peer."""
 _WRITE_BUFFER_BYTES: Final = 1024 * 1024
 _SETTINGS_SECONDS_MAX: Final = 10.0
 """How long a new connection may take to send its settings. A stranger may never send any."""
@@ -73,11 +79,16 @@ _IDLE_SECONDS_MAX: Final = 600.0
 
 class _H2Connection(h2.connection.H2Connection):
     MAX_CLOSED_STREAMS = 10 * STREAMS_MAX
-    """h2 remembers these, to tolerate frames that were in transit at a reset. Its default of 65,536
-    lets each connection grow by 10 MiB."""
+    """How many closed streams h2 remembers, to tolerate frames that were in transit at a reset. Its
+    default of 65,536 lets each connection grow by 10 MiB.
+    """
 
     def receive_frame(self, data: bytes) -> list[h2.events.Event]:
-        """Ignore content-length, which a proxy may add. h2 sees no DATA to compare it with."""
+        """Pass a frame to h2, and return its events.
+
+        The header content-length, which a proxy may add, is ignored: h2 sees no DATA to compare it
+        with.
+        """
         events = self.receive_data(data)
         for event in events:
             if isinstance(event, h2.events.RequestReceived | h2.events.ResponseReceived):
@@ -122,7 +133,7 @@ class Http2Connection(asyncio.BufferedProtocol):
         self._arrivals = 0
         self._next_transit_at = 0.0
         self._is_draining = False
-        """The peer has sent GOAWAY. The connection closes after its last call."""
+        """Whether the peer has sent GOAWAY. The connection then closes after its last call."""
         self._frames = FrameReader(message_bytes_max, expects_preface=not self._is_client)
 
     # ---- calls
@@ -141,7 +152,7 @@ class Http2Connection(asyncio.BufferedProtocol):
         return None if transport is None else transport.get_extra_info("peercert")
 
     def open(self, headers: Headers) -> Http2Stream:
-        """Begin a call. StreamClosed if the connection cannot start one."""
+        """Begin a call. Raises StreamClosed if the connection cannot start a call."""
         if self._transport is None or self._transport.is_closing():
             raise StreamClosed("the connection was closed")
         if self._is_draining:
@@ -185,9 +196,9 @@ class Http2Connection(asyncio.BufferedProtocol):
             transport.close()
 
     def detach(self) -> asyncio.Transport | None:
-        """Give up the transport, and discard all later output. None if it was given up before.
+        """Hand over the transport, and discard all later output.
 
-        The new owner calls `connection_lost`.
+        Returns None if the transport is already detached. The new owner calls `connection_lost`.
         """
         transport, self._transport = self._transport, None
         return transport
@@ -342,7 +353,7 @@ class Http2Connection(asyncio.BufferedProtocol):
     # ---- receiving
 
     def _is_arriving(self) -> bool:
-        """Whether the kernel has new bytes, none of which could be read yet."""
+        """Return whether the kernel has received new bytes, none of which could be read yet."""
         if self._transport is None or self._transport.is_closing():
             return False
         if (channel := self._transport.get_extra_info("socket")) is None:
@@ -385,7 +396,10 @@ class Http2Connection(asyncio.BufferedProtocol):
             found.window_opened()
 
     def _go_away(self, stream_id: int, payload: memoryview) -> None:
-        """Without an error, the calls that the peer has accepted continue (RFC 9113, 6.8)."""
+        """Process a GOAWAY frame.
+
+        If it has no error code, the calls that the peer has accepted continue (RFC 9113, 6.8).
+        """
         if stream_id or len(payload) < _GOAWAY_FIELDS.size:
             raise FrameError("a GOAWAY frame is too short, or names a stream")
         last_stream_id, code = _GOAWAY_FIELDS.unpack_from(payload)

@@ -29,7 +29,7 @@ async def open_call(
     window_bytes: int,
     message_bytes_max: int,
 ) -> AsyncIterator[Http2Stream]:
-    """Connect and begin a call, which ends with the block. StreamClosed if that fails."""
+    """Connect and begin a call, which ends with the block. Raises StreamClosed if that fails."""
     target = str(Address(host, port))
     try:
         async with asyncio.timeout(connect_seconds_max):
@@ -44,7 +44,7 @@ async def open_call(
             )
     except TimeoutError:
         raise StreamClosed(f"no connection to {target} in time") from None
-    except OSError as error:  # ssl.SSLError is one too
+    except OSError as error:  # includes ssl.SSLError
         raise StreamClosed(f"cannot connect to {target}: {error.strerror or error}") from None
     try:
         stream = connection.open(request_headers(path, target, tls=tls is not None))
@@ -81,6 +81,6 @@ async def _connect(
                         lambda: pending, address, port, ssl=tls, server_hostname=tls_name
                     )
             return pending.protocol
-        except OSError as failed:  # TimeoutError is one too
+        except OSError as failed:  # includes TimeoutError
             error = failed
     raise error

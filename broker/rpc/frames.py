@@ -23,7 +23,9 @@ from broker.rpc.stream import Http2Stream
 
 FRAME_HEADER: Final = Struct(">HBBBI")
 MESSAGE_FRAME: Final = Struct(">IBIBI")
-"""The length with the type in its last byte, the flags, the stream, and a message's prefix."""
+"""The start of a DATA frame with one message: the length and the type in one integer, the flags,
+the stream id, and the message's prefix.
+"""
 DATA, GOAWAY, WINDOW_UPDATE, _LAST_KNOWN_TYPE = 0x0, 0x7, 0x8, 0x9
 STREAM_ID_MASK: Final = 0x7FFFFFFF  # the first bit is reserved, and is ignored
 END_STREAM, _PADDED = 0x1, 0x8
@@ -88,7 +90,9 @@ class FrameReader:
         self._buffer = bytearray(_BUFFER_BYTES)
         self.view = memoryview(self._buffer)
         self.is_between_frames = not expects_preface
-        """If True, the next read goes into `view`, and `receive_messages` processes it first."""
+        """Whether the last read ended between frames. If so, the next read goes into `view`, and
+        `receive_messages` processes it first.
+        """
         self.not_granted_bytes = 0
         """The bytes of DATA frames since the connection last extended its window."""
         self._filled = 0
@@ -96,9 +100,9 @@ class FrameReader:
         self.data_stream: Http2Stream | None = None
         """The stream of the DATA frame that is arriving. None if its call has ended."""
         self._data_left = 0
-        """The bytes of that frame that are missing."""
+        """How many bytes of the arriving DATA frame are still missing."""
         self._data_ends: int | None = None
-        """The id of the stream, if that frame is its last."""
+        """The id of the stream, if the arriving DATA frame is the stream's last."""
         self._skip_left = 0
         """Bytes to discard after `_data_left`: padding, or the payload of an unknown frame."""
         self._has_advanced = False

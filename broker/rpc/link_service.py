@@ -1,7 +1,8 @@
 """Serves the calls that other brokers make through `links`.
 
 The calls of one broker begin in the order in which it sent them. A new link therefore ends the
-former one, on which a call may still be delayed. The caller sends nothing until it is accepted.
+former link, on which a call may still be delayed. The caller sends no calls until its link is
+accepted.
 """
 
 from __future__ import annotations
@@ -22,11 +23,14 @@ from ottla.core.errors import ErrorCode, ProtocolError
 
 HELLO_SECONDS_MAX: Final = 10.0
 CALLS_MAX: Final = 128
-"""Calls of one link that are served at once, by default. Later ones stay unread."""
+"""The default limit on the calls of one link that are served at once. Later calls stay unread."""
 
 
 class LinkService:
-    """One method. `serve` returns a response or raises ProtocolError, within a limited time."""
+    """Serves the links of one gRPC method.
+
+    `serve` returns a response or raises ProtocolError, within a limited time.
+    """
 
     def __init__(
         self,

@@ -33,9 +33,10 @@ class Transport(Protocol):
     """How a broker calls one service of other brokers."""
 
     async def call(self, broker_id: int, request: bytes, on_transit: OnTransit = None) -> bytes:
-        """Return the response, or raise the service's ProtocolError. The caller limits the wait.
+        """Call a broker, and return its response or raise the service's ProtocolError.
 
-        NETWORK_EXCEPTION: the broker cannot be reached, and the outcome is unknown.
+        The caller limits the wait. Raises NETWORK_EXCEPTION if the broker cannot be reached. The
+        outcome of the call is then unknown.
         """
         ...
 
@@ -57,7 +58,7 @@ async def call_with_records(
 
 
 class Metadata(Protocol):
-    """broker.control.metadata_cache.MetadataCache."""
+    """The part of the broker's `MetadataCache` that the links use."""
 
     @property
     def state(self) -> ClusterState: ...
@@ -91,7 +92,7 @@ class Links:
         metadata.subscribe(self._close_outdated)
 
     async def call(self, broker_id: int, request: bytes, on_transit: OnTransit = None) -> bytes:
-        """See `Transport`."""
+        """Call a broker over its link, as `Transport.call` describes."""
         broker = self._metadata.state.brokers.get(broker_id)
         if broker is None or (broker.fenced and not self._reaches_fenced):
             raise _unreachable(broker_id, "it is not alive")
@@ -117,7 +118,10 @@ class Links:
 
 
 class _Link:
-    """One stream. Its own task writes, so that a cancelled call never leaves half a message."""
+    """One stream to a broker.
+
+    A separate task writes the messages, so that a cancelled call never leaves half a message.
+    """
 
     def __init__(
         self, broker: BrokerRegistration, path: str, hello: Hello, tls: ssl.SSLContext | None
@@ -185,7 +189,9 @@ class _Link:
             self._has_unsent.clear()
 
     def _report_transit(self) -> None:
-        """Every call may be waiting behind the message."""
+        """Report progress to every call, because each may be waiting behind the message
+        in transit.
+        """
         for on_transit in filter(None, self._on_transit.values()):
             on_transit()
 

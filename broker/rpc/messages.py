@@ -49,7 +49,7 @@ class MessageReader:
         return self._body is None and not self._prefix
 
     def feed(self, data: memoryview) -> list[Message]:
-        """Return the messages that `data` completes; MessageError."""
+        """Return the messages that `data` completes. Raises MessageError."""
         messages: list[Message] = []
         position, end = 0, len(data)
         while position < end:

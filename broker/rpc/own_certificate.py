@@ -1,4 +1,4 @@
-"""Whether other nodes can use the certificate of this node.
+"""Checks whether other nodes can use the certificate of this node.
 
 Nodes use two TLS libraries: Python's OpenSSL, and gRPC's BoringSSL, which accepts less.
 """
@@ -32,12 +32,12 @@ class Needs:
 
     node_id: int
     calls_others: bool
-    """False for a controller that is the only voter and no broker."""
+    """Whether the node calls other nodes. Only a sole voter that is not a broker calls none."""
     name_required: bool
 
 
 def unusable(path: list[x509.Certificate], needs: Needs | None) -> str | None:
-    """Why no node can work with this certificate and its signers; None if nodes can."""
+    """Return why nodes cannot use this certificate and its signers, or None if they can."""
     own = path[0]
     try:
         key = own.public_key()
@@ -71,10 +71,10 @@ def unusable(path: list[x509.Certificate], needs: Needs | None) -> str | None:
 
 @functools.lru_cache(maxsize=1)
 def grpc_refusal(pem: PemContents, host: str) -> str | None:
-    """Why gRPC refuses a chain that OpenSSL accepts, such as one with constraints on IP addresses.
+    """Return why gRPC refuses a chain that OpenSSL accepts, for example for IP address constraints.
 
-    gRPC has no handshake in memory, so this calls a server without services on loopback. None if
-    the handshake succeeds, or if it cannot be tried.
+    gRPC has no handshake in memory, so this calls a server without services on loopback. Returns
+    None if the handshake succeeds, or if it cannot be tried.
     """
     with ThreadPoolExecutor(1) as threads:
         server = grpc.server(threads)
@@ -108,7 +108,7 @@ def grpc_refusal(pem: PemContents, host: str) -> str | None:
 
 
 def names_in(certificate: x509.Certificate) -> list[str]:
-    """The DNS names in a certificate, or its common name if it has no alternative names."""
+    """Return the DNS names in a certificate, or its common name if it has no alternative names."""
     try:
         found = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName)
     except x509.ExtensionNotFound:

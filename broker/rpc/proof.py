@@ -1,4 +1,4 @@
-"""As which nodes the callers of the internal listener may act, by their certificates."""
+"""Decides from a caller's certificate which node it may act as on the internal listener."""
 
 from __future__ import annotations
 
@@ -23,11 +23,11 @@ logger = logging.getLogger(__name__)
 PeerCertificate: TypeAlias = "Mapping[str, Any]"
 """A certificate in the form of `ssl.SSLSocket.getpeercert`."""
 _NAMELESS_MAX: Final = 1_000
-"""Nodes that are remembered because their certificate does not name them."""
+"""The most nodes that are remembered as having a certificate that does not name them."""
 
 
 class Peer(Protocol):
-    """broker.rpc.connection.Http2Connection."""
+    """The part of `Http2Connection` that identifies a caller."""
 
     @property
     def peer(self) -> str: ...
@@ -39,11 +39,11 @@ class Peer(Protocol):
 class Proof:
     """Checks the node id that a caller claims against its certificate.
 
-    Each refusal is logged, and so is each node whose certificate lacks its name.
-    Without TLS, every caller may act as every node.
+    Each refusal is logged, and so is each node whose certificate lacks its name. Without TLS, every
+    caller may act as every node.
 
-    `node_name_required` is the setting. If it is None, the cluster's metadata decides. Each role of
-    the node adds its copy to `states`.
+    `node_name_required` is the setting internal.ssl.node.name.required. If it is None, the
+    cluster's metadata decides. Each role of the node adds its copy of the metadata to `states`.
     """
 
     def __init__(self, *, node_name_required: bool | None) -> None:
@@ -53,7 +53,10 @@ class Proof:
         self._nameless: set[int] = set()
 
     def _requires_names(self) -> bool | None:
-        """None until the node has the metadata."""
+        """Return whether certificates must name their nodes.
+
+        Returns None if the metadata decides that, and the node does not have the metadata yet.
+        """
         if self._node_name_required is not None:
             return self._node_name_required
         for get_state in self.states:
@@ -105,7 +108,7 @@ class Proof:
 
 
 def names_in(certificate: PeerCertificate) -> frozenset[str]:
-    """The DNS names in a certificate, or its common name if it has no alternative names."""
+    """Return the DNS names in a certificate, or its common name if it has no alternative names."""
     alternatives = certificate.get("subjectAltName", ())
     if alternatives:
         return frozenset(name for kind, name in alternatives if kind == "DNS")

@@ -23,10 +23,12 @@ logger = logging.getLogger(__name__)
 
 Handler: TypeAlias = "grpc.RpcMethodHandler[Any, Any]"
 Admits: TypeAlias = Callable[[Http2Connection, str], bool]
-"""Whether a call with this user agent is served. If not, it receives no response."""
+"""Returns whether a call with this user agent is served. A refused call receives no response."""
 
 CONNECTIONS_MAX: Final = 1_000
-"""When all are taken, the address that has the most loses its oldest one to a newcomer."""
+"""The most connections. At the limit, the address with the most connections loses its oldest to a
+newcomer.
+"""
 WINDOW_BYTES: Final = 1024 * 1024
 
 
@@ -90,9 +92,10 @@ class GrpcServer:
         *,
         accepts_plaintext: bool = False,
     ) -> None:
-        """Listen and serve. Port 0 chooses a free port. OSError if the address is unavailable.
+        """Listen and serve. Port 0 chooses a free port. Raises OSError if the address is
+        unavailable.
 
-        With `accepts_plaintext`, callers may use `tls` or not.
+        With `accepts_plaintext`, callers may also connect without TLS.
         """
         self._acceptor.tls = tls
         self._acceptor.accepts_plaintext = accepts_plaintext
@@ -201,13 +204,15 @@ class CallContext:
         self.encode: Any = None
 
     def peer(self) -> str:
-        """The caller's address."""
+        """Return the caller's address."""
         return self._connection.peer
 
     def ping(self, on_pong: Callable[[], None]) -> None:
-        """Ping the caller's connection. gRPC's threads respond, even if its event loop is busy.
+        """Ping the caller's connection. gRPC's threads respond, even if the caller's event loop is
+        busy.
 
-        A proxy responds too. A missing response shows a failure, but a response proves no life.
+        A proxy responds too. A missing response shows a failure, but a response does not prove that
+        the caller is alive.
         """
         self._connection.ping(self._stream, on_pong)
 
@@ -234,7 +239,7 @@ class CallContext:
             raise _Aborted(grpc.StatusCode.INTERNAL, f"no valid message: {error}") from None
 
     async def write(self, message: Any) -> None:
-        """Send a message. StreamClosed if the caller has gone."""
+        """Send a message. Raises StreamClosed if the caller has disconnected."""
         data: bytes = message if self.encode is None else self.encode(message)
         self._begin_response()
         await self._stream.write(data)
@@ -273,7 +278,7 @@ async def _handle(handler: Any, context: CallContext) -> None:
 
 
 class _Details:
-    """grpc.HandlerCallDetails."""
+    """The details of a call, in the form of `grpc.HandlerCallDetails`."""
 
     def __init__(self, method: str, metadata: tuple[tuple[str, str | bytes], ...]) -> None:
         self.method = method

@@ -51,11 +51,11 @@ class NodeTlsSettings:
 
 @dataclass(frozen=True, slots=True)
 class OwnNode:
-    """What the certificate of this node must fit."""
+    """The facts about this node that its certificate must match."""
 
     node_id: int
     host: str
-    """Where other nodes connect."""
+    """The host name to which other nodes connect."""
     is_broker: bool
     has_other_voters: bool
     """Whether the node is one of several voters, which always check each other's names."""

@@ -9,7 +9,7 @@ Only the calling end does this. The listening end relies on its kernel, which ta
 (`set_socket_options`). That is soon enough, because callers that return begin new calls, which
 replace the old ones.
 
-Slow is not silent. Bytes count as soon as the kernel has them, although a lost packet or an
+A slow peer is not silent. Bytes count as soon as the kernel has them, although a lost packet or an
 incomplete TLS record may keep them from this process. A ping can also wait behind a long message,
 so the listening end sends receipts while that arrives (connection.py).
 
@@ -73,10 +73,10 @@ class SilenceWatch:
         self._timer = asyncio.get_running_loop().call_later(TICK_MS / 1000, self._tick)
 
     def stop(self) -> None:
-        """Stop for good, and release the callbacks.
+        """Stop permanently, and release the callbacks.
 
-        They form a reference cycle with the connection, which has large buffers. The garbage
-        collector never frees a cycle that existed at a `gc.freeze`.
+        The callbacks form a reference cycle with the connection, which has large buffers. The
+        garbage collector never frees a cycle that existed at a `gc.freeze`.
         """
         if self._timer is not None:
             self._timer.cancel()
@@ -119,7 +119,7 @@ class DistanceWatch:
         distance.forget(self)
 
     def _plan(self, transport: asyncio.Transport) -> None:
-        """All connections share one wake-up of the event loop."""
+        """Schedule the next tick, aligned so that all connections share one wake-up of the loop."""
         loop, period = asyncio.get_running_loop(), TICK_MS / 1000
         self._timer = loop.call_at(
             (round(loop.time() / period) + 1) * period, self._tick, transport

@@ -106,7 +106,10 @@ class Http2Stream:
         return self._end is not None
 
     async def read(self) -> Message:
-        """Return the next message. StreamClosed if the call has ended and all messages are read."""
+        """Return the next message.
+
+        Raises StreamClosed if the call has ended and all messages are read.
+        """
         while not self._incoming:
             if self._incoming_end is not None:
                 raise StreamClosed(self._incoming_end)
@@ -119,7 +122,7 @@ class Http2Stream:
         return message
 
     async def read_each(self, receive: Callable[[Message], object]) -> NoReturn:
-        """Pass each message to `receive`, until that or `read` raises.
+        """Pass each message to `receive`, until `receive` or `read` raises.
 
         The connection calls `receive` itself when a message arrives, which saves a turn of the
         loop.
@@ -134,7 +137,7 @@ class Http2Stream:
     async def write(self, *parts: Buffer) -> None:
         """Send one message, which consists of `parts`, and wait until the connection accepts more.
 
-        StreamClosed after the end.
+        Raises StreamClosed if the call has ended.
         """
         if self._end is None and not self._carrier.takes_more:
             await self._carrier.drained()
@@ -145,8 +148,10 @@ class Http2Stream:
             await self._carrier.drained()
 
     def try_write(self, parts: Sequence[Buffer]) -> bool:
-        """Send one message, unless the call has ended or the message has to wait; whether it
-        was sent."""
+        """Send one message, unless the call has ended or the message has to wait.
+
+        Returns whether the message was sent.
+        """
         size = PREFIX.size + sum(map(len, parts))
         if self._end is not None or size > self.send_window:
             return False
@@ -182,7 +187,10 @@ class Http2Stream:
         return self._reader.body_buffer()
 
     def received_into_body(self, count: int) -> None:
-        """Process `count` bytes in `body_buffer()`. MessageError if the peer exceeds its window."""
+        """Process `count` bytes that were read into `body_buffer()`.
+
+        Raises MessageError if the peer exceeds its window.
+        """
         self._count(count)
         message = self._reader.advance(count)
         if message is not None:
@@ -191,7 +199,10 @@ class Http2Stream:
         self._maybe_grant()
 
     def received(self, data: memoryview) -> None:
-        """Process `data`. MessageError if it is no message, or if the peer exceeds its window."""
+        """Process received bytes.
+
+        Raises MessageError if they are not valid messages, or if the peer exceeds its window.
+        """
         self._count(len(data))
         for message in self._reader.feed(data):
             self._deliver(message)
@@ -201,7 +212,7 @@ class Http2Stream:
     def received_message(self, message: bytes) -> None:
         """Process a whole message without its prefix. The stream must be between messages.
 
-        FlowControlError if the peer exceeds its window.
+        Raises FlowControlError if the peer exceeds its window.
         """
         self._not_granted += PREFIX.size + len(message)
         if self._not_granted < self._grant_bytes_min:
@@ -212,7 +223,10 @@ class Http2Stream:
             self._maybe_grant()
 
     def received_padding(self, count: int) -> None:
-        """Padding uses the window too. FlowControlError if the peer exceeds it."""
+        """Count padding against the window.
+
+        Raises FlowControlError if the peer exceeds the window.
+        """
         self._count(count)
         self._maybe_grant()
 

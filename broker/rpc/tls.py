@@ -69,7 +69,7 @@ def _context(settings: NodeTlsSettings, side: int) -> CheckedContext | None:
     context.set_alpn_protocols(["h2"])
     try:
         context.trust(authority, ssl.CERT_REQUIRED)
-    except OSError as error:  # ssl.SSLError is one
+    except OSError as error:  # includes ssl.SSLError
         raise ConfigError(
             f"internal.ssl.ca.location: {authority} cannot be used: {error.strerror or error}"
         ) from None
@@ -92,7 +92,7 @@ class NodeTls:
     credentials: grpc.ChannelCredentials | None = None
     pem: PemContents | None = None
     accepts_plaintext: bool = False
-    """Whether callers may also come without TLS, because the cluster is changing to it."""
+    """Whether callers may also connect without TLS, because the cluster is migrating to TLS."""
     authorities: Authorities | None = None
     revocations: Revocations | None = None
 
@@ -100,9 +100,10 @@ class NodeTls:
 def node_tls(
     settings: NodeTlsSettings, node: OwnNode | None = None, *, tries_grpc: bool = True
 ) -> Renewed[NodeTls]:
-    """Return the TLS between nodes, which follows its files. ConfigError if one is unusable.
+    """Return the TLS state for connections between nodes, which is renewed when its files change.
 
-    With `tries_grpc`, the checks start gRPC's threads, so the process may not fork afterwards.
+    Raises ConfigError if a file is unusable. With `tries_grpc`, the checks start gRPC's threads, so
+    the process may not fork afterwards.
     """
     certificate, key, authority = settings.certificate, settings.key, settings.authority
     if certificate is None or key is None or authority is None:
@@ -123,7 +124,10 @@ def node_tls(
 def check_node_tls(
     settings: NodeTlsSettings, node: OwnNode, *, tries_grpc: bool = True
 ) -> list[str]:
-    """Refuse files that nodes cannot use (ConfigError), and return warnings."""
+    """Check the TLS files, and return warnings.
+
+    Raises ConfigError if nodes cannot use the files.
+    """
     tls = node_tls(settings, node, tries_grpc=tries_grpc)
     warnings = list(tls.faults)
     if (revocations := tls.current().revocations) is not None:
@@ -199,7 +203,7 @@ def _grpc_refusal(settings: NodeTlsSettings, pem: PemContents, host: str) -> str
 
 
 def _faults(certificate: str, key: str, authority: str, node: OwnNode | None) -> list[str]:
-    """Why other nodes would refuse this one, if they have the same file of authorities."""
+    """Return why other nodes would refuse this node, if they have the same file of authorities."""
     from broker.rpc.own_certificate import names_in
     from broker.tls.chains import Authorities, certificates_in, encoded
 
