@@ -31,18 +31,22 @@ class SchemaFollower:
 
     def __init__(self, store: SchemaStore) -> None:
         self.state = RegistryState()
-        """The object may be replaced: read the attribute again after every await."""
+        """The registry's state. The object may be replaced, so read the attribute again after every
+        await.
+        """
         self.position: tuple[bytes, int] | None = None
-        """Changes when `state` has changed. None until the state is loaded."""
+        """The log id and the offset that `state` has reached, or None until the state is loaded. It
+        changes whenever `state` changes.
+        """
         self._store = store
         self._is_wanted = asyncio.Event()
         self._next_round: asyncio.Future[ProtocolError | None] | None = None
         self._task: asyncio.Task[None] | None = None
 
     async def catch_up(self) -> None:
-        """Return when `state` has every write that was acknowledged before. ProtocolError.
+        """Wait until `state` has every write that was acknowledged before the call.
 
-        All callers that wait at one time share one read.
+        All callers that wait at the same time share one read. Raises ProtocolError.
         """
         if self._task is None:
             self._task = asyncio.create_task(self._run(), context=contextvars.Context())
@@ -54,7 +58,7 @@ class SchemaFollower:
 
     @cached_property
     def validator(self) -> SchemaValidator:
-        """Checks the batches of topics that demand a schema."""
+        """The validator that checks the batches of topics that demand a schema."""
         from broker.schemas.validation import SchemaValidator
 
         return SchemaValidator(self)

@@ -30,26 +30,32 @@ if TYPE_CHECKING:
 READ_BYTES: Final = 256 * 1024
 """A response ends with the batch that reaches this size."""
 TURN_SECONDS: Final = 0.2
-"""How long a broker that lost a race has the next append to itself."""
+"""How long the next append is reserved for a broker that lost a race."""
 ERA_MS_MIN: Final = 60_000
 _ACKS_ALL: Final = -1
 _ID_BYTES: Final = 16
 
 CheckAlone = Callable[[bool], Awaitable[None]]
-"""Raises if another registry is running. The argument: whether the last record is not ours."""
+"""Raises if another registry is running. Its argument is true if this leader did not append the
+last record.
+"""
 
 
 class SchemasLeader:
-    """Methods raise the partition's ProtocolError. The caller limits every wait."""
+    """Serves reads and conditional appends on the leader of the schemas topic.
+
+    Its methods raise the partition's ProtocolError. The caller limits every wait.
+    """
 
     def __init__(self, clock: Clock, check_alone: CheckAlone) -> None:
         self._clock = clock
         self._check_alone = check_alone
         self._last_append: tuple[bytes, int] | None = None
-        """The log id, and the log end offset after it."""
+        """The log id of this leader's last append, and the log end offset after that append."""
         self._losers: dict[int, asyncio.Event] = {}
-        """By broker id, in the order of their turns. Without turns, the leader's own web process
-        would win every race."""
+        """The brokers that lost a race, by id and in the order of their turns. Without turns, the
+        leader's own web process would win every race.
+        """
 
     async def serve(
         self, topic_id: Uuid, partition: Partition, request: SchemasRequest
@@ -83,8 +89,11 @@ class SchemasLeader:
         return response
 
     def _log_id(self, topic_id: Uuid, partition: Partition) -> bytes:
-        """A reader starts again when this changes: the topic may be another one, an unclean
-        election may have cut the log, or compaction may remove a tombstone that it has not read."""
+        """Return the id of the log. A reader starts again from the beginning when the id changes.
+
+        The id changes if the topic is replaced, if an election may have truncated the log, and
+        before compaction may remove a tombstone that the reader has not read.
+        """
         era_ms = max(partition.usable_log.config.delete_retention_ms // 2, ERA_MS_MIN)
         era = self._clock.timestamp_ms() // era_ms
         return topic_id + struct.pack(">iq", partition.leader_epoch, era)
@@ -156,7 +165,7 @@ async def _committed(partition: Partition, next_offset: int, leader_epoch: int) 
 
 
 async def _has_records(partition: Partition, request: SchemasRequest) -> bool:
-    """Whether an earlier attempt, whose response was lost, has appended the records."""
+    """Return whether an earlier attempt, whose response was lost, has appended the records."""
     if request.offset >= partition.consumer_view.last_stable_offset:
         return False
     found = (await _read(partition, request.offset)).records[: len(request.records)]
@@ -186,7 +195,7 @@ async def _read(partition: Partition, offset: int) -> SchemasResponse:
 
 
 def _decode(found: LogSlice, offset: int, aborted: Sequence[AbortedTransaction]) -> SchemasResponse:
-    """Blocks on the disk."""
+    """Read a slice, and decode its committed records from `offset` on. This blocks on the disk."""
     data = found.read()
     response = SchemasResponse()
     size_bytes = 0

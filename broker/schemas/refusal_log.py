@@ -9,12 +9,14 @@ from typing import Final
 logger = logging.getLogger(__name__)
 
 LINES_MAX: Final = 20
-"""In each period."""
+"""The most warnings in each period."""
 PERIOD_MS: Final = 60_000
 _CLIENT_CHARACTERS_MAX: Final = 200
 _REASON_CHARACTERS_MAX: Final = 500
 _MAY_QUOTE: Final = re.compile(r"(does not fit schema [\w-]+):.*", re.DOTALL)
-"""Who reads the log may have no right to the topic's records."""
+"""Matches a reason that may quote a record. Readers of the node's log may have no right to read the
+topic.
+"""
 
 
 class RefusalLog:
@@ -25,7 +27,9 @@ class RefusalLog:
         self._period_start_ms = 0
 
     def note(self, topic: str, client: str, reason: str, now_ms: int) -> None:
-        """`client` is printable, and ends with its port."""
+        """Log a refusal, unless a limit is reached. `client` must be printable and end with its
+        port.
+        """
         if not self._logged or now_ms - self._period_start_ms >= PERIOD_MS:
             self._logged.clear()
             self._period_start_ms = now_ms

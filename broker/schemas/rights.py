@@ -17,12 +17,15 @@ class Action(NamedTuple):
 
 
 def actions_of(records: Iterable[tuple[bytes | None, bytes | None]]) -> list[Action]:
-    """At least one. InvalidRecord: the registry does not write such records."""
+    """Return the actions that the records perform. There is always at least one.
+
+    Raises InvalidRecord if the registry does not write such records.
+    """
     changes = [parse_record(key, value) for key, value in records]
     deleted = {one.subject for one in changes if _is_deletion(one)}
     actions: list[Action] = []
     for change in changes:
-        # A subject's config and mode end with it.
+        # Deleting a subject also deletes its config and mode, which needs no other right.
         if change.keytype == "NOOP" or (
             change.keytype in ("CONFIG", "MODE") and not change.value and change.subject in deleted
         ):

@@ -36,13 +36,19 @@ if TYPE_CHECKING:
     from ottla.core.clock import Clock
 
 CALL_SECONDS_MAX: Final = 15.0
-"""Of a read or an append, with its retries. A failover takes less, and HTTP waits longer."""
+"""The time limit of a read or an append, with its retries. A failover takes less, and HTTP waits
+longer.
+"""
 RETRY_SECONDS: Final = 0.05
 RESERVED_ATTEMPTS: Final = 5
-"""Each waits for a second if the broker has not read its archive yet."""
+"""How often to check whether the topic's name is reserved for a restore. Each attempt waits for a
+second if the broker has not read its archive yet.
+"""
 SURVEY_SECONDS_MAX: Final = 2.0
 SURVEY_VALID_MS: Final = 1_000
-"""Another registry needs longer than this from joining its group to its first write."""
+"""How long a survey that found no other registry stays valid. Another registry needs longer than
+this from joining its group to its first write.
+"""
 REGISTRY_PROTOCOL: Final = "sr"
 """The protocol type of the group in which Confluent's registry and Karapace elect their writer."""
 CONFIGS: Final = {
@@ -101,16 +107,22 @@ class SchemaStore:
         self._warning = CreationWarning()
 
     async def end(self) -> tuple[bytes, int]:
-        """The position behind every acknowledged write."""
+        """Return the position after the last acknowledged write."""
         response = await self._ask_leader(SchemasRequest(only_end=True))
         return response.log_id, response.next_offset
 
     async def read(self, log_id: bytes, offset: int) -> SchemasResponse:
-        """Without `has_more`, the response includes every acknowledged write."""
+        """Read the records from a position on.
+
+        Unless the response sets `has_more`, it includes every acknowledged write.
+        """
         return await self._ask_leader(SchemasRequest(log_id=log_id, offset=offset))
 
     async def append(self, log_id: bytes, offset: int, records: Sequence[Pair]) -> SchemasResponse:
-        """Append if the log ends at this position, and `read` from it. Creates the topic."""
+        """Append the records if the log ends at this position, and `read` from the position.
+
+        The topic is created if it is missing.
+        """
         state = self._metadata.state
         if fault := level_fault(state, Level.SCHEMAS, "changes need"):
             raise read_only(fault)
@@ -129,7 +141,7 @@ class SchemaStore:
         )
 
     async def serve(self, request: SchemasRequest) -> SchemasResponse:
-        """Serve the request of a broker, which may be this one."""
+        """Serve a request from any broker, including this broker."""
         if request.topic != self.topic:
             raise ProtocolError(
                 ErrorCode.INVALID_CONFIG,
@@ -161,9 +173,10 @@ class SchemaStore:
         return await self._leader.serve(topic.topic_id, partition, request)
 
     async def _confirm_leadership(self) -> None:
-        """A replaced leader would report an old end, and so hide its successor's schemas.
+        """Raise NOT_LEADER_OR_FOLLOWER if this broker may have been replaced as the leader.
 
-        Replication proves an append, so only its read needs the confirmation.
+        A replaced leader would report an old end, and so hide its successor's schemas. Replication
+        proves an append, so only reading needs the confirmation.
         """
         if self._confirmation is None or self._confirmation.is_confirmed():
             return
@@ -187,7 +200,10 @@ class SchemaStore:
             )
 
     async def _check_not_reserved(self) -> None:
-        """Fail early, or the time-out of HTTP would hide the cause."""
+        """Raise an error if the topic's name is reserved for a restore.
+
+        Without this early failure, the time-out of HTTP would hide the cause.
+        """
         for _ in range(RESERVED_ATTEMPTS):
             if self._reserved is None or not await self._reserved([self.topic]):
                 return
@@ -198,7 +214,10 @@ class SchemaStore:
         )
 
     async def _turn_backup_on(self) -> None:
-        """Restored records are useless without their schemas. The next request tries again."""
+        """Enable the topic's backup, because restored records are useless without their schemas.
+
+        If that fails, the next request tries again.
+        """
         change = ConfigChange(BACKUP_ENABLE, ConfigOperation.SET, "true")
         with contextlib.suppress(ProtocolError):
             await self._controller.configs.alter(TOPIC, self.topic, [change], timeout_ms=1_000)
@@ -260,10 +279,10 @@ class SchemaStore:
             raise ProtocolError(code, f"topic '{self.topic}' cannot be created: {result.message}")
 
     async def _check_alone(self, is_strict: bool) -> None:
-        """Ask all brokers for the groups of other registries. If `is_strict`, all have to respond.
+        """Ask all brokers for the groups of other registries, and raise if such a registry runs.
 
-        A broker that responds also knows the topic. It will therefore not report an empty registry
-        after the first write.
+        If `is_strict`, all brokers have to respond. A broker that responds also knows the topic. It
+        will therefore not report an empty registry after the first write.
         """
         now_ms = self._clock.now_ms()
         if not is_strict and now_ms < self._alone_until_ms:

@@ -30,7 +30,7 @@ from storage.process.slicing import Brief, Pace, TooLong, wait
 from storage.process.threads import unpacked
 
 _ACCEPTED_MAX: Final = 20_000
-"""How many accepted ids a broker remembers. With one more it forgets all."""
+"""How many accepted ids a broker remembers. At the limit, it forgets all of them."""
 _CHARACTERS_PER_STEP: Final = 32
 
 
@@ -41,27 +41,34 @@ class Registry(Protocol):
     def state(self) -> RegistryState: ...
 
     async def catch_up(self) -> object:
-        """Afterwards `state` has every acknowledged change. ProtocolError."""
+        """Wait until `state` has every acknowledged change. Raises ProtocolError."""
         ...
 
 
 class SchemaValidator:
-    """One for each broker, made when the first batch needs it."""
+    """Checks batches against the schema rules of their topics.
+
+    Each broker creates one validator when the first batch needs it.
+    """
 
     def __init__(self, registry: Registry) -> None:
         self._registry = registry
         self._accepted: dict[tuple[str, str, str, Named], tuple[Version, str]] = {}
-        """By topic, part and strategy. An entry counts while the state has that very version,
-        and the name beside it is its subject or an alias of that."""
+        """The accepted versions, by topic, part, strategy and schema id. An entry is valid while
+        the state has the identical version, and the name beside it is the version's subject or an
+        alias of that subject.
+        """
         self._runs: dict[str, re.Pattern[bytes] | None] = {}
-        """By part. None while a thread compiles the pattern."""
+        """The pattern for keys and the pattern for values. An entry is None while a thread compiles
+        it.
+        """
         self.worker = Worker()
         self.refusals = RefusalLog()
 
     def accepts_at_once(self, topic: str, batch: memoryview, config: LogConfig) -> bool:
-        """Whether this is a small, uncompressed batch with ids that were accepted before.
+        """Return whether this is a small, uncompressed batch whose ids were accepted before.
 
-        It saves a third of the cost of `prepare`. The batch need not be validated.
+        This shortcut saves a third of the cost of `prepare`. The batch need not be validated.
         """
         if (
             not HEADER_SIZE < len(batch) <= WINDOW_BYTES
@@ -87,7 +94,9 @@ class SchemaValidator:
         timestamp_ms: int,
         pace: Pace | None,
     ) -> Prepared:
-        """`prepared`, or a refusal in its place. Without `pace`, TooLong unless the work is brief.
+        """Check a batch against the topic's schema rules. Return `prepared`, or a refusal instead.
+
+        Without `pace`, raises TooLong unless the work is brief.
 
         The log raises the refusal after its check for duplicates, so a stored batch stays a success
         when its schema is deleted. NOT_ENOUGH_REPLICAS means that the check could not run: all
@@ -173,7 +182,7 @@ class SchemaValidator:
             ) from None
 
     def _version(self, topic: str, rule: SchemaRule, named: Named, pace: Pace) -> Version | None:
-        """The version of the topic's subject that has this id or GUID."""
+        """Return the version of the topic's subject that has this id or GUID, or None."""
         key = (topic, rule.part, rule.strategy, named)
         if known := self._known(key):
             return known
@@ -189,7 +198,8 @@ class SchemaValidator:
     def _of_topic(
         self, versions: list[Version], topic: str, rule: SchemaRule, pace: Pace
     ) -> tuple[Version, str] | None:
-        """The first version that the topic accepts, and the subject that serializers ask for.
+        """Return the first version that the topic accepts, and the subject that serializers ask
+        for.
 
         The versions that an alias hides still count, since running producers remember their ids.
         """
@@ -225,7 +235,10 @@ class SchemaValidator:
         return found
 
     def _reason(self, topic: str, rule: SchemaRule, named: Named, pace: Pace) -> str:
-        """The text names no other subject, since the producer may lack the right to see it."""
+        """Return why a schema is refused.
+
+        The text names no other subject, since the producer may lack the right to see it.
+        """
         subject = {
             "TopicNameStrategy": f"the subject '{topic}-{rule.part}'",
             "RecordNameStrategy": "the subject with the name of its record type",
@@ -256,7 +269,7 @@ def _is_subject(name: str, content: Content, topic: str, rule: SchemaRule, pace:
 
 
 def _has_type(content: Content, name: str) -> bool:
-    """Whether serializers may call the schema's record type `name`. It loads no parser."""
+    """Return whether serializers may call the schema's record type `name`. No parser is loaded."""
     if content.kind == "PROTOBUF":
         # The name may be that of any message, also of a nested one.
         package = re.search(r"(?:^|;)[ \t]*package\s+([\w.]+)\s*;", content.text, re.MULTILINE)
@@ -284,7 +297,7 @@ def _find(
     reasons: Mapping[Named, str],
     pace: Pace,
 ) -> Faults:
-    """The records that name one of the keys of `reasons`."""
+    """Return the count and the first of the records that name a schema in `reasons`."""
     count, faults = 0, []
     with unpacked(packed, header.compression, bytes_max, pace) as data:
         for index, framed in frames(data, header.record_count, rule.part, pace.step):

@@ -25,18 +25,23 @@ _ONE_BYTE_LENGTHS: Final = 64
 _VARINT_CONTINUES: Final = 0x80
 _RECORDS_PER_MICROSECOND: Final = 3
 WINDOW_BYTES: Final = 32 << 10
-"""How much one match reads. It takes under a millisecond, also with the smallest records."""
+"""How many bytes one match reads. A match takes under a millisecond, even with the smallest
+records.
+"""
 
 
 def _short(first: int = 0) -> bytes:
-    """Branches for the fields from `first` to 63 bytes."""
+    """Return the pattern's branches for fields of `first` to 63 bytes."""
     return b"|".join(
         rb"\x%02x.{%d}" % (2 * length, length) for length in range(first, _ONE_BYTE_LENGTHS)
     )
 
 
 def _long() -> bytes:
-    """Branches for the fields from 64 to 4,095 bytes. A loop is fast enough for longer ones."""
+    """Return the pattern's branches for fields of 64 to 4,095 bytes.
+
+    A loop is fast enough for longer fields.
+    """
     branches = []
     for low in range(_ONE_BYTE_LENGTHS):
         first_byte = _VARINT_CONTINUES + 2 * low
@@ -48,9 +53,10 @@ def _long() -> bytes:
 
 
 def compile_run(part: str) -> re.Pattern[bytes]:
-    """Matches records whose `part` starts with one and the same id, which is group 1.
+    """Compile a pattern for a run of records whose `part` starts with the same id, which is group
+    1.
 
-    It takes about 0.1 s.
+    Compiling takes about 0.1 s.
     """
     head = _VARINT + b"." + _VARINT + _VARINT
     small = rb"(?:%s|%s)" % (_NULL, _short())
@@ -65,7 +71,7 @@ def compile_run(part: str) -> re.Pattern[bytes]:
     else:
         before = head + small
         fields = rb"%s(?:%s(?:%s|%s)|%s)" % (small, same_id, _long(), _short(_FRAME_BYTES), _NULL)
-    # Behind a null, the count of headers and the next record would look like an id.
+    # After a null, the count of headers and the next record would look like an id.
     first_id = rb"(?=%s(?!%s)%s(\0....))" % (before, _NULL, _SHORT_VARINT)
     # Not `++`, which Python before 3.11.5 gets wrong for a group.
     return re.compile(rb"%s(?>%s%s(?:\0|%s))+" % (first_id, head, fields, headers), re.DOTALL)
@@ -74,7 +80,10 @@ def compile_run(part: str) -> re.Pattern[bytes]:
 def read_runs(
     run: re.Pattern[bytes], data: Buffer, count: int, step: Callable[[int], None], most: int
 ) -> set[int | str | None] | None:
-    """The ids in `count` decompressed records. None: one is unusual, or there are over `most`."""
+    """Return the schema ids in `count` decompressed records.
+
+    Returns None if a record does not match the pattern, or if there may be more than `most` ids.
+    """
     found: set[int | str | None] = set()
     at, size = 0, len(data)
     while at < size:

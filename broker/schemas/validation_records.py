@@ -18,11 +18,13 @@ from ottla.schemas.wire import KEY_HEADER, VALUE_HEADER, Framed, unframe
 SCHEMAS_MAX: Final = 1_000
 """How many different schemas the keys, or the values, of one batch may name."""
 _ID_FRAME_BYTES: Final = 5
-"""The magic byte 0, and an id."""
+"""The size of the magic byte 0 followed by an id."""
 _FRAME_BYTES_MAX: Final = 17
 _RECORDS_PER_STEP: Final = 128
 _HEADERS_BYTES_MAX: Final = 4_096
-"""Longer headers are read one by one, with pauses."""
+"""The most bytes of a record's headers that the fast loop searches. Longer headers are read one by
+one, with pauses.
+"""
 _unpack_frame: Final = struct.Struct(">BI").unpack_from
 
 Step: TypeAlias = Callable[[int], None]
@@ -32,7 +34,10 @@ Named: TypeAlias = int | str | None
 
 
 def named_schemas(data: Buffer, count: int, part: str, step: Step) -> set[Named]:
-    """What the keys or values (`part`) of `count` decompressed records name. DecodeError."""
+    """Return the schemas that the keys or values (`part`) of `count` decompressed records name.
+
+    Raises DecodeError.
+    """
     try:
         found = _leading_ids(data, count, part == "key", step)
     except (IndexError, struct.error):
@@ -47,13 +52,14 @@ def named_schemas(data: Buffer, count: int, part: str, step: Step) -> set[Named]
 
 
 def _leading_ids(data: Buffer, count: int, is_key: bool, step: Step) -> set[Named] | None:
-    """Several times as fast as `frames`. None: an id is not at the start, or is a GUID.
+    """Return the ids at the start of the keys or values, several times as fast as `frames`.
 
-    The loop runs for each record, so it decodes short zig-zag varints without a call:
+    Returns None if a record needs `frames`, for example because its id is not at the start, or is
+    a GUID. The loop runs for each record, so it decodes short zig-zag varints without a call:
 
-        0x01                        null
-        byte < 0x80                 byte >> 1
-        byte, then second < 0x80    (second << 6) + (byte >> 1) - 64; the 64 is the top bit of byte
+        0x01                      null
+        byte < 0x80               byte >> 1
+        byte, then second < 0x80  (second << 6) + (byte >> 1) - 64; the 64 is the top bit of byte
     """
     found: set[Named] = set()
     last = None
@@ -121,9 +127,9 @@ def _leading_ids(data: Buffer, count: int, is_key: bool, step: Step) -> set[Name
 def frames(
     data: Buffer, count: int, part: str, step: Step, *, is_whole: bool = False
 ) -> Iterator[tuple[int, Framed | None]]:
-    """The index of each record whose `part` is not null, and how that names its schema.
+    """Yield the index of each record whose `part` is not null, and how that part names its schema.
 
-    Payloads are complete only with `is_whole`. DecodeError: a length does not fit.
+    Payloads are complete only with `is_whole`. Raises DecodeError if a length does not fit.
     """
     is_key = part == "key"
     name = KEY_HEADER if is_key else VALUE_HEADER

@@ -6,7 +6,7 @@ with the first batch, and ends when its input closes. Batches take turns in it:
     request   a line of JSON (see `Worker._exchange`), then the records as the client sent them
     response  a line of JSON (see `_Turn`)
 
-A time limit is no verdict. The producer receives an error that it retries, and the check of the
+A time-out refuses no record. The producer receives an error that it retries, and the check of the
 same batch then continues where it stopped.
 """
 
@@ -35,7 +35,9 @@ from ottla.schemas.state import Content
 logger = logging.getLogger(__name__)
 
 BATCH_SECONDS_MAX: Final = 20
-"""Less than the time that clients wait for a response. A turn that lasts so long is ended."""
+"""The time limit for one batch, which is less than clients wait for a response. A turn that lasts
+this long ends the process.
+"""
 TURN_SECONDS: Final = 2.0
 """After this time, the process finishes its record and lets other batches go first."""
 _WARNING_INTERVAL_SECONDS: Final = 60
@@ -44,14 +46,18 @@ ERRORS_MAX: Final = 1_000
 """How many refused records the response names for one batch."""
 _FAULT_CHARACTERS_MAX: Final = 300
 _KEPT_CHARACTERS_MAX: Final = 4_000_000
-"""With more text of parsed schemas, the process forgets them all before the next batch."""
+"""If the parsed schemas have more characters than this, the process forgets them all before the
+next batch.
+"""
 _START: Final = f"from {__name__} import serve; serve()"
 
 Faults = tuple[int, list[tuple[int, str]]]
 """The number of refused records, and the first ERRORS_MAX of them."""
 _LazySchema = Callable[[], Schema | InvalidSchema]
 _Resolved = tuple[str, str, tuple[tuple[str, str], ...]]
-"""Kind, text and referenced texts. A reference's subject and version can come to mean another."""
+"""A schema's kind, its text and its referenced texts. The texts are needed because a reference's
+subject and version can later mean another schema.
+"""
 
 
 class Job(NamedTuple):
@@ -63,33 +69,41 @@ class Job(NamedTuple):
     bytes_max: int
     record_count: int
     schemas: Mapping[Named, tuple[Content, Mapping[str, str]]]
-    """Each with the texts of its references."""
+    """The schemas that the batch names, each with the texts of its references."""
 
 
 class _Turn(NamedTuple):
     refused: int
     faults: list[tuple[int, str]]
     next_index: int | None = None
-    """The first record that is not checked. None: the batch is accepted or refused."""
+    """The first record that is not checked yet, or None if the batch is accepted or refused."""
     obstacle: str = ""
-    """Why that record could not be checked, if the turn did not simply end."""
+    """Why the record at `next_index` could not be checked. It is empty if the turn only ran out of
+    time.
+    """
 
 
 class Worker:
-    """The node's side. A thread does the blocking calls, and only it touches the attributes."""
+    """Runs the validation process, and sends it the node's batches.
+
+    One thread makes the blocking calls, and only that thread uses the attributes.
+    """
 
     def __init__(self) -> None:
         self._thread = ThreadPoolExecutor(1, "schema-validation")
         self._process: ChildProcess | None = None
         self._numbers: dict[_Resolved, int] = {}
-        """The schemas that the process has."""
+        """The number of each schema that the process has received."""
         self._unfinished: dict[bytes, int] = {}
-        """By the digest of a job: how many of its records are known to be valid."""
+        """How many records of each unfinished job are known to be valid, by the job's digest."""
         self._characters = 0
         self._next_warning = 0.0
 
     async def check(self, job: Job) -> Faults:
-        """ProtocolError, which producers retry: the check did not finish."""
+        """Check the content of the job's records, and return the refused records.
+
+        If the check does not finish, raises a ProtocolError that producers retry.
+        """
         loop = asyncio.get_running_loop()
         deadline = loop.time() + BATCH_SECONDS_MAX
         while True:
@@ -156,7 +170,7 @@ class Worker:
         return _Turn(*json.loads(self._process.stdout.readline()))
 
     def _stop(self) -> int | None:
-        """Return the exit code, if there was a process."""
+        """Stop the process, and return its exit code. Returns None if there was no process."""
         process, self._process = self._process, None
         self._numbers, self._characters = {}, 0
         return None if process is None else process.stop()
@@ -169,7 +183,7 @@ def _digest(job: Job) -> bytes:
 
 
 def serve() -> None:
-    """The process."""
+    """Run the validation process: serve requests from the standard input until it closes."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl-C is for the node
     signal.signal(signal.SIGALRM, signal.SIG_DFL)  # ends the process also inside a library
     responses = os.fdopen(os.dup(1), "wb")
@@ -243,7 +257,7 @@ def _faults(
 def _interrupted(
     refused: int, faults: list[tuple[int, str]], index: int, obstacle: str = ""
 ) -> _Turn:
-    """A turn that ends before the record `index`."""
+    """Return the result of a turn that ends before the record `index`."""
     if refused:  # one fault decides the batch, so the other records need no check
         return _Turn(refused, faults, obstacle=obstacle)
     return _Turn(refused, faults, next_index=index, obstacle=obstacle)
