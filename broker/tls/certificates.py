@@ -19,7 +19,8 @@ logger = logging.getLogger(__name__)
 
 LOOK_SECONDS: Final = 2.0
 RETRY_LOOKS: Final = 15
-"""Refused files are read again after this many looks: a certificate may be valid by then."""
+"""Refused files are read again after this many checks, because a certificate may be valid by then.
+"""
 _NO_CHECK_TIME: Final = 0x200000
 """X509_V_FLAG_NO_CHECK_TIME of OpenSSL, which Python's ssl does not name."""
 
@@ -28,7 +29,10 @@ Mark: TypeAlias = "tuple[int, ...] | None"
 
 
 def read_pem(setting_name: str, path: str) -> bytes:
-    """Return the bytes of a PEM file, or a store's certificates. ConfigError names the setting."""
+    """Return the bytes of a PEM file, or the certificates of a key store as PEM.
+
+    Raises a ConfigError that names the setting.
+    """
     if (converted := converted_certificates(path)) is not None:
         return converted.encode()
     try:
@@ -94,7 +98,7 @@ class Renewed(Generic[T]):
         self._refused_looks: int | None = None
         self._in_use, self.expires_at = load()
         self.faults = faults()
-        """Those of the files that are in use."""
+        """Why peers would refuse the files that are in use."""
 
     def current(self) -> T:
         """Return the value for a new connection. Any thread may call this."""
@@ -172,7 +176,7 @@ class Renewed(Generic[T]):
 
 
 def plain_context(certificate: str, key: str | None, password: str | None) -> ssl.SSLContext:
-    """A server's context that only presents this certificate. Raises OSError."""
+    """Return a server context that only presents this certificate. Raises OSError."""
     serving = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     load_identity(serving, certificate, key, password)
     return serving
@@ -181,7 +185,10 @@ def plain_context(certificate: str, key: str | None, password: str | None) -> ss
 def shake_hands(
     serving: ssl.SSLContext, dialing: ssl.SSLContext, host: str | None = None
 ) -> ssl.SSLObject:
-    """Run a handshake in memory until the client has finished, and return it. Raises SSLError."""
+    """Run a handshake in memory until the client has finished, and return the client's side.
+
+    Raises SSLError.
+    """
     to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
     server = serving.wrap_bio(to_server, to_client, server_side=True)
     client = dialing.wrap_bio(to_client, to_server, server_hostname=host)
@@ -196,7 +203,9 @@ def shake_hands(
 
 
 def trusting(authority: str) -> ssl.SSLContext:
-    """A client's context that trusts each certificate in a file, be it a root or not."""
+    """Return a client context that trusts each certificate in a file, whether it is a root
+    or not.
+    """
     dialing = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     load_authorities(dialing, authority)
     dialing.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
@@ -206,12 +215,13 @@ def trusting(authority: str) -> ssl.SSLContext:
 def expiry_timestamp(
     serving: ssl.SSLContext, certificate: str, authority: str | None = None
 ) -> float | None:
-    """Return the Unix time at which the certificate that `serving` presents expires, or an
-    authority above it if that is earlier.
+    """Return the Unix time at which the certificate that `serving` presents expires.
 
-    `certificate` is its file, and `authority` a file with more authorities. Python's ssl shows the
-    dates of a certificate only to a peer, so this is a TLS handshake in memory. None if the
+    If an authority above the certificate expires earlier, that time counts. Returns None if the
     certificate is not made for servers.
+
+    `certificate` is the certificate's file, and `authority` a file with more authorities. Python's
+    ssl shows the dates of a certificate only to a peer, so this runs a TLS handshake in memory.
     """
     from broker.tls.chains import certificates_in, signers
 
@@ -230,8 +240,10 @@ def expiry_timestamp(
 
 
 def refusal(serving: ssl.SSLContext, authority: str, host: str | None) -> str | None:
-    """Why a peer that trusts `authority` and connects to `host` refuses the certificate of
-    `serving`, in OpenSSL's words. None if it accepts it. Without `host`, names are not checked."""
+    """Return why a peer refuses the certificate of `serving`, in OpenSSL's words, or None.
+
+    The peer trusts `authority` and connects to `host`. Without `host`, names are not checked.
+    """
     dialing = trusting(authority)
     dialing.check_hostname = bool(host)
     try:
@@ -244,12 +256,12 @@ def refusal(serving: ssl.SSLContext, authority: str, host: str | None) -> str | 
 
 
 def is_wrong_name(fault: str) -> bool:
-    """Whether a text with a `refusal` says that the certificate does not cover the host."""
+    """Return whether a text from `refusal` reports that the certificate does not cover the host."""
     return " mismatch, certificate is not valid for " in fault
 
 
 def root_beside_intermediate(authority: str) -> bool:
-    """Whether the file contains an authority together with the one that has signed it."""
+    """Return whether the file contains an authority together with the authority that signed it."""
     found = trusting(authority).get_ca_certs()
     subjects = [one["subject"] for one in found]
     return any(one["issuer"] != one["subject"] and one["issuer"] in subjects for one in found)

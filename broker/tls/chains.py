@@ -19,7 +19,9 @@ _TRUSTED_FOR_TLS: Final = bytes.fromhex("3016 3014 06082b06010505070301 06082b06
 
 
 def certificates_in(pem: bytes) -> list[x509.Certificate]:
-    """The certificates in PEM text, without those that only OpenSSL's laxer parser can read."""
+    """Return the certificates in PEM text, except those that only OpenSSL's laxer parser
+    can read.
+    """
     found = []
     for block in _CERTIFICATE.findall(pem):
         with contextlib.suppress(ValueError, x509.InvalidVersion):
@@ -40,8 +42,10 @@ def has_signed(issuer: x509.Certificate, certificate: x509.Certificate) -> bool:
 
 
 def signers(shown: Sequence[x509.Certificate]) -> list[x509.Certificate]:
-    """The authorities above the first certificate, among the others. Of two versions of an
-    authority, the one that expires later counts."""
+    """Return the authorities above the first certificate in `shown`, found among the others.
+
+    If an authority has two versions, the version that expires later counts.
+    """
     path = list(shown[:1])
     while path and len(path) < CHAIN_LENGTH_MAX and path[-1].issuer != path[-1].subject:
         found = [one for one in shown if one not in path and has_signed(one, path[-1])]
@@ -68,15 +72,20 @@ class Authorities:
         self.is_narrowed = bool(self._parents)
 
     def for_grpc(self) -> bytes:
-        """The file for gRPC, whose BoringSSL ends a chain at an intermediate authority only if
-        that is marked as trusted."""
+        """Return the file's content in the form for gRPC.
+
+        gRPC's BoringSSL ends a chain at an intermediate authority only if that authority is marked
+        as trusted.
+        """
         plain = encoded(self._intermediates)
         marked = (ssl.DER_cert_to_PEM_cert(one + _TRUSTED_FOR_TLS) for one in plain)
         text = "".join(marked).replace(" CERTIFICATE-----", " TRUSTED CERTIFICATE-----")
-        return text.encode() + self._pem  # of two equal certificates, the first one counts
+        return text.encode() + self._pem  # if two certificates are equal, the first counts
 
     def path(self, shown: Sequence[x509.Certificate]) -> list[x509.Certificate]:
-        """A peer's certificate and its signers, up to the first one that is in the file."""
+        """Return a peer's certificate and its signers, up to the first certificate that is in the
+        file.
+        """
         path = list(shown[:1])
         candidates = [*self._all, *shown[1:CHAIN_LENGTH_MAX]]
         while path and path[-1] not in self._all and len(path) < CHAIN_LENGTH_MAX:
@@ -87,7 +96,10 @@ class Authorities:
         return path
 
     def chain_fault(self, chain: Sequence[bytes]) -> str | None:
-        """Why a verified chain in DER is refused; None if it is not. ValueError: malformed."""
+        """Return why a verified chain in DER is refused, or None if it is accepted.
+
+        Raises ValueError if a certificate is malformed.
+        """
         if not self.is_narrowed:
             return None
         path = self.path([x509.load_der_x509_certificate(one) for one in chain])

@@ -12,11 +12,13 @@ class TlsPath(str):
     """
 
     def certificates(self) -> str | None:
-        """The certificates as PEM. None if the file needs no conversion."""
+        """Return the certificates as PEM, or None if the file needs no conversion."""
         raise NotImplementedError
 
     def present(self, context: ssl.SSLContext) -> bool:
-        """Load the certificate and the key. False if the file needs no conversion."""
+        """Load the certificate and the key into `context`. Return False if the file needs no
+        conversion.
+        """
         raise NotImplementedError
 
 

@@ -31,7 +31,8 @@ if TYPE_CHECKING:
 logger = logging.getLogger(__name__)
 
 CHAINS_MAX: Final = 4_096
-"""Remembered chains of one context. A session whose chain is forgotten cannot be resumed."""
+"""The most chains that one context remembers. A session whose chain is forgotten cannot be resumed.
+"""
 
 
 class Revocations:
@@ -60,7 +61,10 @@ class Revocations:
         self.open: weakref.WeakSet[_CheckedObject] = weakref.WeakSet()
 
     def fault(self, ids: Sequence[CertificateId]) -> str | None:
-        """Which of these certificates is revoked; None if none is. Any thread may call this."""
+        """Return a text that names a revoked certificate among `ids`, or None if none is revoked.
+
+        Any thread may call this method.
+        """
         return self.list.current().fault(ids)
 
     async def run(self) -> None:
@@ -118,13 +122,18 @@ class CheckedContext(ssl.SSLContext):
     sslobject_class = _CheckedObject
     revocations: Revocations | None = None
     chain_fault: Callable[[Sequence[bytes]], str | None] | None = None
-    """Why a verified chain (DER, the peer's certificate first) is refused; None if it is not."""
+    """Returns why a verified chain is refused, or None. The chain is in DER, with the peer's
+    certificate first.
+    """
     refused_suites: Collection[str] = ()
     """Cipher suites of TLS 1.3 that Python cannot remove from the handshake."""
     _chains: dict[bytes, _Chain]
 
     def trust(self, authority: str, mode: ssl.VerifyMode) -> None:
-        """Accept peers below any certificate in the file, be it a root or not. Raises OSError."""
+        """Accept peers below any certificate in the file, whether it is a root or not.
+
+        Raises OSError.
+        """
         load_authorities(self, authority)
         self.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
         self.verify_mode = mode

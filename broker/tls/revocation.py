@@ -37,7 +37,9 @@ class RevocationList:
     """The date and the number of each issuer's newest list."""
 
     def after(self, previous: RevocationList) -> RevocationList:
-        """These lists as the successors of `previous`. An older list readmits no certificate."""
+        """Return these lists as the successors of `previous`. An older list readmits no
+        certificate.
+        """
         revoked, editions, warnings = set(self.revoked), dict(self.editions), list(self.warnings)
         for issuer, edition in previous.editions.items():
             dropped = {one for one in previous.revoked - self.revoked if one[0] == issuer}
@@ -60,7 +62,9 @@ class RevocationList:
         )
 
     def fault(self, ids: Iterable[CertificateId]) -> str | None:
-        """Which of these certificates is revoked; None if none is."""
+        """Return a text that names a revoked certificate among `ids`, or None if none
+        is revoked.
+        """
         for issuer, serial in ids:
             if (issuer, serial) in self.revoked:
                 return f"{self.setting} revokes certificate {serial:X} of {issuer!r}"
@@ -68,7 +72,7 @@ class RevocationList:
 
 
 def ids_of(chain: Iterable[bytes]) -> tuple[CertificateId, ...]:
-    """The ids of certificates in DER. ValueError if one is malformed."""
+    """Return the ids of certificates in DER. Raises ValueError if a certificate is malformed."""
     parsed = map(x509.load_der_x509_certificate, chain)
     return tuple((_text(one.issuer), one.serial_number) for one in parsed)
 
@@ -76,8 +80,8 @@ def ids_of(chain: Iterable[bytes]) -> tuple[CertificateId, ...]:
 def read_list(setting: str, path: str, authority: str) -> RevocationList:
     """Read a file with one list in DER, or with any number in PEM. Raises ConfigError.
 
-    A list whose issuer is in the file `authority` must have its signature. Else the list of another
-    authority with the same name would revoke nothing, and nobody would notice.
+    A list whose issuer is in the file `authority` must have that issuer's signature. Otherwise the
+    list of another authority with the same name would revoke nothing, and nobody would notice.
     """
     authorities = certificates_in(read_pem(setting.replace(".crl.", ".ca."), authority))
     revoked: set[CertificateId] = set()
@@ -135,5 +139,5 @@ def _is_indirect(found: x509.CertificateRevocationList) -> bool:
 
 
 def _text(name: x509.Name) -> str:
-    """Names are equal regardless of case and of the type of their strings (RFC 5280, 7.1)."""
+    """Return a name in a form that ignores case and the type of its strings (RFC 5280, 7.1)."""
     return " ".join(name.rfc4514_string().lower().split())

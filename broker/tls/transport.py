@@ -24,7 +24,9 @@ from broker.ports.connecting import PendingConnection
 RECORD_BYTES: Final = 16 * 1024
 """The most plaintext in one record (RFC 8446, section 5.1)."""
 _ENCRYPTED_BYTES: Final = RECORD_BYTES + 128
-"""Enough for such a record with the usual suites. A longer one takes two steps."""
+"""The size of a full TLS record after encryption with the usual suites. A longer record takes two
+steps.
+"""
 READ_BYTES_MAX: Final = 256 * 1024
 _RECORDS_AT_ONCE: Final = 64
 CLOSE_SECONDS_MAX: Final = 30.0
@@ -32,7 +34,9 @@ CLOSE_SECONDS_MAX: Final = 30.0
 
 
 class _Buffers(threading.local):
-    """Of all connections of one event loop. Nothing stays in them after a callback."""
+    """The buffers that all connections of one event loop share. No data stays in them after a
+    callback.
+    """
 
     def __init__(self) -> None:
         self.encrypted = memoryview(bytearray(READ_BYTES_MAX + _ENCRYPTED_BYTES))
@@ -74,9 +78,10 @@ async def _connect(protocol: asyncio.BaseProtocol, client: socket.socket) -> asy
 
 
 class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
-    """The protocol of a plain transport, and the transport of `protocol`.
+    """Acts as the protocol of a plain transport, and as the transport of `protocol`.
 
-    `handshake` receives the error, or None. Only in that case is `protocol` connected.
+    `handshake` receives the handshake's error, or None after a success. `protocol` is connected
+    only after a success.
     """
 
     def __init__(
@@ -94,7 +99,7 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
         self._encrypted = _buffers.encrypted
         self._plain: asyncio.Transport
         self._rest = b""
-        """Received before a pause, and not yet in `_incoming`."""
+        """The bytes that were received before a pause, and are not yet in `_incoming`."""
         self._last_write_bytes = 0
         self._is_paused = False
         self._is_closing = False
@@ -235,8 +240,11 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
             self._send(records)
 
     def _send(self, records: list[bytes]) -> None:
-        """The plain transport gets only what the socket refuses. If its first attempt is short and
-        its second succeeds, it reports an empty buffer, but keeps all until the end of the turn."""
+        """Write TLS records directly to the socket, and pass only the rest to the plain transport.
+
+        If the plain transport's first attempt is short and its second succeeds, it reports an empty
+        buffer, but keeps all the data until the end of the loop's turn.
+        """
         if not self._plain.get_write_buffer_size():
             with contextlib.suppress(OSError):  # the plain transport meets the error again
                 while records:
@@ -250,7 +258,10 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
             self._plain.writelines(records)
 
     def get_write_buffer_size(self) -> int:
-        """The plain transport frees the records of a write only when it has sent them all."""
+        """Return how many bytes the write buffer occupies.
+
+        The plain transport frees the records of a write only when it has sent them all.
+        """
         unsent_bytes = self._plain.get_write_buffer_size()
         return unsent_bytes and max(unsent_bytes, self._last_write_bytes)
 
@@ -268,7 +279,9 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
             self._loop.call_soon(self._resume)
 
     def _resume(self) -> None:
-        """The socket stays paused until the protocol has all earlier data."""
+        """Deliver the data that arrived before the pause, and only then resume reading
+        the socket.
+        """
         rest, self._rest = self._rest, b""
         try:
             self._deliver(memoryview(rest))
@@ -282,8 +295,10 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
         return self._is_closing or self._plain.is_closing()
 
     def close(self) -> None:
-        """Discard what arrives until the peer closes too. Unread bytes would cause a reset, with
-        which the peer could lose the last response."""
+        """Close the connection, and discard incoming data until the peer closes too.
+
+        Unread bytes would cause a reset, with which the peer could lose the last response.
+        """
         was_closing, self._is_closing = self.is_closing(), True
         if was_closing:
             return
