@@ -22,7 +22,8 @@ from ottla.core.addresses import Address
 from ottla.core.errors import ErrorCode
 
 OPERATION_MS_MAX: Final = 8_000
-"""For one operation of a client, with its retries. A failover takes about a second."""
+"""The time limit for one operation of a client, with its retries. A failover takes about a second.
+"""
 REQUEST_MS_MAX: Final = 5_000
 
 
@@ -67,7 +68,9 @@ class _Transport:
 
 
 class NodeCluster(Cluster):
-    """Sends to this broker what any broker can serve, so that a page shows the user's change."""
+    """Sends to this broker each request that any broker can serve, so that a page shows the user's
+    change.
+    """
 
     def __init__(self, options: ClientOptions) -> None:
         super().__init__(THIS_BROKER, options)

@@ -22,12 +22,18 @@ T = TypeVar("T")
 
 
 class Cancelled(BaseException):
-    """Nobody waits for the response. Every call to the node raises it from then on."""
+    """The request is cancelled, because nobody waits for the response.
+
+    Every later call to the node raises this exception.
+    """
 
 
 @dataclass(frozen=True, slots=True)
 class Response:
-    """A body that is an iterator is sent piece by piece, as fast as the peer receives it."""
+    """An HTTP response.
+
+    A body that is an iterator is sent piece by piece, as fast as the peer receives it.
+    """
 
     body: bytes | Iterator[bytes] = b""
     media_type: str | None = None
@@ -40,18 +46,21 @@ def problem_response(problem: Problem) -> Response:
 
 
 class Exchange:
-    """Only the request's thread may use it, except for `on_reply`."""
+    """One HTTP request, with its calls to the node.
+
+    Only the request's thread may use it, except for `on_reply`.
+    """
 
     def __init__(self, request_id: int, request: Request, send: Callable[[bytearray], None]):
         self.request = request
         self.metadata_offset = request.metadata_offset
-        """That of the node's latest reply."""
+        """The metadata offset in the node's latest reply."""
         self._request_id = request_id
         self._send = send
         self._call_ids = itertools.count(1)
         self._arrived: queue.SimpleQueue[tuple[int, Reply | None]] = queue.SimpleQueue()
         self._replies: dict[int, Reply | None] = {}
-        """By the ids of open calls. None: the reply has not arrived."""
+        """The replies by the ids of open calls. A value is None until the reply arrives."""
         self._is_cancelled = False
         self._has_begun = False
         self._has_failed = False
@@ -66,11 +75,13 @@ class Exchange:
 
     @property
     def is_idle(self) -> bool:
-        """Whether every call has ended well, so that no connection of a client awaits a reply."""
+        """Whether every call has succeeded, so that no connection of a client awaits a reply."""
         return not self._replies and not self._has_failed
 
     def on_reply(self, call_id: int, reply: Reply | None) -> None:
-        """None cancels the request."""
+        """Pass a reply from the node to the request's thread. A `reply` of None cancels the
+        request.
+        """
         self._is_cancelled |= reply is None
         self._arrived.put((call_id, reply))
 
@@ -90,7 +101,9 @@ class Exchange:
         return call_id
 
     def wait(self, call_ids: Collection[int], seconds: float | None) -> list[int]:
-        """Wait until one of the calls has its reply. Return those that have one."""
+        """Wait until one of the calls has its reply, and return the ids of the calls that have
+        replies.
+        """
         deadline = None if seconds is None else time.monotonic() + seconds
         while not (ready := [one for one in call_ids if self._replies[one] is not None]):
             if self._is_cancelled:
@@ -130,7 +143,9 @@ class Exchange:
             self.request, self._kept = outer, None
 
     def respond(self, response: Response) -> None:
-        """After a stream that has failed, this breaks the connection instead."""
+        """Send the response. If a stream has already begun and failed, break the connection
+        instead.
+        """
         if self._kept is not None:
             self._kept.append(response)
             return
@@ -174,9 +189,9 @@ class Router(Generic[T]):
 
 
 class Capacity:
-    """Places, of which one user may have `size`, and all half as many again (`Budget`).
+    """Limits concurrent requests: `size` for one user, and 1.5 times `size` for all (`Budget`).
 
-    A request that finds none is refused with 503.
+    A request beyond the limit is refused with status 503.
     """
 
     def __init__(self, size: int, what: str) -> None:

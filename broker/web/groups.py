@@ -54,7 +54,11 @@ class GroupView:
     def plan_reset(
         self, text: str, topic: str | None, partitions: str
     ) -> tuple[list[ResetStep], str | None, str | None]:
-        """The new offsets, how a time was read, and a warning. No topic: all of the group."""
+        """Plan a reset. Return the new offsets, a note on how a time was interpreted, and a
+        warning.
+
+        If `topic` is None, the plan covers all topics of the group.
+        """
         count = None if topic is None else len(self._user.topic(topic).partitions)
         to = parse_position(text, now_ms=round(time.time() * 1000), partitions=count)
         chosen = self._chosen(to, topic, partitions)
@@ -116,7 +120,9 @@ class GroupView:
 
 
 def _outside_warning(plan: list[ResetStep], wanted: dict[TopicPartition, int]) -> str | None:
-    """Names the first partition whose log lacks the wanted offset."""
+    """Return a warning that names the first partition whose log lacks the wanted offset,
+    or None.
+    """
     pairs = ((step, wanted.get((step.topic, step.partition), step.new_offset)) for step in plan)
     outside = [(step, offset) for step, offset in pairs if offset != step.new_offset]
     if not outside:

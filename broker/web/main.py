@@ -34,10 +34,13 @@ from storage.process.memory_use import process_bytes
 logger = logging.getLogger(__name__)
 
 THREADS_MAX: Final = 256
-"""Of one user. Readers and pages have lower limits, which leave threads for the rest."""
+"""The most threads for one user. Readers and pages have lower limits, which leave threads for other
+requests.
+"""
 WRITERS_MAX: Final = 64
-"""Requests of one user that produce at once. Each thread has a client, whose first request makes
-about eight calls. More threads would prolong a burst, and make their attempts time out."""
+"""The most requests of one user that produce at once. Each thread has a client, whose first request
+makes about eight calls. More threads would prolong a burst, and make their attempts time out.
+"""
 _WRITING: Final = ("/records", "/batches")
 SWITCH_SECONDS: Final = 0.001
 """How long a search keeps the interpreter's lock from a request that has received a reply."""
@@ -65,7 +68,7 @@ class Server:
         self._console = Console(settings, writer, self._registry.serve)
 
     def run(self) -> None:
-        """Raises EOFError or OSError when the node has ended."""
+        """Serve the node's requests. Raises EOFError or OSError when the node has ended."""
         threads, writers = Threads(THREADS_MAX), Threads(WRITERS_MAX)
         while True:
             request_id, call_id, message = self._receive()
@@ -112,8 +115,11 @@ class Server:
             self._collect_if_grown()
 
     def _collect_if_grown(self) -> None:
-        """Templates and readers leave records in reference cycles. Python starts a collection by
-        the number of objects, whatever their size."""
+        """Collect garbage if the process has grown by more than GARBAGE_BYTES_MAX.
+
+        Templates and readers leave records in reference cycles. Python starts a collection by the
+        number of objects, regardless of their size.
+        """
         used_bytes = process_bytes(os.getpid())
         if used_bytes > self._least_bytes + GARBAGE_BYTES_MAX:
             gc.collect()

@@ -21,7 +21,9 @@ def create_topic(
     replication_factor: int | None,
     settings: Mapping[str, str],
 ) -> CreatedTopic:
-    """None stands for the cluster's default."""
+    """Create a topic. If `partitions` or `replication_factor` is None, the cluster's default
+    applies.
+    """
     if (fault := topic_name_fault(name)) is not None:
         raise Problem(422, fault, ErrorCode.INVALID_TOPIC_EXCEPTION.name)
     values = {key: setting_value(key, text) for key, text in settings.items()}
@@ -41,7 +43,7 @@ def add_partitions(user: UserRequest, name: str, total: int) -> None:
 def change_settings(
     user: UserRequest, name: str, values: Mapping[str, str | None], *, validate_only: bool = False
 ) -> None:
-    """None restores a setting's default."""
+    """Change a topic's settings. A value of None restores the setting's default."""
     user.topic(name)
     changes = [
         ConfigChange(key, ConfigOperation.DELETE, None)
@@ -55,7 +57,7 @@ def change_settings(
 
 
 def settings_of(user: UserRequest, name: str) -> list[ConfigEntry] | None:
-    """None: the user may not see them."""
+    """Return a topic's settings, or None if the user may not see them."""
     if not user.may(Operation.DESCRIBE_CONFIGS, ResourceType.TOPIC, name):
         return None
     return user.admin.describe_configs(ConfigResource(ResourceKind.TOPIC, name))

@@ -25,7 +25,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.security.acls import CLUSTER_NAME, Operation, ResourceType
 
 IDLE_MAX: Final = 256
-"""Clients that are kept for later requests."""
+"""The limit on idle clients that are kept for later requests."""
 CACHED_MAX: Final = 2_000
 """A client that knows more partitions and rights than this is not kept."""
 
@@ -55,7 +55,7 @@ class UserRequest:
 
     @property
     def node(self) -> Exchange:
-        """For the calls in broker/http/site/messages.py."""
+        """The request's `Exchange`, which makes the calls in broker/http/site/messages.py."""
         return self._network.exchange
 
     def continue_with(self, exchange: Exchange) -> None:
@@ -76,7 +76,7 @@ class UserRequest:
     def may(
         self, operation: Operation, resource: ResourceType, name: str | None = CLUSTER_NAME
     ) -> bool:
-        """The name None asks whether the user has the right for any name."""
+        """Return whether the user has a right. If `name` is None, a right on any name is enough."""
         self._forget_if_changed()
         key = (operation, resource, name)
         if key not in self._rights:
@@ -97,7 +97,7 @@ class UserRequest:
     def permitted(
         self, operation: Operation, resource: ResourceType, names: Sequence[str]
     ) -> list[str]:
-        """Those of the names for which the user has the right."""
+        """Return the names on which the user has the right."""
         answers = self.node.call(messages.May(operation, resource, [*names]))
         return [name for name, may in zip(names, answers, strict=True) if may]
 
@@ -109,7 +109,8 @@ class UserRequest:
             self.node.call(messages.Require(operation, resource, name))
 
     def topic(self, name: str, *, create: bool = False) -> TopicDescription:
-        """Raises an error if the topic does not exist, or if the user may not describe it.
+        """Describe a topic. Raises an error if it does not exist, or if the user may not describe
+        it.
 
         With `create`, the cluster creates a missing topic if its settings allow that.
         """
@@ -129,7 +130,10 @@ class UserRequest:
         return self.cluster.topics[name]
 
     def find_topic(self, name: str) -> TopicDescription | None:
-        """None if the topic does not exist, or if the user may not describe it."""
+        """Describe a topic.
+
+        Returns None if it does not exist, or if the user may not describe it.
+        """
         try:
             return self.topic(name) if self.may_see(ResourceType.TOPIC, name) else None
         except ProtocolError as error:
@@ -150,7 +154,7 @@ class UserRequest:
             )
 
     def topics(self) -> list[TopicRow]:
-        """The topics that the user may describe, in the order of their creation."""
+        """Return the topics that the user may describe, in the order of their creation."""
         return self.node.call(messages.ListTopics())
 
     def logs(self, wanted: Mapping[str, range], *, details: bool = True) -> LogFacts:

@@ -22,7 +22,9 @@ from broker.web.user_request import Users
 from ottla.tools.search import Schemas
 
 READERS_MAX: Final = 128
-"""A user's requests that read records. Each holds a batch and a response of each broker."""
+"""The most requests of one user that read records at once. Each keeps a batch in memory, and a
+response from each broker.
+"""
 READER_BYTES: Final = 4 * 1024 * 1024
 CLIENT_ID: Final = "ottla-http"
 OPERATIONS: Final = (
@@ -33,7 +35,8 @@ OPERATIONS: Final = (
     *groups.OPERATIONS,
 )
 OBJECTS_MAX: Final = 100_000
-"""In a body. They are all decoded before the length of a list is checked."""
+"""The most JSON objects in a body. All objects are decoded before the length of a list is checked.
+"""
 _BOM: Final = b"\xef\xbb\xbf"
 
 
@@ -148,7 +151,10 @@ def _lists_of(kind: type) -> frozenset[str]:
 
 
 def _body(kind: type, data: bytes) -> Any:
-    """JSON is read whatever the Content-Type says, because `curl -d` sends that of a form."""
+    """Decode a body as JSON, unless `kind` is bytes.
+
+    The Content-Type is ignored, because `curl -d` sends the content type of a form.
+    """
     if kind is bytes:
         return data
     if data[:2] in (b"\xff\xfe", b"\xfe\xff"):

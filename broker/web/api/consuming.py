@@ -20,7 +20,7 @@ from ottla.tools.search import Decoder, Filter, Shown
 from ottla.tools.search.json_text import PARSED_BYTES_MAX, is_json
 
 PARTITIONS_MAX: Final = 256
-"""Read by one request. Their cursor has to fit into a request's head."""
+"""The most partitions that one request reads. Their cursor has to fit into a request's head."""
 KEEP_ALIVE_SECONDS: Final = 10.0
 _EVENTS_AT_ONCE: Final = 200
 
@@ -123,7 +123,7 @@ class Records(Struct):
 
 
 class _Session:
-    """The reading of one request."""
+    """Reads and filters the records for one request."""
 
     def __init__(self, call: Call[Any, None], start: str) -> None:
         self._query: Selection = call.query
@@ -173,7 +173,7 @@ def read(call: Call[Reading, None]) -> Records:
 
 
 def _events(records: list[Record], cursor: dict[int, int]) -> list[bytes]:
-    """One event for each record. Advances `cursor`."""
+    """Return one event for each record, and advance `cursor`."""
     events = []
     for record in records:
         cursor[record.partition] = record.offset + 1

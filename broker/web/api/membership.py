@@ -37,12 +37,16 @@ REBALANCE_TIMEOUT_MS: Final = 60_000
 _JOIN_EPOCH: Final = 0
 _LEAVE_EPOCH: Final = -1
 _HEARTBEATS_MAX: Final = 4
-"""One to learn of a change, one to give partitions up, one to receive others."""
+"""The most heartbeats in one attempt to join. A rebalance needs one to learn of the change, one to
+give up partitions, and one to receive others.
+"""
 _REPLACED: Final = (ErrorCode.UNKNOWN_MEMBER_ID, ErrorCode.FENCED_MEMBER_EPOCH)
 
 
 def refuse_share_group(user: UserRequest, group_id: str) -> None:
-    """Problem 409: the group is a share group, whose progress is not in committed offsets."""
+    """Raise Problem 409 if the group is a share group, whose progress is not in
+    committed offsets.
+    """
     link = GroupCoordinatorLink(user.cluster, group_id)
 
     def is_share_group() -> bool:
@@ -84,12 +88,12 @@ class Membership:
         return sorted(owned.get(topic_id, ()))
 
     def commit(self, offsets: Mapping[TopicPartition, int]) -> None:
-        """Problem 409: the member does not own all these partitions."""
+        """Commit offsets. Raises Problem 409 if the member does not own all these partitions."""
         subject = f"committing for {self._link.subject}"
         self._user.cluster.retry(subject, lambda: self._commit(offsets))
 
     def leave(self) -> None:
-        """Problem 404: there is no such member."""
+        """Leave the group. Raises Problem 404 if there is no such member."""
 
         def attempt() -> None:
             if self._describe() is None:

@@ -41,7 +41,10 @@ Decoded = Annotated[
 
 
 def alternatives(*groups: tuple[str, ...]) -> Meta:
-    """For OpenAPI: an object has at most one field of each group. Handlers check it."""
+    """Declare for OpenAPI that an object has at most one field of each group.
+
+    The handlers enforce this rule.
+    """
     pairs = [{"required": [*pair]} for group in groups for pair in combinations(group, 2)]
     return Meta(extra_json_schema={"not": {"anyOf": pairs}})
 

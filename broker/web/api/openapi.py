@@ -30,7 +30,10 @@ _EXAMPLES: Final = {"topic": "orders", "group": "billing", "member": "worker-1"}
 
 
 def document(operations: Sequence[Operation], schemes: Sequence[str]) -> dict[str, Any]:
-    """`schemes` are the ways to log in that the broker requires: basic, bearer or mutualTLS."""
+    """Return the OpenAPI document.
+
+    `schemes` are the ways to log in that the broker requires: basic, bearer or mutualTLS.
+    """
     kinds = [kind for one in operations for kind in (one.query, one.body, one.response)]
     models = [ProblemDetails, Record, *(kind for kind in kinds if kind not in (None, bytes))]
     _, schemas = msgspec.json.schema_components(models, ref_template=_REFERENCE)

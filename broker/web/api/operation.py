@@ -26,7 +26,7 @@ class Call(Generic[Q, B]):
     schemas: Schemas
     path: Mapping[str, str]
     headers: Mapping[str, str]
-    """By names in lower case."""
+    """The request's headers, by their names in lower case."""
     query: Q
     body: B
 
@@ -36,9 +36,10 @@ Handler = Callable[[Call[Any, Any]], Any]
 
 @dataclass(frozen=True, slots=True)
 class Operation:
-    """`query`, `body` and `response` are msgspec types. A `body` of `bytes` is any content.
+    """The declaration of one operation of the HTTP API.
 
-    The handler returns a value of `response`, None for status 204, or for EVENTS an iterator.
+    `query`, `body` and `response` are msgspec types. If `body` is `bytes`, any content is accepted.
+    The handler returns a value of `response`, None for status 204, or an iterator for EVENTS.
     """
 
     name: str
@@ -56,4 +57,4 @@ class Operation:
     """Optional request headers, with their meaning."""
     body_bytes_max: int = 512 * 1024
     reads_records: bool = False
-    """Whether it counts against READERS_MAX."""
+    """Whether a request for this operation counts against READERS_MAX."""

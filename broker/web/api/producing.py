@@ -157,7 +157,9 @@ def produce_many(call: Call[None, Batch]) -> Places:
 def _encoders(
     call: Call[Any, Any], named: OneRecord | Batch
 ) -> tuple[Encoder | None, Encoder | None]:
-    """Of keys and of values."""
+    """Return the encoders for keys and for values. An encoder is None if no subject is named for
+    it.
+    """
     if named.version and not named.subject:
         raise Problem(422, "a version belongs to a subject; add `subject`")
 
@@ -181,7 +183,10 @@ class _ProxyV3(Request):
 
 
 class _ProxyV2(Request):
-    """Also the body of `produce_many`."""
+    """The body of a request to version 2 of the REST Proxy.
+
+    A body for `produce_many` matches too.
+    """
 
     records: Annotated[list[Raw], Meta(min_length=1)]
     key_schema: Raw | UnsetType = UNSET

@@ -42,7 +42,7 @@ def show_quotas(request: PageRequest) -> View:
 class _UserRow:
     name: str
     mechanisms: list[str] = field(default_factory=list)
-    """Empty for a user without a password."""
+    """The user's SCRAM mechanisms. The list is empty for a user without a password."""
     groups: list[str] = field(default_factory=list)
     is_cut_off: bool = False
 
@@ -89,7 +89,9 @@ def remove_user(request: PageRequest) -> Redirect:
 
 
 def join_group(request: PageRequest) -> Redirect:
-    """The user needs no password: it may log in with a certificate or a token."""
+    """Add a user to a group. The user needs no password: it may log in with a certificate or a
+    token.
+    """
     name = _entered_user(request, "member")
     group = request.form.get("group", "").strip()
     request.user.admin.alter_user_groups(name, add=[group])
@@ -116,7 +118,10 @@ def _entered_user(request: PageRequest, field_name: str) -> str:
 
 
 def _edited_user(request: PageRequest) -> str:
-    """The name is in the query, because a browser changes line ends in the fields of a form."""
+    """Return the name of the user that is being edited.
+
+    The name is in the query, because a browser changes line ends in the fields of a form.
+    """
     name = request.query.get("edit", "")
     if not name or not request.user.admin.describe_users([name]):
         raise Problem(404, f"there is no user '{name}'")
@@ -151,7 +156,7 @@ def show_rights(request: PageRequest) -> View:
 
 
 def add_rights(request: PageRequest) -> Redirect:
-    """The words mean what they mean in `ottla acl`."""
+    """Create the entries that the form describes. Its words mean the same as in `ottla acl`."""
     form = {name: text.strip() for name, text in request.form.items()}
     operations, host = form.get("operation", ""), form.get("host") or WILDCARD
     permission = {"allow": AclPermission.ALLOW, "deny": AclPermission.DENY}.get(

@@ -54,7 +54,7 @@ from broker.web.records.writing import Writer
 from broker.web.user_request import Users
 
 PAGES_MAX: Final = 16
-"""Pages that are being made for one user."""
+"""The most pages that are rendered for one user at once."""
 CLIENT_ID: Final = "ottla-console"
 FORM_FIELDS_MAX: Final = 50
 PAGES: Final = (
@@ -207,7 +207,10 @@ class Console:
 
 
 def _own_page(url: str) -> str:
-    """A login leads only to the console."""
+    """Return `url` if it is a page of the console, or else the start page.
+
+    A login must not redirect to another site.
+    """
     segments = unquote(url.partition("?")[0]).replace("\\", "/").split("/")
     return url if url.startswith(link("/")) and ".." not in segments else link("/")
 

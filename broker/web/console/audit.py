@@ -1,4 +1,6 @@
-"""The audit log: of all brokers from its topic, or else the end of this broker's file."""
+"""The audit log: the entries of all brokers from the topic, or else the end of this
+broker's file.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +36,10 @@ def show(request: PageRequest) -> View:
 
 
 def _entry(line: bytes) -> dict[str, Any]:
-    """Anyone with the right to write to the topic can put anything into it."""
+    """Parse a line of the audit log defensively.
+
+    Anyone with the right to write to the topic can put anything into it.
+    """
     found = parse(line) if len(line) <= PARSED_BYTES_MAX else None
     if not isinstance(found, dict):
         return {"reason": line[:200].decode(errors="backslashreplace")}

@@ -20,7 +20,7 @@ _PATH_CHARACTERS_MAX: Final = 60
 
 
 def parse_columns(text: str) -> dict[str, tuple[Step, ...]]:
-    """Commas separate the paths. Raises Problem or ConfigError."""
+    """Parse a list of paths that are separated by commas. Raises Problem or ConfigError."""
     paths = [one.strip() for one in re.findall(rf"(?:{QUOTED_NAME}|[^,])+", text) if one.strip()]
     if len(paths) > COLUMNS_MAX:
         raise Problem(422, f"choose at most {COLUMNS_MAX} columns, not {len(paths)}")
@@ -28,7 +28,7 @@ def parse_columns(text: str) -> dict[str, tuple[Step, ...]]:
 
 
 def offered_columns(values: Iterable[Shown]) -> list[str]:
-    """The paths in the first values, outer fields first."""
+    """Return the paths that occur in the first values, outer fields first."""
     sampled = islice((parse(one.source) for one in values if one.is_json), _SAMPLED_VALUES)
     paths = (path for value in sampled for path in islice(_paths(value), OFFERED_MAX))
     return [*dict.fromkeys(paths)][:OFFERED_MAX]

@@ -22,7 +22,7 @@ from ottla.dead_letters.retry import Report, Selection, retry
 TOPICS_PER_PAGE: Final = 20
 COUNTED_MAX: Final = 100
 RETRIED_MAX: Final = 1_000
-"""Letters in one retry."""
+"""The most letters in one retry."""
 _PLACE: Final = re.compile(r"([0-9]{1,9}):([0-9]{1,18})")
 
 
@@ -126,7 +126,10 @@ def _matcher(listing: Listing) -> Callable[[ConsumerRecord], bool]:
 
 
 def _chosen(query: Mapping[str, str]) -> dict[int, set[int]] | None:
-    """`letters` is a list such as 0:17,0:19. Without a script, each checkbox is a field too."""
+    """Return the chosen offsets by partition, or None if the query has no `letters`.
+
+    `letters` is a list such as 0:17,0:19. Without JavaScript, each checkbox is a field too.
+    """
     if "letters" not in query:
         return None
     chosen: dict[int, set[int]] = {}
@@ -141,7 +144,10 @@ def _chosen(query: Mapping[str, str]) -> dict[int, set[int]] | None:
 
 
 class _Waiting:
-    """The letters that are not retried. For a user who may not see that, all of them wait."""
+    """Selects the letters that are not retried yet.
+
+    If the user may not see the progress of retries, all letters count as waiting.
+    """
 
     def __init__(self, request: PageRequest, listing: Listing) -> None:
         self._listing = listing
@@ -153,7 +159,7 @@ class _Waiting:
 
     @property
     def ahead(self) -> int:
-        """At most how many retried letters `ranges` contains, up to those of one retry."""
+        """An upper bound on the retried letters within `ranges`, capped at RETRIED_MAX."""
         runs = (run for one in self._progress.values() for run in one.ahead)
         return min(sum(map(len, runs)), RETRIED_MAX)
 

@@ -6,7 +6,9 @@ from difflib import SequenceMatcher
 from typing import Final, Literal, NamedTuple
 
 COMPARED_LINES_MAX: Final = 3_000
-"""Between the first and the last change. More lines count as replaced: comparing is quadratic."""
+"""The most lines between the first and the last change that are compared. More lines count as
+replaced, because comparing takes quadratic time.
+"""
 CONTEXT_LINES: Final = 8
 
 
@@ -16,7 +18,10 @@ class Line(NamedTuple):
 
 
 def differences(old: list[str], new: list[str]) -> list[Line]:
-    """Empty if the texts are equal. Lines that are far from a change are skipped."""
+    """Return the marked lines, or an empty list if the texts are equal.
+
+    Lines that are far from a change are skipped.
+    """
     if old == new:
         return []
     start = _common(old, new)

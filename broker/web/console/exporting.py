@@ -23,17 +23,19 @@ PIECE_BYTES: Final = 1024 * 1024
 COLUMNS: Final = ("time", "partition", "offset", "key", "value", "headers")
 
 _EXPORTS: Final = Capacity(4, "exports")
-"""A slow download occupies one of the places for pages."""
+"""Limits concurrent exports, because a slow download counts against the limit on pages."""
 _CONTROL: Final = re.compile("[\0-\b\v\f\x0e-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069\ud800-\udfff]")
 _FORMULA: Final = re.compile(
     r"""(?:^|(?<=[;\t\r\n]))(?=[ "\xa0]{0,64}+[-+=@\uff0b\uff0d\uff1d\uff20]|[ "\xa0]{65})"""
 )
-"""Where a formula could begin. In many countries, spreadsheets also split cells at semicolons."""
+"""Matches where a formula could begin. In many countries, spreadsheets also split cells at
+semicolons.
+"""
 _NUMBER: Final = re.compile(r"-[0-9]+(\.[0-9]+)?")
 
 
 def urls(request: PageRequest, topic: str) -> dict[str, str]:
-    """The addresses of the exports of a page's search, by their labels."""
+    """Return the URLs that export a page's search, by their labels."""
     query = {**request.query, "before": None, "after": None, "live": None, "done": None}
     kinds = {"JSON Lines": "jsonl", "CSV": "csv"}
     return {
@@ -63,7 +65,7 @@ def export(request: PageRequest) -> Download:
 
 
 def csv_rows(rows: Iterable[Iterable[str | int | None]]) -> bytes:
-    """An apostrophe keeps text from being a formula."""
+    """Encode rows as CSV. An apostrophe precedes text that a spreadsheet would run as a formula."""
     out = io.StringIO()
     csv.writer(out).writerows([_cell(one) for one in row] for row in rows)
     return out.getvalue().encode()
@@ -88,7 +90,10 @@ def _pieces(
 
 
 def _json_lines(decoder: Decoder, records: list[ConsumerRecord]) -> bytes:
-    """`ottla produce --json` reads the stored bytes, and ignores the decoded text beside them."""
+    """Encode records as JSON Lines.
+
+    `ottla produce --json` reads the stored bytes, and ignores the decoded text beside them.
+    """
     lines = []
     for record in records:
         fields = record_json(record)

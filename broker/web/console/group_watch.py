@@ -1,6 +1,6 @@
-"""What the page of a group has seen before: the trend of the lag, and offsets that do not move.
+"""Remembers a group's progress between page views: the trend of its lag, and stuck offsets.
 
-The page refreshes itself, so nothing is measured for a group at which nobody looks.
+The samples come from the page's refreshes, so nothing is measured for a group that nobody views.
 """
 
 from __future__ import annotations
@@ -17,23 +17,31 @@ from ottla.client.inspection.group_progress import Progress, total_lag
 from ottla.core.health.lag import age_text
 
 STUCK_SECONDS: Final = 12.0
-"""More than two of the intervals at which consumers commit by default."""
+"""An offset that does not move for this long is stuck. That is more than two default commit
+intervals of consumers.
+"""
 STREAMS_STUCK_SECONDS: Final = 65.0
 KEPT_SECONDS: Final = 300.0
 TREND_SECONDS: Final = 60.0
 WATCHES_MAX: Final = 64
-"""Pairs of user and group. The one that was looked at longest ago is forgotten."""
+"""The most pairs of user and group that are watched. The least recently viewed pair is forgotten.
+"""
 
 
 @dataclass(slots=True)
 class _Watch:
     samples: deque[Sample] = field(default_factory=deque)
     waiting: dict[TopicPartition, tuple[int | None, float]] = field(default_factory=dict)
-    """The offset of each partition whose records wait for a member, and since when it has it."""
+    """For each partition whose records wait for a member: its offset, and since when the offset is
+    unchanged.
+    """
 
 
 class Watches:
-    """Any thread may use it. Each user has watches of their own, since rights shape the lag."""
+    """Keeps the recent progress of groups. Any thread may use it.
+
+    Each user has separate watches, since the lag that a user sees depends on their rights.
+    """
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -65,13 +73,16 @@ class Watches:
         return [replace(row, cause="stuck") if row.key in stuck else row for row in rows], totals
 
     def forget(self, key: Hashable) -> None:
-        """A reset is no progress, so the trend begins again."""
+        """Forget a group's samples after a reset, which must not count as progress."""
         with self._lock:
             self._watches.pop(key, None)
 
 
 def trend_text(samples: Sequence[Sample], *, lacks_consumer: bool = False) -> str | None:
-    """How the lag has changed within TREND_SECONDS. None before the second sample."""
+    """Describe how the lag has changed within TREND_SECONDS.
+
+    Returns None before the second sample.
+    """
     if len(samples) < 2:
         return None
     last = samples[-1]

@@ -27,7 +27,7 @@ _WATCHES: Final = Watches()
 
 
 def show_all(request: PageRequest) -> View:
-    """All groups, or the consumers of a topic with their lag in it."""
+    """Show all groups, or the consumers of a topic with their lag in that topic."""
     user, wanted = request.user, request.query.get("q", "").strip().lower()
     topic = user.topic(request.path["topic"]) if "topic" in request.path else None
     lags = user.node.call(DescribeLags())

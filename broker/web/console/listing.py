@@ -19,16 +19,21 @@ from ottla.tools.search import Filter, Scan
 
 CONDITIONS: Final = ("key", "text", "path", "equals", "filter")
 PARTITIONS_MAX: Final = 256
-"""A link carries an offset for each."""
+"""The most partitions that a page reads. A link carries an offset for each partition."""
 RECORDS_PER_PAGE: Final = 50
 FIRST_STEP_SECONDS: Final = 1.5
 STEP_SECONDS: Final = 3.0
-"""Each step of a search looks up offsets and begins with small fetches, so steps are long."""
+"""The duration of each later step of a search. Steps are long, because each looks up offsets and
+begins with small fetches.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Found:
-    """One step of a search. `searched` and `left` count offsets. No `cursor`: it is the last."""
+    """The result of one step of a search.
+
+    `searched` and `left` count offsets. `cursor` is None after the last step.
+    """
 
     records: list[ConsumerRecord]
     cursor: dict[int, int] | None
@@ -37,10 +42,11 @@ class Found:
 
 
 class Listing:
-    """The query may have `partition`, `from`, `until`, `format`, `schema` and CONDITIONS.
+    """Reads the records of a topic that a page's query selects.
 
-    `before` and `after` are the cursors of later pages. `zone` applies to times that name none.
-    `columns` has the paths of fields to show.
+    The query may have `partition`, `from`, `until`, `format`, `schema` and CONDITIONS. `before` and
+    `after` are the cursors of later pages. `zone` applies to times without a time zone. `columns`
+    has the paths of fields to show.
     """
 
     def __init__(self, request: PageRequest, topic: str) -> None:
@@ -61,10 +67,12 @@ class Listing:
         """Whether the topic has more partitions than the page reads."""
         self.offline: list[int] = []
         self.notes: list[str] = []
-        """How the times of the query were read."""
+        """Notes on how the times in the query were interpreted."""
 
     def ranges(self, partitions_max: int | None = PARTITIONS_MAX) -> dict[int, range]:
-        """The offsets from `from` to `until` of the chosen partitions that have a leader."""
+        """Return the offsets between `from` and `until` in each chosen partition that has
+        a leader.
+        """
         partitions, chosen = self.reader.partitions, self._query.get("partition", "")
         if not chosen.strip() and partitions_max and len(partitions) > partitions_max:
             self.is_partial = True
@@ -140,7 +148,7 @@ class Listing:
                 raise Problem(422, "Until is earlier than From; swap them")
 
     def _between(self, first: str, end: str, ranges: Mapping[int, range]) -> dict[int, range]:
-        """Cut the ranges at the places in two fields of the query."""
+        """Limit the ranges to the positions in the query's fields `first` and `end`."""
         starts, stops = self._places(first, ranges), self._places(end, ranges)
         return {
             i: range(starts.get(i, one.start), min(stops.get(i, one.stop), one.stop))

@@ -12,7 +12,7 @@ from ottla.tools.search import Shown
 
 LINE_CHARACTERS: Final = 200
 VISIBLE_CHARACTERS: Final = 56
-"""About so many fit into the column of values on a laptop."""
+"""About this many characters fit into the column of values on a laptop."""
 _LINE_MARKS_MAX: Final = 6
 _STRING: Final = r'"(?:[^"\\]++|\\.)*+"'
 _MEMBER: Final = re.compile(rf'(?:{_STRING}: )?({_STRING}|[^][{{}},"\s]+|[][{{}}])')
@@ -20,11 +20,14 @@ _MEMBER: Final = re.compile(rf'(?:{_STRING}: )?({_STRING}|[^][{{}},"\s]+|[][{{}}
 
 @dataclass(frozen=True, slots=True)
 class Text:
-    """A part of a key, value or header. Templates cut long texts, so it is in pieces."""
+    """A part of a key, value or header.
+
+    It is split into pieces, because templates cut long texts.
+    """
 
     shown: Shown
     pieces: list[tuple[str, bool]]
-    """Each with whether it matches the search."""
+    """The pieces of the text, each with whether it matches the search."""
     is_cut: bool
 
     @property
@@ -33,7 +36,10 @@ class Text:
 
 
 def pieces_of(text: str, marks: Sequence[range], kept: range) -> Iterator[tuple[str, bool]]:
-    """The part `kept` of the text. `marks` are in order and apart."""
+    """Yield the pieces of the range `kept` of the text, each with whether it is marked.
+
+    `marks` must be in order and must not overlap.
+    """
     start = kept.start
     edges = [edge for one in marks for edge in (one.start, one.stop)]
     for number, edge in enumerate((*edges, kept.stop)):
@@ -45,7 +51,10 @@ def pieces_of(text: str, marks: Sequence[range], kept: range) -> Iterator[tuple[
 def excerpt(
     shown: Shown, text: str, marks: Sequence[range], visible: int = VISIBLE_CHARACTERS
 ) -> Text:
-    """One line. If a mark ends behind `visible` characters, text before the marks is left out."""
+    """Cut the text to one line.
+
+    If a mark ends after the first `visible` characters, text before the marks is left out.
+    """
     kept = [range(0)]
     if marks and marks[-1].stop > visible:
         for one in _contexts(text, marks[:_LINE_MARKS_MAX], visible // 5, shown.is_json):
@@ -65,7 +74,10 @@ def excerpt(
 
 
 def _contexts(text: str, marks: Sequence[range], margin: int, is_json: bool) -> list[range]:
-    """The marks with their margins, in order. In JSON, they keep their field's name and quotes."""
+    """Return the ranges of the marks with their margins, in order.
+
+    In JSON, the ranges also keep the name and the quotes of each marked field.
+    """
     members = _MEMBER.finditer(text if is_json else "")
     member = next(members, None)
     found = []

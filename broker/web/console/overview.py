@@ -44,7 +44,10 @@ class Plot:
 def plot(
     title: str, samples: Sequence[Sample], fields: Mapping[str, str], text: Callable[[float], str]
 ) -> Plot:
-    """`fields` maps the name of each line to a field of `Sample`. A None leaves a gap."""
+    """Plot the samples.
+
+    `fields` maps the name of each line to a field of `Sample`. A value of None leaves a gap.
+    """
     series: dict[str, list[float | None]] = {
         name: [getattr(one, field) for one in samples] for name, field in fields.items()
     }
@@ -66,7 +69,7 @@ def plot(
 
 
 def _round_up(value: float) -> float:
-    """The next of 1, 2, 5, 10, 20, …"""
+    """Round up to the next of 1, 2, 5, 10, 20 and so on."""
     power = 10.0 ** max(0, math.floor(math.log10(value)))
     return next(step * power for step in (1, 2, 5, 10) if step * power >= value)
 

@@ -44,7 +44,7 @@ class Slice(Generic[T]):
     earlier_url: str | None
     later_url: str | None
     sort_urls: Mapping[str, str]
-    """By the heading of each sortable column."""
+    """The URL that sorts by each sortable column, by the column's heading."""
     sorted_by: Mapping[str, str]
     """The heading of the sorted column, with "ascending" or "descending"."""
 
@@ -56,13 +56,15 @@ class PageRequest:
     user: UserRequest
     shared: Shared
     url: str
-    """The path, without the query."""
+    """The path of the page's URL, without the query."""
     path: Mapping[str, str]
     query: Mapping[str, str]
     form: Mapping[str, str]
 
     def link(self, **changes: object) -> str:
-        """This page with other values in its query. None removes one."""
+        """Return the URL of this page with other values in its query. A value of None removes a
+        field.
+        """
         return link(self.url.removeprefix(_root), **{**self.query, "done": None, **changes})
 
     def topic_link(self, name: str, /, **query: object) -> str:
@@ -76,10 +78,10 @@ class PageRequest:
         size: int = ROWS_PER_PAGE,
         sortable: Mapping[str, Callable[[T], Any]] | None = None,
     ) -> Slice[T]:
-        """The rows of the page that the query names, in the order that it names.
+        """Return the page of `rows` that the query names, in the order that the query names.
 
-        `sortable` maps headings, as `parts.table` gets them, to their value in a row. The first is
-        the default order. Numbers ("#Lag") begin with the largest, and None always comes last.
+        `sortable` maps headings, as `parts.table` receives them, to their value in a row. The first
+        is the default order. Numbers ("#Lag") begin with the largest, and None always comes last.
         """
         sort_urls, sorted_by = {}, {}
         if sortable:
@@ -138,9 +140,10 @@ Result = View | Redirect | Download
 
 @dataclass(frozen=True, slots=True)
 class Page:
-    """`actions` serve the forms of the page, by the value of their field `action`.
+    """The declaration of a page of the console.
 
-    If an action fails, the page is shown with the error and the user's input.
+    `actions` serve the forms of the page, by the value of their field `action`. If an action fails,
+    the page is shown with the error and the user's input.
     """
 
     path: str
@@ -156,13 +159,13 @@ def set_base_path(base_path: str) -> None:
 
 
 def link(path: str, /, **query: object) -> str:
-    """The URL of a page. Empty values are left out."""
+    """Return the URL of a page. Empty values are left out of the query."""
     given = {name: value for name, value in query.items() if value not in (None, "")}
     return _root + path + ("?" + urlencode(given) if given else "")
 
 
 def number(text: str, what: str) -> int | None:
-    """Parse a whole number that fits 31 bits. None if the text is empty."""
+    """Parse a whole number that fits 31 bits. Returns None if the text is empty."""
     text = text.strip()
     if not text:
         return None

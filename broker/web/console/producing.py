@@ -28,9 +28,11 @@ from ottla.tools.search.json_text import is_json
 
 HEADERS_MAX: Final = 100
 EDITED_BYTES_MAX: Final = 36 * 1024
-"""Of a value as the browser encodes it. With key and headers, it has to fit a form."""
+"""The largest value that can be edited, as the browser encodes it. It has to fit into a form
+together with the key and the headers.
+"""
 LINE_CHARACTERS: Final = 100
-"""Of a header of the original."""
+"""The longest header value of the original record that is shown, in characters."""
 
 _NOT_TEXT: Final = re.compile("[\0-\b\v\f\x0e-\x1f\x7f\ud800-\udfff]")
 _NOT_IN_LINE: Final = re.compile("[\0-\x1f\x7f]")
@@ -43,7 +45,7 @@ class _Original:
     form: dict[str, str]
     header_lines: list[str]
     prefix: bytes
-    """A schema registry's header before JSON."""
+    """The schema registry's prefix before a JSON value, or empty."""
 
 
 def show_form(request: PageRequest) -> View:
@@ -66,7 +68,11 @@ def show_form(request: PageRequest) -> View:
 
 
 def _preselected(request: PageRequest, topic: str) -> dict[str, str]:
-    """Chooses the topic's schemas. The subjects stay empty, so that text can still be chosen."""
+    """Return form values that select "schema" for the key and the value, if the topic has their
+    subjects.
+
+    The subject fields stay empty, so that the user can still choose text.
+    """
     form = {}
     for field, subject in (("kind", f"{topic}-value"), ("key_kind", f"{topic}-key")):
         if not request.user.may(Operation.READ, ResourceType.SUBJECT, subject):
@@ -181,7 +187,10 @@ def _original(request: PageRequest) -> _Original | None:
 
 
 def _is_exact(request: PageRequest, used: Version, text: str, record: ConsumerRecord) -> bool:
-    """Whether the JSON encodes to the record's value. It can lack a message's type, for example."""
+    """Return whether the JSON text encodes to the record's value.
+
+    The JSON can lose information, such as a message's type.
+    """
     if not request.user.may(Operation.READ, ResourceType.SUBJECT, used.subject):
         return False
     try:
@@ -196,7 +205,7 @@ def _is_exact(request: PageRequest, used: Version, text: str, record: ConsumerRe
 
 
 def _editable(data: bytes, refused: re.Pattern[str]) -> tuple[str, str]:
-    """The text for a field, and its kind."""
+    """Return the text that shows `data` in a form field, and its kind: "text" or "hex"."""
     try:
         text = data.decode()
     except UnicodeDecodeError:
@@ -239,7 +248,7 @@ def _bytes(text: str, kind: str, what: str) -> bytes | None:
 
 
 def _line_feeds(text: str) -> str:
-    """Browsers send every line break as CR LF."""
+    """Convert line breaks to LF. Browsers send every line break as CR LF."""
     return text.replace("\r\n", "\n").replace("\r", "\n")
 
 

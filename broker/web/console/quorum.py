@@ -13,7 +13,9 @@ from ottla.core.health.definitions import is_voter_absent
 from ottla.core.health.ok_to_stop import VOTER_LAG_MAX, VOTER_SILENT_MS_MAX
 
 WAIT_MS_MAX: Final = 2_000
-"""Without a leader, a broker holds the request for ten seconds. The page must not wait for that."""
+"""How long the page waits for the quorum's state. Without a leader, a broker would delay its
+response for ten seconds.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,7 +24,7 @@ class QuorumRow:
 
     replica: QuorumReplica
     role: str
-    """leader, follower or observer"""
+    """The node's role: leader, follower or observer."""
     address: str | None
     silent_ms: int | None
 
@@ -57,7 +59,10 @@ def describe_quorum(user: UserRequest) -> Quorum | None:
 
 
 def quorum_of(description: QuorumDescription) -> Quorum:
-    """Make the rows. Times count from the latest response, so this machine's clock has no part."""
+    """Build the rows of the quorum.
+
+    Times count from the latest response, so they do not depend on this machine's clock.
+    """
     now_ms = max(voter.last_fetch_timestamp_ms or 0 for voter in description.voters)
 
     def row_of(replica: QuorumReplica, role: str) -> QuorumRow:

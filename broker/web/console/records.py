@@ -15,7 +15,7 @@ from ottla.client.consuming.fetcher import ConsumerRecord
 from ottla.core.text.positions import cursor_text
 
 LIVE_RECORDS: Final = 20
-"""The newest of the records that have arrived since the page's script last asked."""
+"""How many of the newest records a live page receives each time that its script asks."""
 
 
 def show_all(request: PageRequest) -> View:
@@ -46,7 +46,7 @@ def show_all(request: PageRequest) -> View:
 
 
 def show_new(request: PageRequest) -> View:
-    """What the script of a live page asks for."""
+    """Show the records that have arrived since the script of a live page last asked."""
     listing = Listing(request, request.path["topic"])
     ranges = listing.ranges()
     seen = dict(listing.reader.position(request.query.get("after") or "0:0").cursor or {})
@@ -68,7 +68,10 @@ def show_one(request: PageRequest) -> View:
 
 
 def download(request: PageRequest) -> Download:
-    """The stored value, or with `decoded` its whole text, for the button that copies it."""
+    """Return the stored value as a file.
+
+    With `decoded` in the query, return the value's whole text, for the button that copies it.
+    """
     listing = Listing(request, request.path["topic"])
     record = _record(request, listing)
     name = f"{record.topic}-{record.partition}-{record.offset}"
@@ -84,7 +87,7 @@ def _record(request: PageRequest, listing: Listing) -> ConsumerRecord:
 
 
 def _column_urls(request: PageRequest, chosen: list[str], rows: list[Row]) -> dict[str, str]:
-    """By path: the address that adds this column, or removes it."""
+    """Return the URL that adds or removes each column, by the column's path."""
     offered = offered_columns(one.value.shown for one in rows) if len(chosen) < COLUMNS_MAX else []
     lists = {path: [*chosen, path] for path in offered}
     lists |= {path: [one for one in chosen if one != path] for path in chosen}

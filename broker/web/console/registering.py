@@ -26,7 +26,9 @@ _REFERENCE: Final = re.compile(r"([^=]++)=(.+?)(?::([0-9]{1,9}))?")
 
 
 def show(request: PageRequest) -> View:
-    """With `subject` and `version` in the query, the form begins as a copy of that version."""
+    """Show the form. With `subject` and `version` in the query, it begins as a copy of that
+    version.
+    """
     subject = request.query.get("subject")
     if request.form or not subject:
         return _view()
@@ -77,7 +79,10 @@ def _view(**values: Any) -> View:
 
 
 def _subject(request: PageRequest, operation: Operation) -> str:
-    """An alias is refused, so that the form changes only the subject that it names."""
+    """Return the form's subject, after checking the user's right.
+
+    An alias is refused, so that the form changes only the subject that it names.
+    """
     subject = request.form.get("subject", "")
     if not subject or subject != subject.strip():
         raise Problem(422, "enter a subject without spaces around it, such as orders-value")

@@ -18,7 +18,7 @@ from ottla.core.text.units import bytes_text, setting_text, time_text
 
 TEMPLATES: Final = Path(__file__).parent / "templates"
 CELL_CHARACTERS_MAX: Final = 2_048
-"""Of one value in a template. Longer texts are passed in pieces."""
+"""The most characters of one value in a template. Longer texts are passed in pieces."""
 
 _HIDDEN: Final = re.compile("[\0-\b\v\f\x0e-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069\ud800-\udfff]")
 """Control characters, and those that reorder the text around them."""
@@ -82,7 +82,7 @@ def _time(timestamp_ms: object) -> str:
 
 
 def _time_element(timestamp_ms: object, *, with_zone: bool = True) -> str:
-    """console.js can show it in local time."""
+    """Return a <time> element, which console.js can show in local time."""
     text = _time(timestamp_ms)
     bare = text.removesuffix(" UTC")
     if bare == text:

@@ -20,11 +20,11 @@ WHOLE_CHARACTERS: Final = 1_100_000
 WHOLE_HEADERS: Final = 200
 HEADER_CHARACTERS: Final = 10_000
 MARKED_CHARACTERS: Final = 4_000_000
-"""A line finds its match in so many."""
+"""How many characters are searched for the match that a line shows."""
 MATCHING_HEADERS_MAX: Final = 2
 CELL_VALUES_MAX: Final = 10
 _NARROW_CHARACTERS: Final = 14
-"""About so many fit into the column of keys, or into that of a field."""
+"""About this many characters fit into the column of keys, or into the column of a field."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,7 +35,7 @@ class Row:
     cells: list[list[Text]]
     """For each chosen column, the values that its path leads to."""
     has_other_match: bool
-    """Whether the value matches outside these columns."""
+    """Whether the value has a match outside the chosen columns."""
     matching_headers: list[tuple[Text, Text]]
     key: Text
     value: Text
@@ -70,7 +70,7 @@ class Rows:
         )
 
     def matching_headers(self, record: ConsumerRecord) -> list[tuple[Text, Text]]:
-        """Their names and values."""
+        """Return the names and values of the first headers that match the search."""
         headers = islice(self._headers(record), WHOLE_HEADERS if self._filter else 0)
         lines = ((self.line_of(one.name), self._line(one)) for one in headers)
         matching = (one for one in lines if one[0].is_marked or one[1].is_marked)
@@ -99,7 +99,10 @@ class Rows:
 
 
 def _forms(value: Part) -> Iterator[Part]:
-    """A path may name the branch of a union, or leave it out."""
+    """Yield the value, and also its form without union branches if it has them.
+
+    A path may name the branch of a union, or leave it out.
+    """
     yield value
     if isinstance(source := value.shown.source, WithBranches):
         yield Part("value", replace(value.shown, source=source.plain))
@@ -117,7 +120,7 @@ def _cell(
 
 
 def _field(shown: Shown, text: str, marks: Sequence[range], place: range) -> Text:
-    """A string is shown without its quotes."""
+    """Return the excerpt of one field. A string is shown without its quotes."""
     if text.startswith('"', place.start):
         shown, place = replace(shown, kind="text"), place[1:-1]
     start, stop = place.start, place.stop

@@ -52,7 +52,10 @@ def show_all(request: PageRequest) -> View:
 
 
 def show_one(request: PageRequest) -> View | Download:
-    """The query has `subject`, and may have `version`, `compare` and `download`."""
+    """Show one version of a subject.
+
+    The query has `subject`, and may have `version`, `compare` and `download`.
+    """
     user, schemas, query = request.user, request.shared.schemas, request.query
     subject = query.get("subject", "")
     wanted = number(query.get("version", ""), "the version")
@@ -98,7 +101,7 @@ def show_one(request: PageRequest) -> View | Download:
 
 
 def _aliases(state: RegistryState) -> dict[str, str]:
-    """The target of each alias."""
+    """Return the target of each alias."""
     return {name: target for name in state.configs if name and (target := state.alias_target(name))}
 
 
@@ -108,7 +111,7 @@ def _extras(version: Version) -> dict[str, str]:
 
 
 def _lines(version: Version) -> list[str]:
-    """All that can differ between two versions."""
+    """Return lines with everything that can differ between two versions."""
     content = version.content
     return [
         *readable(content.kind, content.text).split("\n"),

@@ -12,7 +12,7 @@ from ottla.core.security.acls import Operation, ResourceType
 from ottla.core.text.units import setting_text, setting_value
 
 AT_CREATION: Final = ("cleanup.policy", "retention.ms", "retention.bytes", "min.insync.replicas")
-"""These have fields of their own in the form for a new topic."""
+"""The settings that have their own fields in the form for a new topic."""
 _RETENTION_EXAMPLES: Final = {"retention.ms": ("d", "ms"), "retention.bytes": ("GB", "B")}
 
 
@@ -32,7 +32,10 @@ def of_new_topic(form: Mapping[str, str]) -> dict[str, str]:
 
 
 def _checked(name: str, text: str) -> str:
-    """A user who sees "7 d" and types "14" would delete all records older than 14 ms."""
+    """Return the stripped value, and refuse a short retention value without a unit.
+
+    A user who sees "7 d" and types "14" would otherwise delete all records older than 14 ms.
+    """
     text = text.strip()
     if name in _RETENTION_EXAMPLES and text.isdecimal() and len(text) <= 3:
         likely, base = _RETENTION_EXAMPLES[name]

@@ -9,7 +9,7 @@ from ottla.client.transactions import TransactionDescription
 from ottla.core.errors import ErrorCode, ProtocolError
 
 IDS_PER_PAGE: Final = 25
-"""Each open transaction costs a request."""
+"""How many transactional ids a page shows. Each open transaction costs a request."""
 _OPEN: Final = ("Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence")
 
 

@@ -40,14 +40,17 @@ class Count:
     has_more: bool = True
     """Whether a part of the topic was not read."""
     sees_retries: bool = True
-    """False: the user may not know which of the letters are retried."""
+    """Whether the user may see which letters are already retried."""
     offsets: int | None = None
-    """The size of the topic at that time."""
+    """The number of offsets in the topic when it was counted."""
     counted_at: float = -math.inf
 
 
 class WaitingLetters:
-    """Any thread may use it. Each user has counts of their own, since rights shape them."""
+    """Keeps the counts of waiting letters. Any thread may use it.
+
+    Each user has separate counts, since the counts depend on the user's rights.
+    """
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -56,7 +59,8 @@ class WaitingLetters:
     def count(
         self, user: UserRequest, topics: Sequence[TopicRow], *, can_read: bool
     ) -> list[Count]:
-        """The readable dead letter topics that are not empty.
+        """Return the counts of the dead letter topics that the user may read and that are not
+        empty.
 
         Without `can_read`, earlier counts remain: a page must not wait for a silent broker.
         """
@@ -102,7 +106,7 @@ def _update(counts: dict[str, Count], user: UserRequest, topics: list[TopicRow])
 
 
 def _read(user: UserRequest, topic: str, *, sees_retries: bool) -> tuple[int, bool]:
-    """The number of waiting letters, and whether there may be more."""
+    """Return the number of waiting letters, and whether there may be more."""
     reader = Reader(user, topic)
     retried = read_progress(user.cluster, topic) if sees_retries else {}
     ranges = reader.ranges(range(len(reader.partitions)))

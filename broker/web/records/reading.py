@@ -20,19 +20,19 @@ from ottla.tools.search import Decoder, Filter, Scan, Schemas, TopicLog
 from ottla.tools.search.scan import size_of
 
 FETCH_BYTES: Final = 512 * 1024
-"""From one broker at a time. A larger batch still arrives."""
+"""The most bytes to fetch from one broker at a time. A larger batch still arrives."""
 PARTITION_BYTES: Final = 64 * 1024
 BATCH_BYTES_MAX: Final = 16 * 1024 * 1024
-"""Of one decompressed batch."""
+"""The most bytes of one decompressed batch."""
 RESULT_BYTES: Final = 1024 * 1024
-"""The record with which a result reaches this size is its last."""
+"""A result ends with the record that brings it to this size."""
 HEADERS_MAX: Final = 5_000
-"""Of one record."""
+"""The most headers of one record."""
 _WAIT_MS: Final = 200
 
 
 SEARCH_SECONDS: Final = 2.0
-"""Of one call of `find`, without its wait."""
+"""The time limit for one call of `find`, without its wait."""
 
 
 def decoder_for(
@@ -47,7 +47,10 @@ def decoder_for(
 
 
 class Reader(TopicLog):
-    """One topic for one user. After `assign`, it also follows partitions as a consumer does."""
+    """Reads one topic for one user.
+
+    After `assign`, it also follows partitions as a consumer does.
+    """
 
     batch_bytes_max = BATCH_BYTES_MAX
     headers_max = HEADERS_MAX
@@ -62,8 +65,9 @@ class Reader(TopicLog):
         user.topic(topic)
         super().__init__(user.cluster, topic, isolation)
         self.left = 0
-        """The offsets that the last `find` did not reach."""
-        # A long poll can stay in flight after the request has ended, so it has own connections.
+        """How many offsets the last `find` did not reach."""
+        # A long poll can stay in flight after the request has ended, so fetches use separate
+        # connections.
         self._fetching = user.new_cluster()
         self._fetcher = self._new_fetcher()
 
@@ -82,7 +86,7 @@ class Reader(TopicLog):
         self._fetcher.assign({(self.topic, index): positions[index] for index in indexes})
 
     def cursor(self) -> dict[int, int]:
-        """The offset of the next record in each assigned partition."""
+        """Return the offset of the next record in each assigned partition."""
         return {index: offset for (_, index), offset in self._fetcher.positions().items()}
 
     def take(self, limit: int, ends: Mapping[int, int], wait_ms: int) -> list[ConsumerRecord]:
@@ -111,7 +115,10 @@ class Reader(TopicLog):
         return records
 
     def find(self, wanted: Filter, limit: int, wait_ms: int) -> list[ConsumerRecord]:
-        """Like `take`, for matching records. If the search needs longer, it sets `left`."""
+        """Return the next records that match `wanted`, as `take` does.
+
+        If the search stops before the end, `left` counts the remaining offsets.
+        """
         deadline_ms = self._fetching.now_ms() + wait_ms
         while True:
             cursor = self.cursor()

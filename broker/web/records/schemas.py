@@ -29,7 +29,10 @@ __all__ = [
 
 
 class UserSchemas(SchemaSource):
-    """The right to read the registry's topic includes all subjects."""
+    """Loads the registry's schemas, and selects those that a user may read.
+
+    The right to read the registry's topic includes all subjects.
+    """
 
     def __init__(self, user: UserRequest, topic: str) -> None:
         self._user = user
@@ -71,7 +74,7 @@ def require_all(user: UserRequest, schemas: Schemas) -> None:
 
 
 def find_version(user: UserRequest, schemas: Schemas, subject: str, number: int | None) -> Version:
-    """None is the latest version that is not deleted."""
+    """Return a version of a subject. If `number` is None, return the latest that is not deleted."""
     user.require(Operation.READ, ResourceType.SUBJECT, subject)
     require_all(user, schemas)
     return _loaded_version(schemas, subject, number)
@@ -80,7 +83,9 @@ def find_version(user: UserRequest, schemas: Schemas, subject: str, number: int 
 def version_to_produce(
     user: UserRequest, schemas: Schemas, subject: str, number: int | None
 ) -> Version:
-    """Like `find_version`, but follows an alias, as the registry does for a serializer."""
+    """Return a version as `find_version` does, but follow an alias, as the registry does for a
+    serializer.
+    """
     require_all(user, schemas)
     subject = subject.removeprefix(":.:")
     with schemas.state() as state:
@@ -113,7 +118,7 @@ def encoder_for(user: UserRequest, schemas: Schemas, subject: str, number: int |
 
 
 def encode(encoder: Encoder | None, text: bytes | None, what: str) -> bytes | None:
-    """Without an encoder, and for a null, the result is `text`."""
+    """Encode JSON text with a schema. Returns `text` unchanged if `encoder` or `text` is None."""
     try:
         return text if encoder is None or text is None else encoder.encode(text)
     except formats.InvalidValue as error:

@@ -35,16 +35,20 @@ from storage.producers.state import DERIVED_ID_MIN
 DELIVERY_MS_MAX: Final = 12_000
 ATTEMPT_MS_MAX: Final = 3_000
 BATCH_BYTES: Final = 256 * 1024
-"""Of keys, values and headers. A larger record gets a batch of its own."""
+"""The most bytes of keys, values and headers in one batch. A larger record gets its own batch."""
 KEY_BYTES_MAX: Final = 8 * 1024
-"""Kafka's hash of a key runs in Python, and takes 0.1 ms per kB."""
+"""The longest key. Kafka's hash of a key runs in Python, and takes 0.1 ms per kB."""
 SPARE_IDS_MAX: Final = 10_000
 _PRODUCE_VERSION: Final = 13
 
 
 @dataclass(frozen=True, slots=True)
 class NewRecord:
-    """Without a partition, the key chooses it. Without a timestamp, it is the present."""
+    """A record to append.
+
+    Without a partition, the key chooses the partition. Without a timestamp, the record gets the
+    current time.
+    """
 
     value: bytes | None
     key: bytes | None = None
@@ -67,7 +71,7 @@ class _Batch:
     producer_id: int = -1
     sequence: int = 0
     data: bytearray | None = None
-    """Built for the first attempt, and the same in every later one."""
+    """The encoded batch. It is built for the first attempt, and reused in every later attempt."""
     base_offset: int | None = None
 
 
@@ -77,12 +81,12 @@ class Writer:
     Every batch has a producer id, so the partition's leader recognises a batch that it has
     (KIP-98). With an idempotency key, the id is a hash of the user, the key and the records. A
     repeated request therefore makes the same batches on any broker, also after a failover, and gets
-    the offsets of the first. Nothing but the log stores this. storage/producers/state.py limits
-    how many such ids a log keeps.
+    the offsets of the first request. Nothing but the log stores this. storage/producers/state.py
+    limits how many such ids a log keeps.
 
-    Without a key, a batch borrows one of this broker's random ids. They protect its own retries.
-
-    One serves all users of a broker."""
+    Without a key, a batch borrows one of this broker's random ids, which protects the writer's own
+    retries. One writer serves all users of a broker.
+    """
 
     def __init__(self) -> None:
         self._spare: OrderedDict[tuple[Uuid, int], list[tuple[int, int]]] = OrderedDict()
@@ -97,9 +101,9 @@ class Writer:
         records: Sequence[NewRecord],
         idempotency_key: str | None,
     ) -> list[tuple[int, int]]:
-        """Return (partition, offset) of each record. Those of one partition keep their order.
+        """Append the records, and return the partition and the offset of each.
 
-        After an error, some records may be stored.
+        The records of one partition keep their order. After an error, some records may be stored.
         """
         user.require(Operation.WRITE, ResourceType.TOPIC, name)
         topic = user.topic(name, create=True)
@@ -179,7 +183,10 @@ class Writer:
 
 
 def _fingerprint(principal: str, key: str, records: Sequence[NewRecord]) -> bytes:
-    """Hash a request. The records count, so that a key that is used twice by mistake loses none."""
+    """Hash a request.
+
+    The hash includes the records, so reusing a key by mistake loses no records.
+    """
     digest = hashlib.sha256(repr((principal, key)).encode())
     for record in records:
         parts = [record.key, record.value]
@@ -229,7 +236,9 @@ def _batches(
 def _send(
     cluster: Cluster, topic: TopicDescription, batches: dict[int, _Batch]
 ) -> dict[int, OttlaError]:
-    """Try to append one batch to each partition. Return the errors of those that have no offset."""
+    """Try to append one batch to each partition. Return the errors of the failed batches, by
+    partition.
+    """
     if cluster.stale:
         cluster.refresh([topic.name])
     known = cluster.topics.get(topic.name)

@@ -29,7 +29,7 @@ Handler = Callable[[Call], Outcome]
 
 SUBJECT_CHARACTERS_MAX: Final = 1_000
 WRITE_SECONDS_MAX: Final = 15.0
-"""For the wait behind other writes, and for all attempts."""
+"""The time limit of a write, including its wait behind other writes and all its attempts."""
 _CONFIG: Final = {
     "GET": settings.get_config,
     "PUT": settings.put_config,
@@ -67,7 +67,7 @@ ROUTES: Final[Mapping[str, Mapping[str, Handler]]] = {
 }
 _ROUTER: Final = Router(ROUTES.items())
 _CODES: Final = {403: Code.FORBIDDEN, 409: Code.NOT_PERMITTED, 413: Code.SCHEMA_TOO_LARGE}
-"""By the status of the node's refusal."""
+"""The registry's error code for each HTTP status with which the node refuses a call."""
 _CONTROL: Final = re.compile(r"[\x00-\x1f\x7f-\x9f]")
 
 
@@ -77,7 +77,9 @@ class Registry:
         self._parser = Parser()
         self._users = Users("ottla-registry")
         self._writing = threading.Lock()
-        """With it, only the writes of other brokers cause conflicts."""
+        """Serializes the writes of this process, so that only the writes of other brokers cause
+        conflicts.
+        """
 
     def serve(self, exchange: Exchange) -> None:
         headers: Mapping[str, str] = {}
@@ -113,7 +115,7 @@ class Registry:
                 return replica.position, handler(call)
 
         if request.schemas_end is None and handler is reading.get_schema:
-            # The topic has no leader. Consumers go on, since an id never changes its meaning.
+            # The topic has no leader. Consumers continue, since an id never changes its meaning.
             with contextlib.suppress(RegistryError):
                 return decide()[1].response
         replica.catch_up(node)
@@ -152,7 +154,7 @@ def route(method: str, path: str) -> tuple[Handler, dict[str, str]]:
 
 
 def _subject(encoded: str) -> str:
-    """`:.:orders` is `orders` in the default context."""
+    """Decode and check the name of a subject. `:.:orders` means `orders` in the default context."""
     try:
         name = unquote(encoded, errors="strict").removeprefix(":.:")
     except UnicodeDecodeError:

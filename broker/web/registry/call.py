@@ -17,29 +17,37 @@ from ottla.schemas.state import ID_MAX, Record, RegistryState, Version
 T = TypeVar("T")
 
 EXTRAS_NESTING_MAX: Final = 32
-"""Levels of objects and arrays in a body. Only `metadata` and `ruleSet` have any depth."""
+"""The most levels of objects and arrays in a body. Only `metadata` and `ruleSet` can nest deeply.
+"""
 
 
 class Outcome(NamedTuple):
-    """The response is valid once the records are appended. Bytes are sent as they are."""
+    """A handler's result: a response, and the records that must be appended before it is sent.
+
+    A response that is `bytes` is sent unchanged.
+    """
 
     response: Any
     records: Sequence[Record] = ()
 
 
 class Rights(Protocol):
-    """Those of the user. The state may change during each method."""
+    """Checks the user's rights. The registry's state may change during each method."""
 
     def permitted(self, operation: Operation, subjects: Sequence[str]) -> list[str]: ...
 
     def require(self, operation: Operation, subject: str | None) -> None:
-        """Raise an error unless the user has the right. None stands for the cluster."""
+        """Raise an error unless the user has the right. A `subject` of None means the cluster."""
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class Call:
-    """A handler changes nothing. It is called again if its records meet a newer log."""
+    """The request and the state that a handler receives.
+
+    A handler changes nothing. It is called again if the log has grown before its records are
+    appended.
+    """
 
     state: RegistryState
     rights: Rights
@@ -52,7 +60,10 @@ class Call:
     timestamp_ms: int
 
     def subject(self, operation: Operation) -> str:
-        """The subject in the path, or the one that it is an alias of. Requires the right."""
+        """Return the subject in the path, or its target if it is an alias.
+
+        Raises an error unless the user has the right `operation` on that subject.
+        """
         name = self.path["subject"]
         name = self.state.alias_target(name) or name
         self.rights.require(operation, name)
@@ -64,7 +75,7 @@ class Call:
         raise subject_not_found(subject)
 
     def version_number(self) -> int:
-        """The version in the path. -1 is the latest."""
+        """Return the version number in the path, or -1 for the latest version."""
         text = self.path["version"]
         if text.lower() in ("latest", "-1"):
             return -1
@@ -77,7 +88,7 @@ class Call:
         )
 
     def version(self, subject: str, *, deleted: bool = False) -> Version:
-        """The version that the path names."""
+        """Return the version that the path names."""
         number = self.version_number()
         versions = self.versions(subject, deleted=deleted)
         found = versions[-1] if number == -1 else self.state.version(subject, number)
@@ -102,7 +113,7 @@ class Call:
                 raise unsupported(f"the parameter '{name}'")
 
     def page(self, items: list[T]) -> list[T]:
-        """Apply `offset` and `limit`. A negative limit is none."""
+        """Apply the query's `offset` and `limit`. A negative limit means no limit."""
         try:
             offset, limit = int(self.text("offset") or 0), int(self.text("limit") or -1)
         except ValueError:
@@ -110,7 +121,7 @@ class Call:
         return items[max(offset, 0) :][: limit if limit >= 0 else None]
 
     def body(self, kind: type[T]) -> T:
-        """JSON is read whatever the Content-Type says."""
+        """Decode the body as JSON, regardless of its Content-Type."""
         data = self.data.removeprefix(b"\xef\xbb\xbf")
         if data[:2] in (b"\xff\xfe", b"\xfe\xff"):
             raise RegistryError(Code.BAD_REQUEST, "The body is UTF-16; save it as UTF-8.")
@@ -139,6 +150,6 @@ class Call:
 
 
 def whole_number(text: str) -> int | None:
-    """None unless the text is a number from 0 to ID_MAX."""
+    """Parse a number from 0 to ID_MAX. Returns None for any other text."""
     is_number = text.isascii() and text.isdigit() and len(text) <= 10
     return int(text) if is_number and int(text) <= ID_MAX else None

@@ -32,14 +32,17 @@ def properties_of(metadata: Any) -> dict[str, Any]:
 
 
 def rules_of(rule_set: _Json | None) -> Iterator[tuple[str, _Json]]:
-    """Each rule, after the name of its list."""
+    """Yield each rule as a pair: the name of its list, and the rule."""
     for name in _MODES:
         if isinstance(rules := (rule_set or {}).get(name), list):
             yield from ((name, one if isinstance(one, dict) else {}) for one in rules)
 
 
 def completed(given: Content, latest: Version | None, config: _Json, number: int) -> Content:
-    """The content of the new version `number`. It inherits a part that is None."""
+    """Return the content of the new version `number`.
+
+    If the given metadata or rule set is None, it is inherited from the latest version.
+    """
     inherited = latest.content if latest else given
     metadata = inherited.metadata if given.metadata is None else given.metadata
     rule_set = inherited.rule_set if given.rule_set is None else given.rule_set
@@ -51,7 +54,10 @@ def completed(given: Content, latest: Version | None, config: _Json, number: int
 
 
 def matches(given: Content, stored: Version, config: _Json) -> bool:
-    """A part that is None matches every version, because a serializer sends neither part."""
+    """Return whether the given metadata and rule set match those of a stored version.
+
+    A part that is None matches every version, because a serializer sends neither part.
+    """
     own = properties_of(stored.content.metadata).get(_VERSION)
     number = str(properties_of(given.metadata).get(_VERSION, 0))
     if number not in ("0", "-1", str(own), str(stored.version)):
@@ -70,7 +76,7 @@ def matches(given: Content, stored: Version, config: _Json) -> bool:
 
 
 def check_rules(rule_set: _Json | None) -> None:
-    """For the config `validateRules`. Expressions are not checked."""
+    """Check a rule set, as the config `validateRules` demands. Expressions are not checked."""
     names = set()
     for group, rule in rules_of(rule_set):
         name = rule.get("name")
@@ -83,7 +89,7 @@ def check_rules(rule_set: _Json | None) -> None:
 
 
 def reserved_field_faults(schema: Schema, new: Content, latest: Version | None) -> list[str]:
-    """For the config `validateFields`."""
+    """Return the conflicts with reserved field names, for the config `validateFields`."""
     reserved = _reserved(new)
     used = sorted(reserved & _top_level_fields(schema)) if reserved else []
     freed = sorted(_reserved(latest.content) - reserved) if latest else []
@@ -116,7 +122,10 @@ def _configured(own: _Json | None, config: _Json, part: str) -> _Json:
 
 
 def _merged(*layers: object) -> _Json:
-    """A later layer replaces the properties, tags and rules that have the same name."""
+    """Merge layers.
+
+    A later layer replaces the properties, tags and rules that have the same name.
+    """
     merged: dict[str, Any] = {}
     for layer in layers:
         for key, new in layer.items() if isinstance(layer, dict) else ():
@@ -136,7 +145,9 @@ def _name(item: Any) -> str:
 
 
 def _essence(value: Any) -> Any:
-    """Without the version, and without the empty fields that only some clients send."""
+    """Return `value` without its version, and without the empty fields that only some
+    clients send.
+    """
     if isinstance(value, list):
         return [*map(_essence, value)] or None
     if isinstance(value, dict):

@@ -11,7 +11,7 @@ from ottla.schemas.state import Version
 
 
 def delete_subject(call: Call) -> Outcome:
-    """Also removes the subject's config and mode."""
+    """Delete a subject, together with its config and its mode."""
     subject, state = _named_subject(call), call.state
     versions, live = call.versions(subject, deleted=True), state.versions(subject)
     check_writable(state, subject)
@@ -59,7 +59,11 @@ def delete_version(call: Call) -> Outcome:
 
 
 def _named_subject(call: Call) -> str:
-    """An alias shows its target's versions and hides its own, so deleting either would surprise."""
+    """Return the subject to delete, after checking the right and the query.
+
+    An alias is refused. It shows its target's versions and hides its own, so deleting either would
+    surprise the user.
+    """
     subject = call.path["subject"]
     call.rights.require(Operation.DELETE, subject)
     for name in call.query:  # ignoring one of these would delete more than the user intends
@@ -79,7 +83,10 @@ def _named_subject(call: Call) -> str:
 
 
 def _check_unused(call: Call, versions: list[Version]) -> None:
-    """Records may still use a soft-deleted schema, so its references must outlast it."""
+    """Raise REFERENCE_EXISTS if another schema still refers to one of the versions.
+
+    Records may still use a soft-deleted schema, so its references must outlast it.
+    """
     leaving = {(one.subject, one.version) for one in versions}
     for version in versions:
         referrers = [

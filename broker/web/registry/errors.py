@@ -8,7 +8,7 @@ from ottla.schemas.formats import MissingLibrary, Undecided
 
 
 class Code(IntEnum):
-    """The first three digits are the HTTP status."""
+    """The registry's error codes. The first three digits are the HTTP status."""
 
     BAD_REQUEST = 400
     NOT_FOUND = 404

@@ -17,7 +17,7 @@ T = TypeVar("T")
 
 PARSED_CHARACTERS_MAX: Final = 6_000_000
 PARSED_CHARACTERS_MIN: Final = 5_000
-"""What a small schema counts."""
+"""The smallest size that a parsed schema counts as in the cache."""
 DIGESTS_MAX: Final = 50_000
 
 
@@ -28,12 +28,12 @@ class Source(NamedTuple):
     text: str
     references: tuple[tuple[str, str], ...]
     fault: str = ""
-    """Why the references are missing."""
+    """Why the references are missing, or empty if they are complete."""
 
 
 class Identity(NamedTuple):
     digest: bytes
-    """Equal for all spellings of what a schema and its references resolve to."""
+    """A digest that is equal for all spellings of the same schema with its references."""
     is_canonical: bool
     """Whether this registry would store the text as it is."""
 
@@ -51,14 +51,14 @@ def _digest(text: str) -> bytes:
 
 
 class Parser:
-    """Threads may share it."""
+    """Parses schemas, and caches the results. Threads may share a parser."""
 
     def __init__(self) -> None:
         self._parsed: _Recent[Schema] = _Recent(PARSED_CHARACTERS_MAX)
         self._digests: _Recent[Identity] = _Recent(DIGESTS_MAX)
 
     def parse(self, source: Source) -> Schema:
-        """Raises InvalidSchema."""
+        """Return the parsed schema. Raises InvalidSchema."""
         if source.fault:
             raise InvalidSchema(source.fault)
         if (schema := self._parsed.get(source)) is None:
@@ -68,7 +68,11 @@ class Parser:
         return schema
 
     def identity(self, source: Source) -> Identity:
-        """A text that no parser accepts stands for itself. Raises one of NO_VERDICT."""
+        """Return the identity of a schema. A text that no parser accepts is identified by the text
+        itself.
+
+        Raises one of the errors in NO_VERDICT.
+        """
         if (found := self._digests.get(source)) is None:
             references = sorted(source.references)
             try:

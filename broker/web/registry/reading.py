@@ -18,7 +18,9 @@ from ottla.schemas.state import DEFAULT_CONTEXT, Content, Reference, Version, co
 
 
 def described(call: Call, version: Version, *, by_id: bool = False) -> dict[str, Any]:
-    """A version in a response. Its text has the `format` that the query names."""
+    """Return the fields of a version for a response. Its text has the `format` that the query
+    names.
+    """
     fields = fields_of(version, by_id=by_id)
     wanted = version.content.kind, call.text("format").lower()
     call.refuse("findTags")
@@ -67,7 +69,9 @@ def list_versions(call: Call) -> Outcome:
 
 
 def list_schemas(call: Call) -> Outcome:
-    """With `aliases`, the prefix also finds a subject by one of its aliases."""
+    """List the schemas. With `aliases` in the query, the prefix also finds a subject by its
+    aliases.
+    """
     call.refuse("resourceType", "associationType", "lifecycle")
     aliases = _aliases(call) if call.flag("aliases") else {}
     subjects = sorted({*_with_prefix(call, call.state.subjects), *aliases})
@@ -89,7 +93,7 @@ def list_schemas(call: Call) -> Outcome:
 
 
 def _aliases(call: Call) -> dict[str, list[str]]:
-    """By subject: its aliases that have the prefix, and that the user may see."""
+    """Return each subject's aliases that have the query's prefix and that the user may see."""
     state = call.state
     targets = {name: to for name in state.configs if name and (to := state.alias_target(name))}
     found: dict[str, list[str]] = {}
@@ -108,7 +112,7 @@ def get_version_text(call: Call) -> Outcome:
 
 
 def get_by_metadata(call: Call) -> Outcome:
-    """The latest version that has all the given properties."""
+    """Return the latest version that has all the given properties."""
     subject = call.subject(Operation.READ)
     keys, values = call.query.get("key", []), call.query.get("value", [])
     if len(keys) != len(values):
@@ -156,14 +160,17 @@ def list_ids_of_guid(call: Call) -> Outcome:
 
 
 def visible(call: Call, operation: Operation, versions: Iterable[Version]) -> list[Version]:
-    """Those of the versions for whose subjects the user has the right."""
+    """Return the versions on whose subjects the user has the right `operation`."""
     versions = [*versions]
     subjects = {*call.rights.permitted(operation, [*{one.subject for one in versions}])}
     return [one for one in versions if one.subject in subjects]
 
 
 def may_read_references(call: Call, contents: list[Content]) -> bool:
-    """The messages of parsers and comparisons name the fields of indirect references too."""
+    """Return whether the user may read the subjects of all direct and indirect references.
+
+    The messages of parsers and comparisons name the fields of indirect references too.
+    """
     waiting = [one for content in contents for one in content.references]
     seen: set[Reference] = set()
     while waiting:
@@ -184,7 +191,7 @@ def require_references(call: Call, content: Content) -> None:
 
 
 def _holders(call: Call) -> list[Version]:
-    """The versions that the user may read, and that have the id or GUID in the path."""
+    """Return the versions that the user may read, and that have the id or GUID in the path."""
     name = call.path.get("guid") or call.path["id"]
     if "guid" in call.path:
         holders = call.state.with_guid(name)
@@ -209,7 +216,10 @@ def _listed_holders(call: Call) -> list[Version]:
 
 
 def _with_prefix(call: Call, names: Iterable[str]) -> list[str]:
-    """`:*:` stands for any context. Without a prefix, all contexts are listed."""
+    """Return the names that have the query's `subjectPrefix`, sorted.
+
+    `:*:` matches any context. Without a prefix, the names of all contexts are returned.
+    """
     prefix = call.text("subjectPrefix")
 
     def spelled(name: str) -> str:

@@ -34,9 +34,11 @@ from ottla.schemas.state import (
 )
 
 REASONS_MAX: Final = 20
-"""In one refusal."""
+"""The most reasons in one refusal."""
 IMPORTED_ID_MAX: Final = 2_100_000_000
-"""Inclusive. New ids of all subjects follow the highest one, so an import must leave some."""
+"""The highest id that can be imported (inclusive). New ids of all subjects follow the highest id,
+so an import must leave some free.
+"""
 
 _UNLESS_STRICT: Final = ' (the config "validateNewSchemas": false accepts this)'
 _Number = Annotated[int, msgspec.Meta(le=ID_MAX)]
@@ -49,7 +51,10 @@ class _Reference(msgspec.Struct):
 
 
 class _Body(msgspec.Struct, rename="camel"):
-    """Clients send null or 0 for a number that they leave out, or -1 for the id."""
+    """The body of a request with a schema.
+
+    Clients send null or 0 for a number that they leave out, or -1 for the id.
+    """
 
     schema: str | None = None
     schema_type: str | None = None
@@ -69,9 +74,11 @@ class _Offer:
 
     content: Content
     source: Source
-    """With the text as it was sent."""
+    """The parser's input, with the text as it was sent."""
     parsed: Schema | RegistryError
-    """A text that no parser accepts can still be found, if another registry has stored it."""
+    """The parsed schema, or the parser's error. A text that no parser accepts can still be found,
+    if another registry has stored it.
+    """
     normalize: bool
     config: dict[str, Any]
 
@@ -141,9 +148,10 @@ def look_up(call: Call) -> Outcome:
 
 
 def check_compatibility(call: Call) -> Outcome:
-    """With the version in the path, or else with those that a registration would be checked with.
+    """Check whether a schema is compatible with the version in the path.
 
-    A subject without versions accepts every schema.
+    Without a version in the path, check it against the versions that a registration would use. A
+    subject without versions accepts every schema.
     """
     subject = call.subject(Operation.READ)
     earlier = call.state.versions(subject)
@@ -161,7 +169,10 @@ def check_compatibility(call: Call) -> Outcome:
 
 
 def _body(call: Call) -> _Body:
-    """Unknown fields are ignored, since programs send back the responses of any registry."""
+    """Decode the body, and refuse unsupported and misspelled fields.
+
+    Other unknown fields are ignored, since programs send back the responses of any registry.
+    """
     body, sent = call.body(_Body), call.body(dict[str, Any])
     for name in (name for name, value in sent.items() if value):
         if name in ("schemaTagsToAdd", "schemaTagsToRemove", "propagateSchemaTags"):
@@ -217,7 +228,9 @@ def _as_next_version(call: Call, subject: str, offer: _Offer) -> _Offer:
 
 
 def _references(call: Call, parent: str, given: list[_Reference]) -> tuple[Reference, ...]:
-    """Contexts, aliases and the version -1 are resolved, so that the schema never changes."""
+    """Resolve the contexts, aliases and version -1 in references, so that the schema
+    never changes.
+    """
     if len(given) > REFERENCES_MAX:
         raise invalid_schema(f"it has more than {REFERENCES_MAX} references")
     found: dict[str, Reference] = {}
@@ -241,7 +254,7 @@ def _references(call: Call, parent: str, given: list[_Reference]) -> tuple[Refer
 def _find(
     call: Call, offer: _Offer, versions: list[Version], *, any_references: bool = False
 ) -> Version | None:
-    """The last of the versions that has the offered text, or else that resolves to the same.
+    """Return the last version that has the offered text, or else that resolves to the same schema.
 
     A generated Avro class has all its types written out, and sends no references. Another registry
     may have stored the text in another form, or with its keys in another order.
@@ -303,7 +316,9 @@ def _check_new(call: Call, offer: _Offer) -> None:
 
 
 def _check_import(call: Call, subject: str, offer: _Offer, schema_id: int, number: int) -> Content:
-    """Return the content to store. An id or a version never changes its meaning."""
+    """Check an import, and return the content to store. An id or a version never changes its
+    meaning.
+    """
     if not schema_id:
         raise RegistryError(
             Code.NOT_PERMITTED,
@@ -338,7 +353,7 @@ def _check_import(call: Call, subject: str, offer: _Offer, schema_id: int, numbe
 def _incompatibilities(
     call: Call, subject: str, offer: _Offer, earlier: list[Version]
 ) -> list[str]:
-    """Why the subject's level refuses the schema, beginning with the latest version."""
+    """Return why the subject's compatibility level refuses the schema, latest version first."""
     config, schema = offer.config, offer.schema()
     latest = earlier[-1] if earlier else None
     direction, _, transitive = str(config["compatibilityLevel"]).upper().partition("_")

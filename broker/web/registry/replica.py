@@ -18,14 +18,19 @@ Position = tuple[bytes, int]
 
 
 class Replica:
-    """A thread reads `state` only while it holds `lock`, and makes no call to the node then."""
+    """The web process's copy of the registry's state.
+
+    A thread reads `state` only while it holds `lock`, and makes no call to the node meanwhile.
+    """
 
     def __init__(self) -> None:
         self.lock = threading.Lock()
         self.state = RegistryState()
         self.position: Position = (b"", 0)
         self._filling, self._filled = self.state, self.position
-        """Another log replaces `state` only when it is read to its end."""
+        """The state that is being loaded, and its position. The state of another log replaces
+        `state` only when that log is read to its end.
+        """
         self._loading = threading.Lock()
 
     @contextlib.contextmanager
@@ -53,14 +58,20 @@ class Replica:
                     return
 
     def append(self, node: Exchange, at: Position, records: Sequence[Record]) -> bool:
-        """False if the log does not end `at` that position. The state is then newer."""
+        """Append the records if the log ends at the position `at`, and return whether it did.
+
+        After a refusal, the state is newer than `at`.
+        """
         result = node.call(AppendSchemas(*at, [(key, value) for key, value in records]))
         if not self._replay(at, result) and not result.is_appended:
             self._read_to_end(node)
         return result.is_appended
 
     def _replay(self, asked: Position, result: SchemaRecords) -> bool:
-        """Return whether the state is at least as new as the log was during the call."""
+        """Replay the node's records.
+
+        Returns whether the state is at least as new as the log was during the call.
+        """
         with self.lock:
             state, (log_id, next_offset) = self._filling, self._filled
             if log_id != result.log_id:

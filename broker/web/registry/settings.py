@@ -27,13 +27,15 @@ MODES: Final = ("READWRITE", "READONLY", "READONLY_OVERRIDE", "IMPORT")
 POLICIES: Final = ("STRICT", "LENIENT")
 _DEFAULTS: Final = {"compatibilityLevel": "BACKWARD"}
 _INHERITED: Final = "levelIsInherited"
-"""Karapace fails on a config without a level, so such a config gets a copy of the registry's."""
+"""The field that marks a config's level as a copy of the registry's. Karapace fails on a config
+without a level, so such a config gets a copy.
+"""
 
 
 class _Config(msgspec.Struct, rename="camel", omit_defaults=True):
     compatibility: str | None = None
     compatibility_level: str | None = None
-    """The name in responses. A program may send back what it has received."""
+    """The level under the name that responses use. A program may send back what it has received."""
     compatibility_group: str | None = None
     compatibility_policy: str | None = None
     alias: str | None = None
@@ -52,7 +54,7 @@ class _Mode(msgspec.Struct):
 
 
 def config_of(state: RegistryState, subject: str | None) -> dict[str, Any]:
-    """The settings in force."""
+    """Return the settings that apply to a subject, or to the registry if `subject` is None."""
     config = dict(_DEFAULTS)
     for scope in reversed(scopes_of(subject)):
         config.pop("alias", None)  # it is not inherited
@@ -68,7 +70,7 @@ def _own_config(state: RegistryState, subject: str | None) -> dict[str, Any]:
 
 
 def mode_of(state: RegistryState, subject: str | None) -> str:
-    """The mode in force."""
+    """Return the mode that applies to a subject, or to the registry if `subject` is None."""
     return state.modes.get(_scope_of_mode(state, subject), "READWRITE")
 
 
@@ -100,7 +102,9 @@ def get_config(call: Call) -> Outcome:
 
 
 def put_config(call: Call) -> Outcome:
-    """A field that is left out keeps its value. A null removes any field but the level."""
+    """Change a config. A field that is left out keeps its value. A null removes any field but the
+    level.
+    """
     subject = _changeable(call)
     given = msgspec.to_builtins(call.body(_Config))
     sent = call.body(dict[str, Any])
@@ -134,7 +138,10 @@ def put_config(call: Call) -> Outcome:
 
 
 def _check_alias(call: Call, subject: str | None, alias: str) -> None:
-    """An alias directs the registrations of other users to its target."""
+    """Check that the user may make `subject` an alias of `alias`.
+
+    This needs a right on the target, because an alias directs other users' registrations there.
+    """
     state, target = call.state, full_name(alias, subject or "")
     if subject is None or target in (subject, "") or is_context(subject) or is_context(target):
         message = "An alias leads from one subject to another; use PUT /config/SUBJECT."
@@ -194,7 +201,7 @@ def put_mode(call: Call) -> Outcome:
 
 
 def delete_mode(call: Call) -> Outcome:
-    """With `recursive`, the subjects of a context lose their modes too."""
+    """Delete a mode. With `recursive`, the subjects of a context lose their modes too."""
     subject, state = _changeable(call), call.state
     names = [subject] if subject in state.modes else []
     mode = state.modes.get(subject) or mode_of(state, subject)
@@ -210,7 +217,10 @@ def delete_mode(call: Call) -> Outcome:
 
 
 def _scope(call: Call) -> str | None:
-    """What the path names. A context may lack its last colon."""
+    """Return the subject or context that the path names, or None for the whole registry.
+
+    The path may leave out the last colon of a context.
+    """
     name, state = call.path.get("subject"), call.state
     is_known = name in state.subjects or name in state.configs or name in state.modes
     return f"{name}:" if not is_known and is_context(f"{name}:") else name
