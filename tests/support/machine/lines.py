@@ -25,6 +25,8 @@ class Lines:
         """Of each connection in each direction."""
         self.one_way_seconds = round_trip_ms / 2_000
         self.connections: set[_Connection] = set()
+        self._servers: dict[int, tuple[asyncio.Server, int]] = {}
+        """By port: the listener and its target."""
         self._loop = asyncio.new_event_loop()
         self._thread = threading.Thread(target=self._loop.run_forever, name="lines", daemon=True)
 
@@ -47,11 +49,24 @@ class Lines:
         """From now on `port` leads to `target`, both of 127.0.0.1."""
 
         async def listen() -> None:
-            await self._loop.create_server(
+            server = await self._loop.create_server(
                 lambda: _Near(_Connection(self, target)), "127.0.0.1", port
             )
+            self._servers[port] = server, target
 
         asyncio.run_coroutine_threadsafe(listen(), self._loop).result(30)
+
+    def refuse(self, port: int) -> None:
+        """End the connections through `port`, and refuse new ones."""
+
+        async def close() -> None:
+            server, target = self._servers.pop(port)
+            server.close()
+            for connection in [*self.connections]:
+                if connection.target == target:
+                    connection.break_off()
+
+        asyncio.run_coroutine_threadsafe(close(), self._loop).result(30)
 
     def fall_silent(self) -> int:
         """As a firewall that forgets: no connection carries anything any more, its end included.
@@ -82,7 +97,7 @@ class _Connection:
         self.lines = lines
         self.near: asyncio.Transport | None = None
         self.far: asyncio.Transport | None = None
-        self._target = target
+        self.target = target
         self._waiting: list[bytes | None] = []
 
     async def dial(self) -> None:
@@ -90,7 +105,7 @@ class _Connection:
         loop = asyncio.get_running_loop()
         await asyncio.sleep(2 * self.lines.one_way_seconds)
         try:
-            await loop.create_connection(lambda: _Far(self), "127.0.0.1", self._target)
+            await loop.create_connection(lambda: _Far(self), "127.0.0.1", self.target)
         except OSError:
             self.break_off()
 
