@@ -202,6 +202,9 @@ bench-scale: $(GROUP)test #b# Throughput with 3 to 9 brokers, each on a share of
 bench-silence: $(GROUP)test $(KAFKA_JARS)/.ready #b# How long a silent node stops writes; ONLY=faults CLIENTS=a,b; as root, needs java and mvn
 	@$(BENCH).silence $(BENCH_OPTIONS) $(if $(CLIENTS),--clients $(CLIENTS))
 
+bench-lasting-faults: $(GROUP)test $(KAFKA_JARS)/.ready #b# How long one fault that stays stops clients, beside Kafka; ONLY=faults SYSTEMS=ottla; as root, needs java and mvn
+	@$(BENCH).lasting_faults $(BENCH_OPTIONS) $(if $(SYSTEMS),--systems $(SYSTEMS))
+
 bench-listener: $(GROUP)test #b# A listener of ottla.app beside FastStream and confluent-kafka loops
 	@$(BENCH).listener $(BENCH_OPTIONS)
 
@@ -331,14 +334,17 @@ load: $(GROUP)test #c# The tests that need the whole machine: bursts, and reques
 	$(LONG_PYTEST) tests/load
 
 AS_ROOT = @test "$$(id -u)" = 0 || { echo "make $@ mounts file systems or makes network namespaces: run it as root"; exit 1; }
-faults: faults-machines faults-under-load #c# The tests that break real disks and networks; as root
+faults: faults-machines faults-under-load faults-lasting #c# The tests that break real disks and networks; as root
 faults-machines: WORKERS = 3
 faults-machines: $(GROUP)test
 	$(AS_ROOT)
-	$(PYTEST) $(IN_GROUPS) $(call rest,tests/faults,tests/faults/under_load)
+	$(PYTEST) $(IN_GROUPS) $(call rest,tests/faults,tests/faults/under_load tests/faults/lasting)
 faults-under-load: $(GROUP)test
 	$(AS_ROOT)
 	$(LONG_PYTEST) tests/faults/under_load
+faults-lasting: $(GROUP)test
+	$(AS_ROOT)
+	$(LONG_PYTEST) -n 3 --dist worksteal tests/faults/lasting
 
 distance: distance-sites distance-slow-lines #c# Clusters and standbys with 100 ms of round trip, also at 1 Mbit/s; as root
 distance-sites: $(GROUP)test

@@ -82,7 +82,7 @@ def _save(
         command=command,
         release=ottla.__version__,
         date=datetime.now(UTC).date().isoformat(),
-        hardware=_hardware(),
+        hardware=hardware(),
         software=[f"Python {platform.python_version()}", *software],
         rounds=rounds,
         figures=[*figures],
@@ -95,7 +95,7 @@ def _save(
     (FOLDER / f"{name}.json").write_text(one_line_each + "\n", "utf-8")
 
 
-def _hardware() -> str:
+def hardware() -> str:
     cpu_info = Path("/proc/cpuinfo")
     found = cpu_info.exists() and re.search(r"^model name\s*: (.*)$", cpu_info.read_text(), re.M)
     memory_gib = round(os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") / 2**30)

@@ -1,0 +1,66 @@
+"""The result files of `make bench WHAT=lasting-faults`, one for each system, and their table."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from dataclasses import asdict, dataclass
+from pathlib import Path
+
+from docs.generator.results import FOLDER as RESULTS
+from docs.generator.tables import table
+
+FOLDER = RESULTS / "lasting-faults"
+
+
+@dataclass(frozen=True, slots=True)
+class Row:
+    """One play of one fault on one system."""
+
+    gap_seconds: dict[str, float | None]
+    """The longest gap of each client. None if its service did not return and stay."""
+    load_average: float
+    date: str
+    software: str
+    hardware: str
+
+
+def load_rows(system: str, folder: Path = FOLDER) -> dict[str, Row]:
+    """Return the rows of "ottla" or "kafka", by the name of the fault."""
+    file = folder / f"{system}.json"
+    rows = json.loads(file.read_text("utf-8")) if file.exists() else {}
+    return {name: Row(**fields) for name, fields in rows.items()}
+
+
+def save_rows(system: str, rows: Mapping[str, Row], folder: Path = FOLDER) -> None:
+    """Write one line for each row, so that a diff is readable."""
+    lines = (f" {json.dumps(name)}: {json.dumps(asdict(row))}" for name, row in rows.items())
+    folder.mkdir(exist_ok=True)
+    (folder / f"{system}.json").write_text("{\n" + ",\n".join(lines) + "\n}\n", "utf-8")
+
+
+def lasting_faults_table(ottla: Mapping[str, Row], kafka: Mapping[str, Row]) -> str:
+    """Return the table and its sources. It is empty without rows of Ottla."""
+    if not ottla:
+        return ""
+    clients = [*next(iter(ottla.values())).gap_seconds]
+    head = ["fault", "at"]
+    head += [f"{system}, {client}" for client in clients for system in ("Ottla", "Kafka")]
+    lines = []
+    for name, row in ottla.items():
+        plays = (row, kafka.get(name))
+        gaps = [_gap(play, client) for client in clients for play in plays]
+        loads = ", ".join(f"{play.load_average:.0f}" if play else "–" for play in plays)
+        lines.append([*name.split(": "), *gaps, loads])
+    sources = dict.fromkeys(
+        f"{row.software} on {row.hardware}, {row.date}"
+        for row in (*ottla.values(), *kafka.values())
+    )
+    return f"{table([*head, 'load averages'], lines)}\n*{'; '.join(sources)}.*\n"
+
+
+def _gap(row: Row | None, client: str) -> str:
+    if row is None:
+        return "–"
+    seconds = row.gap_seconds[client]
+    return "not served" if seconds is None else f"{seconds:.1f} s"

@@ -1,0 +1,72 @@
+"""`make bench WHAT=lasting-faults`: how long one fault that stays keeps clients from a partition.
+
+Plays each fault once on Ottla and on Apache Kafka, and fails if Ottla serves later than it
+promises. Needs root, because the nodes run in network namespaces.
+"""
+
+from __future__ import annotations
+
+import argparse
+import logging
+import sys
+from datetime import UTC, datetime
+
+import ottla
+from docs.generator.lasting_faults import Row, lasting_faults_table, load_rows, save_rows
+from tests.benchmark.compare.kafka_system import kafka_versions
+from tests.benchmark.lasting_faults.clusters import SYSTEMS, running
+from tests.benchmark.lasting_faults.faults import FAULTS
+from tests.benchmark.lasting_faults.play import Outcome, create_topic, play
+from tests.benchmark.recorded import hardware
+
+
+def row_of(system: str, outcome: Outcome) -> Row:
+    return Row(
+        gap_seconds=outcome.gap_seconds,
+        load_average=outcome.load_average,
+        date=datetime.now(UTC).date().isoformat(),
+        software=kafka_versions()[0] if system == "kafka" else f"Ottla {ottla.__version__}",
+        hardware=hardware(),
+    )
+
+
+def record(system: str, name: str, row: Row) -> None:
+    """Replace one row of the result file, so that an interrupted run keeps what it has played."""
+    rows = load_rows(system) | {name: row}
+    save_rows(system, {fault.name: rows[fault.name] for fault in FAULTS if fault.name in rows})
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(prog="make bench WHAT=lasting-faults", description=__doc__)
+    parser.add_argument("--only", default="", help="the faults whose names begin with a,b")
+    parser.add_argument("--systems", default=",".join(SYSTEMS))
+    parser.add_argument("--render", action="store_true", help="replace rows of the result files")
+    options = parser.parse_args()
+    beginnings, systems = tuple(options.only.split(",")), options.systems.split(",")
+    names = [fault.name for fault in FAULTS]
+    for beginning in beginnings:
+        if not any(name.startswith(beginning) for name in names):
+            parser.error(f"no fault begins with {beginning!r}; there are {'; '.join(names)}")
+    if not set(systems) <= set(SYSTEMS):
+        parser.error(f"the systems are {' and '.join(SYSTEMS)}")
+    logging.disable()  # the admin clients report every time-out
+    rows: dict[str, dict[str, Row]] = {system: {} for system in SYSTEMS}
+    is_late = False
+    for system in systems:
+        with running(system) as (nodes, network):
+            create_topic()
+            for fault in (fault for fault in FAULTS if fault.name.startswith(beginnings)):
+                outcome = play(fault, nodes, network)
+                print(f"{system}, {fault.name}: {outcome.gap_seconds}", flush=True)
+                rows[system][fault.name] = row_of(system, outcome)
+                if options.render:
+                    record(system, fault.name, rows[system][fault.name])
+                if system == "ottla" and outcome.late_clients(fault):
+                    is_late = True
+                    print(f"served too late: {outcome.story}", flush=True)
+    print(f"\n{lasting_faults_table(rows['ottla'], rows['kafka'])}")
+    return int(is_late)
+
+
+if __name__ == "__main__":
+    sys.exit(main())
