@@ -227,7 +227,7 @@ def check_replicated(
 
 
 def first_header(batches: memoryview, name: str) -> BatchHeader:
-    """Raises CORRUPT_MESSAGE."""
+    """Return the header of the first batch. Raises CORRUPT_MESSAGE if it is invalid."""
     try:
         return read_header(batches)
     except DecodeError as error:
@@ -243,9 +243,11 @@ def check_run(
     size_max: int,
     gap: int,
 ) -> tuple[Run, list[CheckedBatch]]:
-    """Like `check_replicated`, for the first run of batches that a checksum has proved.
+    """Check the first run of batches that a checksum has proved. The errors are those of
+    `check_replicated`.
 
-    Returns the run, and its batches that matter to the producers. `read_run` describes the rest.
+    Returns the run, and its batches that matter to the producer state. `read_run` describes
+    `size_max` and `gap`.
     """
     try:
         run = read_run(batches, size_max, gap, BATCHES_KEPT)
