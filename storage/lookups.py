@@ -34,7 +34,9 @@ T = TypeVar("T")
 LOADS_MAX: Final = 32
 """After this many loads, a look-up blocks. It then ends even if the page cache keeps nothing."""
 COMPUTATIONS_MAX: Final = 1_000
-"""The same for long computations, if the log changes faster than they end."""
+"""After this many long computations, a look-up blocks. That happens if the log changes faster than
+they end.
+"""
 
 
 Waiters: TypeAlias = dict[Callable[[], object], None]
@@ -43,9 +45,8 @@ Waiters: TypeAlias = dict[Callable[[], object], None]
 class NotDownloaded(ProtocolError):
     """A look-up needs something from the archive, or a repair. Clients retry after this error.
 
-    Whoever adds a function to `waiters` is called once, when another attempt is worthwhile.
-    `wait_ms` is how long to wait for that before reporting the error. It is 0 if the archive is
-    slow or has failed.
+    Each function in `waiters` is called once, when another attempt is worthwhile. `wait_ms` is how
+    long to wait for that before reporting the error. It is 0 if the archive is slow or has failed.
     """
 
     def __init__(self, message: str, waiters: Waiters, wait_ms: int) -> None:
@@ -119,7 +120,10 @@ async def when_cached(look_up: Callable[[], T], wait_ms_max: int | None = None) 
 
 
 def patiently(look_up: Callable[[], T]) -> T:
-    """`when_cached` inside a `Work`. Outside, this is `briefly`."""
+    """Return the result of `look_up`, and pause the current `Work` if the look-up has to wait.
+
+    Outside a `Work`, this raises TooLong instead, as `briefly` does.
+    """
     try:
         return briefly(look_up)
     except TooLong:
@@ -141,10 +145,11 @@ def briefly(look_up: Callable[[], T]) -> T:
 
 
 def computed(key: Hashable, compute: Callable[[Pace], T]) -> T:
-    """The result of a part of a look-up that may take long. Equal keys must mean equal results.
+    """Return the result of a part of a look-up that may take long. Equal keys must mean equal
+    results.
 
-    The log may change or close while `compute` runs. It may therefore use only files that are
-    already open, and only their committed batches.
+    The log may change or close while `compute` runs. `compute` may therefore use only files that
+    are already open, and only their committed batches.
     """
     outcomes = _running.outcomes
     if outcomes is None:

@@ -127,13 +127,16 @@ def partition_of_set_aside(name: str) -> int | None:
 
 
 def partition_of_retired(name: str) -> int | None:
-    """The same for any result of `retired_name`."""
+    """Return the partition in a name that `retired_name` made, or None for any other name."""
     match = _RETIRED.fullmatch(name)
     return int(match[2]) if match else None
 
 
 def parse_set_aside(name: str) -> tuple[str, int] | None:
-    """Return (topic, partition) of such a folder, or None. A long topic name may be shortened."""
+    """Return (topic, partition) of a stray, damaged or diverged folder, or None for any other name.
+
+    A long topic name may be shortened.
+    """
     match = _SET_ASIDE.fullmatch(name)
     return (match[1], int(match[2])) if match else None
 
