@@ -79,7 +79,7 @@ class Ageing:
     async def _visit(
         self, deadlines: Deadlines, timestamp_ms: int, work: Callable[[Log], int]
     ) -> None:
-        """Call `work` with each log that is due. It returns the log's next deadline."""
+        """Call `work` with each log that is due. `work` returns the log's next deadline."""
 
         def visit(log: Log) -> None:
             if log.health.usable and self._logs.holds(log):

@@ -1,14 +1,14 @@
-"""Which logs of one directory housekeeping has to visit, so that it can leave the others alone.
+"""Tracks which logs of one directory housekeeping has to visit, so that it can skip the others.
 
-A log reports two kinds of news, each with one dictionary operation:
+A log reports two kinds of events, each with one dictionary operation:
 
-    appended    It has new batches within the limits of its active segment. That is frequent,
+    appended    The log has new batches within the limits of its active segment. That is frequent,
                 and needs no visit unless the log has `flush.messages` or `flush.ms`.
     changed     Anything else: a roll, a sync, new settings, a failure. The log is then *watched*,
                 and visited in each round, until it is checkpointed and has no work left.
 
-Work that comes due with time has `Deadlines`. News voids a log's deadline, and the next visit
-computes a new one. Only `changed` may be used by another thread than the event loop's.
+Work that comes due with time has `Deadlines`. An event voids a log's deadline, and the next visit
+computes a new one. Only `changed` may be used outside the event loop's thread.
 """
 
 from __future__ import annotations
@@ -36,7 +36,9 @@ class Deadlines:
         self._due.update(logs)
 
     def set(self, log: Log, deadline_ms: int) -> None:
-        """Call this after each visit. An early deadline only costs another visit."""
+        """Set a log's next deadline. Call this after each visit. An early deadline only costs
+        another visit.
+        """
         if deadline_ms <= self._taken_ms:
             self._due[log] = None
         elif deadline_ms < NEVER:
@@ -48,7 +50,11 @@ class Deadlines:
         self._deadlines.pop(log, None)
 
     def take_due(self, timestamp_ms: int) -> list[Log]:
-        """A clock that was set back voids all deadlines, since they may include its error."""
+        """Remove and return the logs that are due.
+
+        If the clock was set back, all logs are due, since their deadlines may include the clock's
+        error.
+        """
         limit_ms = NEVER if timestamp_ms < self._taken_ms else timestamp_ms
         self._taken_ms = timestamp_ms
         if limit_ms >= self._earliest_ms:
@@ -80,11 +86,13 @@ class ProducerEntries:
 
 
 class Agenda:
-    """`is_open` returns whether a log is still one of the broker's."""
+    """The housekeeping schedule of one directory. `is_open` returns whether the broker still has a
+    log open.
+    """
 
     def __init__(self, is_open: Callable[[Log], bool]) -> None:
         self.appended: dict[Log, str] = {}
-        """With the path of the file that has received the batches."""
+        """The logs with new batches, each with the path of the file that has received them."""
         self.changed: dict[Log, None] = {}
         self.watched: dict[Log, None] = {}
         self.failed: dict[Log, None] = {}
@@ -92,17 +100,25 @@ class Agenda:
         self.active_paths: dict[Log, str] = {}
         """The file of each log's active segment."""
         self.recent_paths: dict[Log, str] = {}
-        """The same for the logs with news since the last check for removed files."""
+        """The active file of each log that has reported an event since the last check for removed
+        files.
+        """
         self.retention = Deadlines()
         self.rolls = Deadlines()
         self.producers = Deadlines()
-        """Its deadlines lack `producer.id.expiration.ms`, which may change at any time."""
+        """The deadlines for the expiry of producers.
+
+        They exclude `producer.id.expiration.ms`, which may change at any time.
+        """
         self.replays: Backlog[Log] = Backlog()
         self.producer_entries = ProducerEntries()
         self._is_open = is_open
 
     def collect(self) -> None:
-        """Apply the news. Call this before reading any other field."""
+        """Apply the events that the logs have reported.
+
+        Call this before reading any other field.
+        """
         if self.appended:
             self._note_news(self.appended)
             synced = filter(attrgetter("config.has_flush_limit"), self.appended)

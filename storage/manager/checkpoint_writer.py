@@ -85,6 +85,6 @@ def _has_work(log: Log) -> bool:
 
 
 def has_sealed_dirt(log: Log) -> bool:
-    # The folder of a new log is synced after its first record. Before that a power cut can take
-    # nothing from it, and the three syncs cost more than all the rest of opening the log.
+    # The folder of a new log is synced after its first record. Before that, a power cut can lose
+    # nothing, and the three syncs cost more than all the rest of opening the log.
     return log.log_end_offset > 0 and log.durability.has_sealed_dirt

@@ -109,7 +109,7 @@ class Housekeeping:
         self._checkpoint_due_ms = clock.now_ms() + CHECKPOINT_INTERVAL_MS
         self._snapshot_locks = {one: asyncio.Lock() for one in directories.all}
         self._cold_due_ms = dict.fromkeys(directories.all, clock.now_ms() + COLD_INTERVAL_MS)
-        self._imported: set[tuple[LogDirectory, bool]] = set()  # and whether with blocks
+        self._imported: set[tuple[LogDirectory, bool]] = set()  # the bool is `wants_blocks`
         self._opened: asyncio.Event | None = None
         self._start_wait_end_ms = 0
 
@@ -218,7 +218,7 @@ class Housekeeping:
                 await self._threads.run(log.directory, rescue.sync)
 
     def _watched_in(self, directory: LogDirectory) -> list[Log]:
-        """The logs that a round visits. Those that it leaves out stay watched."""
+        """Return the logs that a round visits. The logs that it skips stay watched."""
         watched = self._logs.agenda(directory).watched
         if self._is_starting and not directory.free_space.full:
             return [log for log in watched if log.config.has_flush_limit]
@@ -247,7 +247,8 @@ class Housekeeping:
             timestamp_ms = self._clock.timestamp_ms()
             replays = self._logs.agenda(directory).replays.candidates(work_max, timestamp_ms)
             due = choose_due(replays, work_max, timestamp_ms)
-            if not due or directory.free_space.full:  # a sync might fail, and end the directory
+            # a failed sync would take the directory offline
+            if not due or directory.free_space.full:
                 return False
             for log in due:
                 await self._take_snapshot(log)
@@ -269,7 +270,9 @@ class Housekeeping:
     # Retention
 
     async def apply_retention(self) -> None:
-        """Do step 3 in all logs, without waiting for its intervals and deadlines."""
+        """Apply retention, roll, expire producers and take recovery snapshots in all logs, without
+        waiting for intervals and deadlines.
+        """
         await self.ageing.age_all()
         for directory in self._directories.all:
             while await self._limit_replay(directory):
@@ -293,7 +296,7 @@ class Housekeeping:
         return saved
 
     async def _record_starts(self, logs: Sequence[Log], directory: LogDirectory) -> bool:
-        """Commit the manifests of those of `logs` that are in `directory`."""
+        """Commit the manifests of the `logs` that are in `directory`."""
         own = [log for log in logs if log.directory is directory and log.facts.record_start()]
         if not own:
             return True

@@ -57,13 +57,12 @@ __all__ = ["LogDirectory", "LogManager", "StopState"]
 
 CLOSERS = 4  # logs that are synced at the same time when all are closed
 FOUND_TOPICS_MAX = 100
-HANGING_MS = (1_000, 5_000)  # how long a write may take: if another disk is faster, and if none is
+# The time limit for a write, if another disk is faster, and if no disk is.
+HANGING_MS = (1_000, 5_000)
 
 
 class LogManager:
-    """The entry point of storage.
-
-    Made by `LogManager.open`."""
+    """The entry point of storage. Create it with `LogManager.open`."""
 
     def __init__(
         self,
@@ -78,15 +77,19 @@ class LogManager:
         self.checkpoints = directories.checkpoints
         self.vfs = vfs
         self.placement: Placement | None = None
-        """Set by a broker that has several directories."""
+        """The cluster's view of where the logs are. Only a broker with several directories sets it.
+        """
         self._directories = directories
         self._clock = clock
         self._logs = OpenLogs(self.checkpoints, self.directories)
         self._retired = RetiredFolders()
         self._folders = Folders(vfs)
         self._folders_lock = threading.Lock()
-        """Logs are opened and put aside by a thread, while the event loop renames unused
-        folders: a folder that is being made, or has just gone, is not unused."""
+        """Guards the names of folders. A thread opens logs and sets them aside, while the event
+        loop renames unused folders.
+
+        A folder that is being created, or has just been renamed, must not count as unused.
+        """
         self._closed = False
         for directory in self.directories:
             directory.open_segments.limit(vfs.files_max() // len(self.directories))
@@ -146,11 +149,14 @@ class LogManager:
         producer_check_interval_ms: int = PRODUCER_CHECK_INTERVAL_MS,
         min_free_bytes: int = 0,
     ) -> LogManager:
-        """Take the log directories `paths`; without `checkpoints`, LMDB in the first usable one.
+        """Lock and open the log directories `paths`.
 
-        `min_free_bytes`: of free space, appends leave that much (0: none). ConfigError in one
-        sentence: a directory that is locked, of another cluster or node, or written by a newer
-        version; or none that the disk lets us use.
+        Without `checkpoints`, LMDB in the first usable directory stores them. Appends leave
+        `min_free_bytes` free on each disk; 0 reserves nothing.
+
+        Raises ConfigError, with a message of one sentence, if a directory is locked, belongs to
+        another cluster or node, or was written by a newer release. Also raises it if disk errors
+        leave no usable directory.
         """
         directories = Directories.take(
             paths,
@@ -175,9 +181,10 @@ class LogManager:
         self._directories.mark_running(broker_epoch)
 
     def use_manifests(self, *, with_blocks: bool = True) -> None:
-        """The cluster has finalized `metadata.version` 29. Each log gets a manifest soon.
+        """Let each log get a manifest soon, because the cluster has finalized `metadata.version`
+        29.
 
-        `with_blocks`: level 30. New segments then get the checksums of blocks.
+        `with_blocks` means level 30, at which new segments get block checksums.
         """
         self._directories.wants_manifests = True
         self._directories.wants_blocks |= with_blocks
@@ -190,7 +197,7 @@ class LogManager:
                 group.create_task(directory.writer.run(self._clock, probe, workers))
 
     async def find_hanging(self) -> None:
-        """Try each disk before logs are opened, and set `is_hanging`."""
+        """Probe each disk before logs are opened, and set `is_hanging`."""
         online = [directory for directory in self.directories if not directory.offline]
         for delay_ms_max in HANGING_MS:
             responds = [await directory.writer.responds(delay_ms_max) for directory in online]
@@ -218,16 +225,20 @@ class LogManager:
         return self._logs.get((topic_id, partition))
 
     def problems(self) -> Iterator[Problem]:
-        """The bad states of the log directories."""
+        """Yield the problems of the log directories."""
         yield from self.unused.problems()
         yield from self.diverged.problems()
 
     def scrub_files(self, directory: LogDirectory) -> list[str]:
-        """See `Directories.scrub`."""
+        """Repair a directory's own files, and return the paths of the damaged files. See
+        `Directories.scrub`.
+        """
         return self._directories.scrub(directory)
 
     def disk_space(self, directory: LogDirectory) -> tuple[int, int]:
-        """(size, free bytes) of a directory's disk. Blocks. OSError: the disk."""
+        """Return the total and the free bytes of a directory's disk. Blocks. Raises OSError if the
+        disk fails.
+        """
         return self.vfs.total_bytes(directory.path), self.vfs.free_bytes(directory.path)
 
     def open_log(
@@ -242,13 +253,17 @@ class LogManager:
         is_replicated: bool = False,
         copy: NewCopy | None = None,
     ) -> Log:
-        """The log of a partition: open already, in its folder, or new. Blocks while it scans.
+        """Return the log of a partition, after opening or creating it if necessary. Blocks while it
+        scans.
 
-        `may_exist`: it may have been here before, so that none is made while a directory is
-        offline that may hold it. LogDamaged: below its recovery point. DiskFull.
-        NoFolder: it would be new, and `may_create` is false. KAFKA_STORAGE_ERROR: the disk fails.
-        `is_replicated`: other brokers have replicas; see recovery/verdict.py.
-        `copy`: for the choice of a directory, if the log is new.
+        `may_exist` means that this broker may have had the log before. No new log is then created
+        while a directory is offline, since that directory may hold the log. `is_replicated` means
+        that other brokers have replicas (recovery/verdict.py). `copy` helps to choose the directory
+        of a new log.
+
+        Raises LogDamaged if records below the recovery point are missing, and DiskFull if the disk
+        is full. Raises NoFolder if the log would be new and `may_create` is false, and
+        KAFKA_STORAGE_ERROR if the disk fails.
         """
         key = (topic_id, partition)
         if (log := self._logs.get(key)) is not None:
@@ -270,13 +285,17 @@ class LogManager:
             return log
 
     def note_placed(self) -> None:
-        """See `Placement.on_change`."""
+        """Notify `placement` that logs were opened, or that a move between directories has begun or
+        ended.
+        """
         if self.placement is not None:
             self.placement.on_change()
 
     def adopt(self, directory: LogDirectory, folder: str, topic: str, partition: int) -> None:
-        """Give a complete folder the name of its log, durably, unless another folder has that
-        name. Blocks. OSError: the disk."""
+        """Durably rename a complete folder to its log's name, unless that name is taken.
+
+        Blocks. Raises OSError if the disk fails.
+        """
         target = self._folders.path(directory, topic, partition)
         with self._folders_lock:
             if not self.vfs.exists(target):
@@ -284,8 +303,11 @@ class LogManager:
         with_descriptors(self.vfs.fsync_dir, directory.path)
 
     def replace(self, log: Log, copy: Log) -> str:
-        """`copy`, which has been made in `moving`, is the log from now on; the new path of the
-        folder before, for `retire`. OSError: the disk of that; nothing was changed."""
+        """Replace `log` with `copy`, which `moving` has created.
+
+        Returns the new path of the old folder, for `retire`. Raises OSError if the old folder's
+        disk fails. Nothing is changed then.
+        """
         retired = self._folders.rename_away(
             log.directory, log.topic, log.partition, names.DELETE_ENDING
         )
@@ -302,7 +324,7 @@ class LogManager:
         self._retired.add(self._clock.now_ms() + config.file_delete_delay_ms, path)
 
     def drop_copy(self, topic_id: Uuid, partition: int) -> None:
-        """Give up moving a log to another directory; no copy: no change."""
+        """Cancel the move of a log to another directory. Does nothing if there is no copy."""
         copy = self.moving.copies.get((topic_id, partition))
         if copy is None:
             return
@@ -315,15 +337,18 @@ class LogManager:
                 self._retired.add(self._clock.now_ms(), path)
 
     def release_log(self, topic_id: Uuid, partition: int) -> None:
-        """Take a log out of use, and leave its folder to `unused`; unknown: no change."""
+        """Take a log out of use, and leave its folder to `unused`. Does nothing if the log is not
+        open.
+        """
         if (log := self._logs.get((topic_id, partition))) is not None:
             self.drop_copy(topic_id, partition)
             self.unused.release(log)
 
     def delete_log(self, topic_id: Uuid, partition: int, why: str = "it is deleted") -> None:
-        """Take a log out of use and its folder out of the way; unknown: no change.
+        """Take a log out of use, and rename its folder for deletion. Does nothing if the log is not
+        open.
 
-        The files go after `file.delete.delay.ms`.
+        The files are removed after `file.delete.delay.ms`.
         """
         if (log := self._logs.get((topic_id, partition))) is not None:
             self.drop_copy(topic_id, partition)
@@ -332,11 +357,14 @@ class LogManager:
     def put_aside(
         self, topic: str, partition: int, topic_id: Uuid, ending: str = names.DAMAGED_ENDING
     ) -> str | None:
-        """Take a damaged or diverged log out of use: its folder gets the `ending`, its checkpoints
-        go. The new path; None when there is no such folder. Blocks. OSError: nothing was changed.
+        """Take a damaged or diverged log out of use: add `ending` to its folder, and drop its
+        checkpoints.
 
-        The folder goes first: without its checkpoints a damaged log would look like one that only
-        lost its tail.
+        Returns the new path, or None if there is no such folder. Blocks. Raises OSError if the disk
+        fails. Nothing is changed then.
+
+        The folder is renamed first. Without its checkpoints, a damaged log would look like a log
+        that only lost its tail.
         """
         log = self._logs.get((topic_id, partition))
         self.drop_copy(topic_id, partition)
@@ -366,7 +394,9 @@ class LogManager:
     # High watermarks
 
     def high_watermark(self, log: Log) -> int:
-        """The high watermark that was checkpointed, within the log; lost: the log's start."""
+        """Return the last noted high watermark, limited to the log's offsets. If it is lost, return
+        the log start offset.
+        """
         return self._logs.high_watermark(log)
 
     def hold(self, log: Log) -> Hold:
@@ -374,11 +404,13 @@ class LogManager:
         return self._logs.hold(log)
 
     def set_holds(self, hold: Callable[[Log], Hold]) -> None:
-        """Call this before a log is opened."""
+        """Set the function that returns each log's `Hold`. Call this before a log is opened."""
         self._logs.hold = hold
 
     def note_high_watermark(self, topic_id: Uuid, partition: int, value: int) -> None:
-        """See `Log.note_high_watermark`. A log that is not open is ignored."""
+        """Note a log's high watermark, as `Log.note_high_watermark` does. A log that is not open is
+        ignored.
+        """
         if (log := self._logs.get((topic_id, partition))) is not None:
             log.note_high_watermark(value)
 
@@ -398,7 +430,7 @@ class LogManager:
                     synced.discard(directory.path)
             except OSError as error:
                 directory.fail(error)
-        # Several at once: the file system makes one commit of syncs that wait together.
+        # Close several logs at once: the file system combines waiting syncs into one commit.
         with ThreadPoolExecutor(CLOSERS, "log-close") as closers:
             logs = [log for log in self.logs() if log.directory.running]
             for log, closed in zip(logs, closers.map(close_log, logs), strict=True):
@@ -415,10 +447,10 @@ class LogManager:
         self._directories.release()
 
     def _note_unclean_logs(self) -> None:
-        """Mark each log of a directory after an unclean stop, before any is opened.
+        """Mark each log of a directory after an unclean stop, before any log is opened.
 
-        If this process crashes before it has opened a log, the next one would otherwise take that
-        log's lost writes for damage.
+        If this process crashes before it has opened a log, the next process would otherwise mistake
+        that log's lost writes for damage.
         """
         for directory in self.directories:
             if (
@@ -431,7 +463,7 @@ class LogManager:
         self.checkpoints.try_commit()
 
     def _retire_leftovers(self) -> None:
-        """Deleted folders of the last run are removed in the next round."""
+        """Schedule the deleted folders of the last run for removal in the next round."""
         now_ms = self._clock.now_ms()
         for directory in self.directories:
             if directory.offline:

@@ -48,8 +48,9 @@ _COMPLETE = b"complete\n"
 def take_over(copy: Log, log: Log) -> None:
     """Make `copy`, which starts and ends at the same offsets as `log`, the log itself.
 
-    The copy takes over what batches do not say: epochs without records, and producers whose
-    batches are gone. Until `MovingLogs.finish` it counts no more as synced than `log` did.
+    The copy inherits what the batches do not show: leader epochs without records, and producers
+    whose batches are deleted. Until `MovingLogs.finish`, its recovery point is at most that of
+    `log`.
     """
     copy.configure(log.config)
     copy.epochs.clear()
@@ -147,7 +148,7 @@ class MovingLogs:
         folder = self._folders.path(directory, log.topic, log.partition)
         self._folders.clear(directory, log.topic, log.partition)
         self._vfs.mkdirs(folder)
-        # Before all other files: without this one, the folder would count as a log.
+        # Create this file first: without it, the folder would count as a log.
         file = self._vfs.open(self._marker(folder), OpenMode.CREATE_NEW)
         write_all(file, _COPYING)
         file.fsync()

@@ -35,7 +35,8 @@ class OpenLogs:
 
     def __init__(self, checkpoints: Checkpoints, directories: Iterable[LogDirectory]) -> None:
         self.hold: Callable[[Log], Hold] = lambda _: NO_HOLD
-        """Only the event loop calls it."""
+        """Returns what retention and compaction must leave in a log. Only the event loop calls it.
+        """
         self._checkpoints = checkpoints
         self._lock = Lock()
         self._opened = Condition(self._lock)

@@ -142,8 +142,10 @@ class LogOpener:
             ) from error
 
     def _last_directory(self, topic_id: Uuid, partition: int) -> LogDirectory | None:
-        """The directory in which a log without a folder had records. Only there can recovery notice
-        that they are missing."""
+        """Return the directory in which a log without a folder had records.
+
+        Only in that directory can recovery notice that the records are missing.
+        """
         for directory in self._directories.all:
             if not directory.offline:
                 found = self._checkpoints.log(LogKey(directory.directory_id, topic_id, partition))
@@ -177,10 +179,10 @@ class LogOpener:
         return with_ballast(self._vfs, directory.path, load, is_routine=True)
 
     def _longer(self, one: Log, other: Log) -> Log:
-        """Of two logs of one partition, keep the later one and set the other aside.
+        """Keep the later of two logs of one partition, and set the other aside.
 
-        A broker creates a second log while the directory of the first is missing. The shorter one
-        is a mere old replica (-stray) if the longer one continues it.
+        A broker creates a second log while the directory of the first is missing. The shorter log
+        is only an old replica (-stray) if the longer log continues it.
         """
         shorter, longer = sorted(
             (one, other),
@@ -203,7 +205,10 @@ class LogOpener:
     def directory_for_new(
         self, topic: str, partition: int, copy: NewCopy | None = None
     ) -> LogDirectory:
-        """Precedence: the operator's choice, the controller's, this broker's own."""
+        """Choose the directory for a new log.
+
+        Precedence: the operator's choice, the controller's choice, this broker's own choice.
+        """
         preferred = self._preferred.pop((topic, partition), None)
         if preferred is not None and not preferred.offline:
             return preferred
@@ -218,7 +223,7 @@ class LogOpener:
 
 
 def _continues(longer: Log, shorter: Log) -> bool:
-    """Whether `shorter` is a prefix of `longer`. Blocks. In doubt, it is not.
+    """Whether `shorter` is a prefix of `longer`. Blocks. Returns False if that is uncertain.
 
     Two logs that have the same batch at one offset and leader epoch have the same history up to
     there. So the last batch suffices, and a returning disk is not read before it serves.

@@ -13,16 +13,22 @@ class NewCopy:
     """A log that, if it has to be created, copies the records of another broker."""
 
     directory_id: Uuid | None
-    """The directory in which the controller has found space for it."""
+    """The directory in which the controller has found space for the log."""
     is_first: bool
     """Whether a move has just added the replica, so that no offline directory can have its log."""
 
 
 class Placement(Protocol):
-    """The broker implements it if it has several directories. The event loop calls it."""
+    """Connects storage with the cluster's view of where logs are. The event loop calls the methods.
+
+    A broker implements this only if it has several directories.
+    """
 
     def new_copy(self, topic_id: Uuid, partition: int) -> NewCopy | None:
-        """None for the log of a new partition, and while the cluster knows no directories."""
+        """Describe the copy that a log would be.
+
+        Returns None for the log of a new partition, and while the cluster knows no directories.
+        """
         ...
 
     def may_swap(self, topic_id: Uuid, partition: int) -> bool:
@@ -30,5 +36,5 @@ class Placement(Protocol):
         ...
 
     def on_change(self) -> None:
-        """Logs were opened, or a move between directories has begun or ended."""
+        """Note that logs were opened, or that a move between directories has begun or ended."""
         ...

@@ -46,7 +46,9 @@ SHOWN_MAX: Final = 3
 
 @dataclass(frozen=True, slots=True)
 class UnusedFolder:
-    """`topic` is from the folder's name. `topic_id` is nil if the folder has none."""
+    """A folder without an open log. `topic` is from the folder's name. `topic_id` is nil if the
+    folder has none.
+    """
 
     directory: LogDirectory
     path: str
@@ -100,7 +102,7 @@ class UnusedFolders:
         """Logs whose folders are still to be renamed."""
         self._closing = threading.Lock()
         self._is_synced: dict[PartitionKey, bool] = {}
-        """For the logs that this process has released: whether it could close them."""
+        """Whether this process could close each log that it has released."""
         for directory in directories:
             self._guarded(directory, self._index_kept, directory)
 
@@ -170,8 +172,10 @@ class UnusedFolders:
                         del self._released[folder.key]
 
     def are_synced(self, directory: LogDirectory) -> bool:
-        """Whether the unused folders allow a clean mark. One that a crash left is not synced until
-        its log is opened. Blocks. OSError: the disk."""
+        """Whether the unused folders allow a clean mark. Blocks. Raises OSError if the disk fails.
+
+        A folder that a crash left is not synced until its log is opened.
+        """
         was_clean = directory.stop_state is StopState.CLEAN
         if was_clean and all(self._is_synced.values()):
             return True
@@ -240,7 +244,7 @@ class UnusedFolders:
         except OSError as error:
             logger.warning("cannot look for the folder of %s-%d: %s", topic, partition, error)
             return True
-        for directory in self._directories:  # they would make a new log look damaged
+        for directory in self._directories:  # old checkpoints would make a new log look damaged
             self._checkpoints.forget(LogKey(directory.directory_id, *key))
         return True
 
@@ -251,7 +255,7 @@ class UnusedFolders:
         except OSError:
             return True
 
-    # For the manager, which holds the lock. OSError: the disk.
+    # The manager calls these with the lock held. They raise OSError if the disk fails.
 
     def displace(self, directory: LogDirectory, topic: str, partition: int, topic_id: Uuid) -> None:
         """Rename the folder of `topic_id`, since another topic needs its name."""
@@ -260,7 +264,10 @@ class UnusedFolders:
         self.on_displaced()
 
     def restore(self, topic: str, partition: int, topic_id: Uuid) -> LogDirectory | None:
-        """Give the folder of a log its name, which is free. Returns its directory, if it exists."""
+        """Rename an unused folder to its log's name, which must be free.
+
+        Returns the folder's directory, or None if there is no such folder.
+        """
         folder = self._by_key.get((topic_id, partition))
         if folder is None or folder.directory.offline:
             return None if folder is None else folder.directory
@@ -347,7 +354,7 @@ class UnusedFolders:
 
     @staticmethod
     def _guarded(directory: LogDirectory, work: Callable[[T], None], argument: T) -> None:
-        """Work in a directory that is online. It goes offline if its disk fails."""
+        """Call `work` if the directory is online. The directory goes offline if its disk fails."""
         try:
             if not directory.offline:
                 work(argument)
@@ -360,7 +367,7 @@ class UnusedFolders:
 
 def close_log(log: Log) -> bool:
     """Close a log. Returns whether all its records are synced. Blocks."""
-    if not log.health.usable:  # what it took before it failed was perhaps never synced
+    if not log.health.usable:  # its last appends may never have been synced
         return False
     try:
         log.close()
