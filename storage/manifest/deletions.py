@@ -31,7 +31,7 @@ class Removed(NamedTuple):
 class Pending(NamedTuple):
     """The deletions that the last pass kept, and that only wait for a time or for other replicas.
 
-    All lie below `end_offset`. Those whose delete horizon had passed lie below `expired_offset`.
+    All lie below `end_offset`. The deletions whose horizon had passed lie below `expired_offset`.
     """
 
     end_offset: int = 0
@@ -58,9 +58,10 @@ class Limits(NamedTuple):
     agreed_offset: int = NEVER
     """Expired deletions below this offset may be removed."""
     overdue_offset: int = 0
-    """So may those below this one, if they expired `wait_ms_max` ago or earlier."""
+    """Deletions below this offset may also be removed, if they expired at least `wait_ms_max` ago.
+    """
     wanted_offset: int = 0
-    """A replica waits until all have compacted everything below this offset."""
+    """A replica waits until all replicas have compacted everything below this offset."""
     wait_ms_max: int = NEVER
 
 
@@ -87,7 +88,7 @@ class Compacted(NamedTuple):
 
 
 class Deletions:
-    """The state of one log, on the event loop.
+    """Tracks the removed and pending deletions of one log. Runs on the event loop.
 
     `record` queues a commit of the manifest. A change is therefore durable before any later change
     of the log's files. `identity` differs between the replicas.
@@ -108,27 +109,31 @@ class Deletions:
         self._clock = clock
 
     def assume_worst(self, log_end_offset: int) -> DeletionState:
-        """The state is lost, so any deletion may be removed or due. The caller records this."""
+        """Assume that any deletion may be removed or due, because the state is lost.
+
+        The caller records the result.
+        """
         self.removed = self._next(log_end_offset)
         self.pending = Pending(log_end_offset, log_end_offset, 0, 0)
         return DeletionState(self.removed, self.pending)
 
     def note_removal(self, end_offset: int) -> None:
-        """Deletions below `end_offset` are about to be removed."""
+        """Note that deletions below `end_offset` are about to be removed."""
         self.inherit(self._next(max(end_offset, self.removed.end_offset)))
 
     def note_repair(self, source: Compacted, base_offset: int, end_offset: int) -> None:
-        """Batches of `source` are about to replace [base_offset, end_offset)."""
+        """Note that batches of `source` are about to replace [base_offset, end_offset)."""
         if source.removed_offset > base_offset:
             self.note_removal(min(source.removed_offset, end_offset))
 
     def note_complete_from(self, log_end_offset: int) -> None:
-        """The batches that are appended from now on lack no deletion."""
+        """Note that the batches which are appended from now on lack no deletion."""
         if log_end_offset < self.removed.end_offset:
             self.inherit(self._next(log_end_offset))
 
     def inherit(self, removed: Removed) -> None:
-        """This log is empty, and is about to copy a log of which `removed` is true."""
+        """Adopt `removed`, as an empty log does before it copies the log that
+        `removed` describes."""
         if removed != self.removed:
             self.removed = removed
             self.save()

@@ -30,7 +30,9 @@ from storage.vfs import OpenMode, Vfs, VfsFile, replace_file
 
 SLOT_BYTES_MIN: Final = 4096
 FILE_BYTES_MAX: Final = 256 << 20
-"""Enough for a million segments. A larger file is no manifest, and is not read."""
+"""The largest valid file, enough for a million segments. A larger file is not a manifest, and is
+not read.
+"""
 _FRAME_BYTES: Final = 8
 
 
@@ -42,12 +44,13 @@ class ManifestFile:
     def __init__(self, vfs: Vfs, folder: str) -> None:
         self._vfs = vfs
         self.path = os.path.join(folder, names.MANIFEST)
-        self._slot_bytes = 0  # 0: the next write makes a new file
+        self._slot_bytes = 0  # if 0, the next write creates a new file
         self._next_slot = 0
-        self._is_synced = False  # the slot that counts; an earlier process may not have synced it
+        # Whether the current slot is synced. An earlier process may not have synced it.
+        self._is_synced = False
 
     def read(self, read: Callable[[VfsFile, int, int], bytes] = read_pages) -> Manifest | None:
-        """Return the manifest that counts, or None without a valid one. Raises NewerFormat."""
+        """Return the newest valid manifest, or None if there is none. Raises NewerFormat."""
         self._slot_bytes = 0
         try:
             with contextlib.closing(self._vfs.open(self.path, OpenMode.READ)) as file:
@@ -76,11 +79,14 @@ class ManifestFile:
         self._is_synced = True
 
     def forget(self) -> None:
-        """The file is wrong or another log's. The next write replaces it whole."""
+        """Make the next write replace the whole file, because the file is wrong or belongs to
+        another log.
+        """
         self._slot_bytes = 0
 
     def write(self, manifest: Manifest, *, is_durable: bool) -> None:
-        """Unless the write `is_durable`, it survives only the end of the process.
+        """Write the manifest. Unless `is_durable` is set, it survives the end of the process, but
+        no power cut.
 
         If a full disk has no room for larger slots, the last segments are left out. They then
         count as the tail. A failed write may be repeated, since it rewrites its whole slot.
@@ -99,7 +105,10 @@ class ManifestFile:
                 raise
 
     def _overwrite(self, slot: bytes, *, is_durable: bool) -> bool:
-        """False if somebody has removed the file, or changed its size."""
+        """Overwrite the older slot.
+
+        Returns False if the file was removed, or its size has changed.
+        """
         if not self._vfs.exists(self.path):
             return False
         with contextlib.closing(self._vfs.open(self.path, OpenMode.WRITE)) as file:
@@ -136,7 +145,9 @@ class ManifestFile:
 
 
 def _age_order(encoded: bytes) -> tuple[bool, bytes]:
-    """Sorts the newer manifest last. The generation follows the two bytes of the version."""
+    """Return a key that sorts the newer manifest last. The generation follows the two bytes of the
+    version.
+    """
     return int.from_bytes(encoded[:2]) > VERSION, encoded[2:]
 
 

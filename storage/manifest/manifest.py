@@ -41,7 +41,7 @@ _OFFSET: Final = struct.Struct(">q")
 _ENTRY: Final = struct.Struct(">qq qIIII iI")
 _ENTRY_2: Final = struct.Struct(_ENTRY.format + "?")
 ENTRY_BYTES: Final = _ENTRY.size
-"""At least."""
+"""The smallest size of a segment's entry."""
 _NONE: Final = -1
 _UNKNOWN_CONTENT: Final = Content(size=-1)
 _UNKNOWN_SUM: Final = TransactionSum(size=-2)
@@ -58,27 +58,36 @@ class Manifest:
     topic_id: Uuid
     partition: int
     generation: int = 0
-    """Rises with every write. 0: the folder has no manifest, and marker files hold these facts."""
+    """A number that rises with every write. It is 0 if the folder has no manifest, and marker files
+    hold these facts.
+    """
     start_offset: int = 0
     deleted_below: int = 0
-    """At most `start_offset`. The records between the two may exist on other replicas."""
+    """Everything below this offset was deleted on purpose.
+
+    It is at most `start_offset`. The records between the two offsets may exist on other replicas.
+    """
     resets: int = 0
     """How often the start was lowered or set anew. The start of an older copy is then void."""
     standing: Standing = Standing.SOUND
     is_refilling: bool = False
     """Whether the log may lack records that the archive has, however its broker stops."""
     gap_offset: int = 0
-    """No append has skipped offsets at or above this one. No CRC covers an offset, so only this
-    distinguishes a flipped bit in the last batch from a gap that was copied from a compacted log.
-    It never falls, because a power cut can undo a truncation."""
+    """No append has skipped offsets at or above this offset.
+
+    No CRC covers a batch's offset. Only this field distinguishes a flipped bit in the last batch
+    from a gap that was copied from a compacted log. It never decreases, because a power cut can
+    undo a truncation.
+    """
     replay_offset: int | None = None
     """Producers and aborted transactions are provisional from this offset on."""
     damaged_offsets: tuple[int, ...] = ()
-    """Where damaged ranges begin. A start only reads there, so a stale one does no harm."""
+    """The base offsets of damaged ranges. A start only reads there, so a stale offset does no harm.
+    """
     pending_swap: tuple[int, int] | None = None
     """(base offset, end offset) of a segment whose `*.cleaned` files are replacing others."""
     deletions: DeletionState | None = field(default_factory=DeletionState)
-    """None if they are unknown."""
+    """The log's removed and pending deletions, or None if they are unknown."""
     segments: tuple[SegmentEntry, ...] = ()
 
     @property
@@ -86,21 +95,24 @@ class Manifest:
         return self.segments[-1].end_offset if self.segments else 0
 
     def changed(self, **fields: Any) -> Manifest:
-        """Like `dataclasses.replace`, but return this object if it has these values already."""
+        """Return a copy with these fields replaced, or this object if it already has
+        these values."""
         for name, value in fields.items():
             if getattr(self, name) != value:
                 return replace(self, **fields)
         return self
 
     def started_at(self, start_offset: int, deleted_below: int) -> Manifest:
-        """Raise both starts. The segments stay listed until they are removed."""
+        """Raise `start_offset` and `deleted_below`. The segments stay listed until they are
+        removed.
+        """
         return self.changed(
             start_offset=max(self.start_offset, start_offset),
             deleted_below=max(self.deleted_below, deleted_below),
         )
 
     def started_below(self, offset: int) -> Manifest:
-        """Lower both starts, if the log ends below them."""
+        """Lower `start_offset` and `deleted_below` if the log ends below them, at `offset`."""
         return self.reset_to(offset, self.deleted_below) if offset < self.start_offset else self
 
     def reset_to(self, start_offset: int, deleted_below: int) -> Manifest:
@@ -111,19 +123,23 @@ class Manifest:
         return self.changed(gap_offset=max(self.gap_offset, gap_offset))
 
     def without_oldest(self, offset: int) -> Manifest:
-        """After retention has deleted the segments below `offset`."""
+        """Return the manifest after retention has deleted the segments below `offset`."""
         kept = tuple(one for one in self.segments if one.base_offset >= offset)
         return self.started_at(offset, offset).changed(segments=kept)
 
     def truncated(self, offset: int, content: Content | None) -> Manifest:
-        """After a truncation to `offset`. `content` remains of the segment that it has cut."""
+        """Return the manifest after a truncation to `offset`. `content` describes the rest of the
+        cut segment.
+        """
         kept = [one for one in self.segments if one.base_offset < offset]
         if kept and kept[-1].end_offset > offset:
             kept[-1] = kept[-1]._replace(end_offset=offset, content=content)
         return self.started_below(offset).changed(segments=tuple(kept))
 
     def swapped(self, entry: SegmentEntry) -> Manifest:
-        """After `entry` has replaced the segments in its range. The tail stays unlisted."""
+        """Return the manifest after `entry` has replaced the segments in its range. The tail stays
+        unlisted.
+        """
         if not any(one.base_offset == entry.base_offset for one in self.segments):
             return self
         before = (one for one in self.segments if one.base_offset < entry.base_offset)
@@ -131,7 +147,9 @@ class Manifest:
         return self.changed(segments=(*before, entry, *after))
 
     def without_content(self, base_offset: int) -> Manifest:
-        """Before a repair writes other batches into a segment."""
+        """Return the manifest without a segment's content, before a repair writes other batches
+        into the segment.
+        """
         entries = (
             one._replace(content=None) if one.base_offset == base_offset else one
             for one in self.segments
@@ -139,12 +157,12 @@ class Manifest:
         return self.changed(segments=tuple(entries))
 
     def entry_at(self, base_offset: int) -> SegmentEntry | None:
-        """Searches from the end."""
+        """Return the entry with this base offset, or None. The search begins at the end."""
         return next((e for e in reversed(self.segments) if e.base_offset == base_offset), None)
 
 
 def empty_entry(base_offset: int) -> SegmentEntry:
-    """The entry of a segment whose name is synced, and none of its batches."""
+    """Return the entry of a segment whose name is synced, but whose batches are not."""
     return SegmentEntry(base_offset, base_offset, NO_BATCHES)
 
 
@@ -183,7 +201,7 @@ def _encode_entry(entry: SegmentEntry) -> bytes:
 
 
 def decode(data: bytes, name: str = "a manifest") -> Manifest:
-    """Raises DecodeError, or NewerFormat if a newer release wrote it."""
+    """Decode a manifest. Raises DecodeError, or NewerFormat if a newer release wrote it."""
     if (version := int.from_bytes(data[:2])) > VERSION:
         raise NewerFormat(name, version, VERSION)
     try:

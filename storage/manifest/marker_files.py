@@ -85,13 +85,13 @@ class MarkerFiles:
         self._folder = folder
         self._written = Manifest(b"", 0)
         self._sums: dict[int, TransactionSum] = {}
-        self._starts: list[int] = []  # those that were marked, the current one last
+        self._starts: list[int] = []  # the marked start offsets, the current one last
         self.is_staging = False
 
     # Importing
 
     def read(self, found: Collection[str], empty: Manifest) -> Manifest:
-        """Add the facts of the files `found` to `empty`. Only reads."""
+        """Return `empty` with the facts from the marker files among `found`. Changes no file."""
         found = [name for name in found if is_marker(name)]
         start_offset = max(names.offsets_of(found, names.DELETED_START_SUFFIX), default=0)
         self._written = empty.changed(
@@ -151,7 +151,8 @@ class MarkerFiles:
         try:
             self._write_hints(manifest)
         except OSError as error:
-            if error.errno not in DISK_FULL:  # that must not hold up the queue, which frees space
+            # a full disk must not block the queue, which frees space
+            if error.errno not in DISK_FULL:
                 raise
             logger.warning("%s: the disk has no room for a marker file", self._folder)
         return True
@@ -184,7 +185,11 @@ class MarkerFiles:
         file.fsync()
 
     def _write_state(self, data: bytes) -> None:
-        """Write in place on a full disk, since the steps that free it wait behind this one."""
+        """Write the state of the deletions.
+
+        On a full disk the file is overwritten in place, since the steps that free space wait behind
+        this write.
+        """
         path = self._path(STATE_FILE)
         try:
             replace_file(self._vfs, path, data)
@@ -205,7 +210,10 @@ class MarkerFiles:
         self.note_start_saved(0, is_saved=False)
 
     def note_start_saved(self, offset: int, *, is_saved: bool) -> None:
-        """The newest marker stays until the checkpoints have a log start at or above it."""
+        """Remove the outdated start markers.
+
+        The newest marker stays until the checkpoints have a log start at or above it.
+        """
         if not self._starts:
             return
         newest = self._starts[-1]
@@ -250,7 +258,7 @@ class MarkerFiles:
         self.is_staging = False
 
     def complete_swaps(self, found: Sequence[str]) -> bool:
-        """Complete or undo what a crash has interrupted. Returns whether there was something.
+        """Complete or undo the swaps that a crash has interrupted. Returns whether there were any.
 
         Raises DecodeError if a cleaned segment is damaged. Its files are unchanged then.
         """

@@ -39,9 +39,11 @@ __all__ = ["Edit", "Recorder"]
 
 
 class Recorder:
-    """`markers` is None if the folder has a manifest. `may_import` returns whether it may get one.
+    """Keeps the manifest of one log, and commits its changes.
 
-    `written` is what the folder holds. `manifest` may differ, and the next commit then writes it.
+    `markers` is None if the folder has a manifest. `may_import` returns whether the folder may get
+    a manifest. `written` is what the folder holds. `manifest` may differ, and the next commit then
+    writes it.
     """
 
     def __init__(
@@ -76,7 +78,9 @@ class Recorder:
 
     @property
     def is_start_saved(self) -> bool:
-        """Without a manifest, that is up to the checkpoints."""
+        """Whether the log start is durable. Without a manifest this is True, since the checkpoints
+        save it.
+        """
         committed = self._committed
         return not self.has_manifest or (
             committed is not None and committed.deleted_below >= self.manifest.deleted_below
@@ -92,7 +96,10 @@ class Recorder:
         return not self.has_manifest and not self._store.is_staging and self._may_import()
 
     def cached(self, start_offset: int, deleted_below: int, standing: Standing) -> bytes | None:
-        """Return the copy for the checkpoints, with these newer values. None: it needs none."""
+        """Return the manifest's copy for the checkpoints, with these newer values.
+
+        Returns None if the checkpoints need no copy.
+        """
         committed = self._committed if self.has_manifest else None
         if committed is None and deleted_below == start_offset and standing is Standing.SOUND:
             return None
@@ -121,7 +128,9 @@ class Recorder:
             self.commit(is_durable=is_durable)
 
     def try_change(self, edit: Edit, *, is_durable: bool = True) -> None:
-        """The same for a change that must not hold up the steps that free a full disk."""
+        """Commit a change, but ignore a full disk, so that the steps that free space are not
+        blocked.
+        """
         try:
             self.change(edit, is_durable=is_durable)
         except OSError as error:
@@ -129,21 +138,24 @@ class Recorder:
                 raise
 
     def shorten(self, edit: Edit) -> None:
-        """Call this before a truncation. Most concern only the tail, and then commit nothing."""
+        """Commit the change for a truncation, before the truncation.
+
+        Most truncations concern only the tail, and then nothing is committed.
+        """
         with self._lock:
             self.manifest = edit(self.manifest)
             if self.manifest is not self._committed:
                 self.commit()
 
     def note_start(self, start_offset: int, deleted_below: int) -> None:
-        """Raise both starts with the next commit. No step may be queued."""
+        """Raise `start_offset` and `deleted_below` with the next commit. No step may be queued."""
         with self._lock:
             self.manifest = self.manifest.started_at(start_offset, deleted_below)
 
     def note_synced(
         self, segments: Sequence[Segment], tail: SegmentEntry | None, is_current: Callable[[], bool]
     ) -> None:
-        """List the segments of a flush. Of the last one, only the part `tail` is synced.
+        """List the segments of a flush. Only the part `tail` of the last segment is synced.
 
         Without `tail`, that segment keeps its entry. Nothing is listed if the log has been cut or
         has lost a segment meanwhile. That change is followed by another flush.
@@ -158,16 +170,18 @@ class Recorder:
             self.change(lambda manifest: manifest.changed(segments=tuple(entries)))
 
     def tail_entry(self, base_offset: int) -> SegmentEntry:
-        """What is recorded about the active segment."""
+        """Return the recorded entry of the active segment."""
         return self.manifest.entry_at(base_offset) or empty_entry(base_offset)
 
     def remove_oldest(self, offset: int) -> None:
-        """Call this before the segments below `offset` are removed."""
+        """Record the removal of the segments below `offset`. Call this before they are removed."""
         self.try_change(lambda manifest: manifest.without_oldest(offset))
         self._mark_start(offset)
 
     def begin_anew(self, start_offset: int, deleted_below: int) -> None:
-        """Call this when all segments are removed, and before the new one is created."""
+        """Record a reset of the log. Call this after all segments are removed, before the new one
+        is created.
+        """
         self.change(lambda manifest: manifest.reset_to(start_offset, deleted_below))
         self._mark_start(start_offset)
 
@@ -177,7 +191,9 @@ class Recorder:
                 self._store.mark_start(offset)
 
     def note_start_saved(self, offset: int, *, is_saved: bool) -> None:
-        """The checkpoints have the log start `offset`, or could not be written."""
+        """Note that the checkpoints have the log start `offset`, or could not be written if not
+        `is_saved`.
+        """
         with self._lock:
             if not self._is_closed:
                 self._store.note_start_saved(offset, is_saved=is_saved)
@@ -185,12 +201,17 @@ class Recorder:
     # Swaps
 
     def begin_swap(self, entry: SegmentEntry, *, is_one_file: bool = False) -> None:
-        """The `*.cleaned` files of `entry` count from now on. `is_one_file`: only its .log file."""
+        """Record that the `*.cleaned` files of `entry` are valid from now on.
+
+        With `is_one_file`, only its .log file is replaced.
+        """
         with self._lock:
             self.change(self._store.begin_swap(entry, is_one_file=is_one_file))
 
     def finish_swap(self, base_offset: int) -> None:
-        """Give those files their names. The caller has removed the files that they replace."""
+        """Give the `*.cleaned` files their final names. The caller has removed the files that they
+        replace.
+        """
         with self._lock:
             if (edit := self._store.finish_swap(base_offset)) is not None:
                 self.change(edit)
@@ -210,7 +231,10 @@ class Recorder:
             self._committed = self.manifest
 
     def _import(self) -> bool:
-        """False if the disk has no room for the manifest. The markers then stay in use."""
+        """Replace the marker files with a manifest.
+
+        Returns False if the disk has no space for the manifest. The markers then stay in use.
+        """
         try:
             # A flush syncs the folder's name before it lists a segment. Without that name, a power
             # cut would leave only the copy in the checkpoints, as if somebody had removed the log.
@@ -238,7 +262,7 @@ class Recorder:
             return damaged
 
     def write_again(self) -> None:
-        """Somebody has removed the folder's files."""
+        """Write the manifest again after somebody has removed the folder's files."""
         with self._lock:
             if self.has_manifest:
                 self._write(self._file, is_durable=True)

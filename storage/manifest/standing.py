@@ -1,4 +1,4 @@
-"""How far a log can be trusted after a start (tests/SAFETY.md, rule J)."""
+"""How far a log can be trusted after a start (tests/SAFETY.md, rule 49)."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from enum import IntEnum
 
 
 class Standing(IntEnum):
-    """A later member is worse. The value is stored in the manifest.
+    """How far a log can be trusted. A later member is worse. The value is stored in the manifest.
 
     A replica whose log is not SOUND leaves the ISR and the ELR, if the partition has other
     replicas. `LogFacts.note_compared` makes the log SOUND again.
@@ -17,7 +17,10 @@ class Standing(IntEnum):
     SHORTENED = 1
     """The log may lack acknowledged records at its start or end. What it has is right."""
     START_UNPROVEN = 2
-    """The same, and nothing proves that the records below its first segment were deleted. The log
-    is copied anew, unless the leader has deleted them."""
+    """The log may lack acknowledged records, and nothing proves that the records below its first
+    segment were deleted.
+
+    The log is copied again, unless the leader has deleted those records.
+    """
     UNPROVEN = 3
     """Nothing proves that the files are this log's. The log is copied anew from the leader."""

@@ -22,7 +22,7 @@ Edit: TypeAlias = Callable[[Manifest], Manifest]
 
 
 class Store(Protocol):
-    """`FileStore` and `MarkerFiles` (marker_files.py) implement it."""
+    """The place that holds a log's manifest: a `FileStore` or `MarkerFiles` (marker_files.py)."""
 
     @property
     def is_staging(self) -> bool:
@@ -36,19 +36,25 @@ class Store(Protocol):
         """Return `manifest` with the generation of the next write."""
 
     def write(self, manifest: Manifest, *, is_durable: bool) -> bool:
-        """Returns whether `manifest` counts as committed."""
+        """Write `manifest`, and return whether it counts as committed."""
 
     def mark_start(self, offset: int) -> None:
-        """The broker removes the segments below `offset`. A full disk does not prevent that."""
+        """Record that the broker removes the segments below `offset`. A full disk does not prevent
+        that.
+        """
 
     def note_start_saved(self, offset: int, *, is_saved: bool) -> None:
-        """The checkpoints have the log start `offset`, or could not be written."""
+        """Note that the checkpoints have the log start `offset`, or could not be written if not
+        `is_saved`.
+        """
 
     def begin_swap(self, entry: SegmentEntry, *, is_one_file: bool) -> Edit:
         """Prepare the `*.cleaned` files of `entry`. They count once the result is committed."""
 
     def finish_swap(self, base_offset: int) -> Edit | None:
-        """Give those files their names. Returns the change that is still to be committed."""
+        """Give the `*.cleaned` files their final names. Returns the change that is still to be
+        committed.
+        """
 
     def find_damaged(self, manifest: Manifest, *, is_written: bool) -> list[str]:
         """Return the paths of the files that the next `write` replaces because they are wrong."""
