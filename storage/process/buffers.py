@@ -11,19 +11,23 @@ _M_ARENA_MAX: Final = -8  # malloc.h of glibc
 
 
 class _HeapBuffer(bytearray):
-    """The type shows `lasting` that the content does not change."""
+    """A buffer on the heap. Its type shows `lasting` that the content does not change."""
 
     __slots__ = ()
 
 
 class _MappedBuffer(mmap.mmap):
-    """Like `_HeapBuffer`, but the kernel clears each page at its first use."""
+    """A mapped buffer whose content does not change.
+
+    The kernel clears each page at its first use.
+    """
 
     __slots__ = ()
 
 
 def single_use_buffer(size: int) -> memoryview:
-    """`size` bytes, which the caller overwrites once. A log may keep a batch in them.
+    """Return a buffer of `size` bytes, which the caller overwrites once. A log may keep a batch in
+    it.
 
     A bytearray is filled with zeros at once, which blocks the event loop for up to 1 ms per MB.
     A very large buffer is therefore mapped. A smaller one is cheaper on the heap, whose pages are
@@ -48,8 +52,9 @@ def share_one_heap() -> None:
 def reuse_freed_buffers() -> None:
     """Let glibc keep up to 16 MiB of a heap's freed memory. Other allocators ignore this.
 
-    It keeps twice the largest block that was ever freed (mallopt(3), M_MMAP_THRESHOLD). That is
-    less than the batches that wait for a write, so the kernel would clear new pages for most.
+    glibc keeps twice the largest block that was ever freed (mallopt(3), M_MMAP_THRESHOLD). Without
+    this call, that is less than the batches that wait for a write, so the kernel would clear new
+    pages for most batches.
     """
     bytes(_HEAP_BLOCK_BYTES_MAX)  # unlike a bytearray, it touches no page
 
@@ -61,7 +66,9 @@ def return_freed_memory() -> None:
 
 
 def lasting(batch: memoryview) -> bytes | memoryview:
-    """A borrowed batch, in memory that does not change and holds little else."""
+    """Return a borrowed batch in memory that does not change and holds little else, by copying it
+    if necessary.
+    """
     buffer = batch.obj
     if isinstance(buffer, (_HeapBuffer, _MappedBuffer)) and 8 * len(batch) >= 7 * len(buffer):
         return batch

@@ -23,7 +23,7 @@ from pathlib import Path
 from typing import Any, Final
 
 ENTRIES_MAX: Final = 5000
-"""A larger file starts anew. Edits and upgrades leave entries that no class needs."""
+"""A file with more entries is discarded. Edits and upgrades leave entries that no class needs."""
 _HEADER_BYTES: Final = 8
 
 
@@ -69,7 +69,9 @@ def _read(file: Path) -> dict[str, bytes]:
 
 
 def _write(file: Path, entries: dict[str, bytes]) -> None:
-    """Writers need no lock: a torn file fails its checksum, and the next start writes it again."""
+    """Write the cache file without a lock. A torn file fails its checksum, and the next start
+    writes it again.
+    """
     with contextlib.suppress(OSError):
         flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW
         with open(os.open(file, flags, 0o644), "wb") as opened:

@@ -15,9 +15,10 @@ WAIT_MS_MAX: Final = 60_000
 
 
 def with_descriptors(step: Callable[[*Arguments], object], *arguments: *Arguments) -> None:
-    """Call `step`, and repeat it while it finds no descriptor. Blocks: not for the event loop.
+    """Call `step`, and repeat it while no file descriptor is free. Blocks, so the event loop must
+    not call it.
 
-    Raises every other OSError at once, and this one after WAIT_MS_MAX.
+    Raises the error for a lack of descriptors after WAIT_MS_MAX, and every other OSError at once.
     """
     for _ in range(WAIT_MS_MAX // PAUSE_MS):
         try:

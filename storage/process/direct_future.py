@@ -18,16 +18,19 @@ class DirectFuture(asyncio.Future[T]):
 
     __slots__ = ("on_done",)
     on_done: Callable[[asyncio.Future[T]], object] | None
-    """The creator sets it to None. A constructor in Python would cost each request two calls."""
+    """The callback for the end of the future. The code that creates the future sets it to None.
+
+    A constructor in Python would cost each request two calls.
+    """
 
     def finish(self, result: T) -> None:
-        """Does nothing if the future is cancelled."""
+        """Set the result and call `on_done`. Does nothing if the future is cancelled."""
         if not self.done():
             self.set_result(result)
             self._report()
 
     def fail(self, error: Exception) -> None:
-        """Does nothing if the future is cancelled."""
+        """Set the exception and call `on_done`. Does nothing if the future is cancelled."""
         if not self.done():
             self.set_exception(error)
             self._report()

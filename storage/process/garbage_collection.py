@@ -9,19 +9,27 @@ from typing import Final
 from storage.process.slicing import turns
 
 GC_THRESHOLDS: Final = (10_000, 0, 10)
-"""Of a node. Waiting requests have about 20 objects each. Python's own thresholds would visit them
-again and again, for 4 % of the CPU time with 1,000 busy connections."""
+"""The collector's thresholds in a node.
+
+Waiting requests have about 20 objects each. With Python's own thresholds, the collector would visit
+them again and again, for 4 % of the CPU time with 1,000 busy connections.
+"""
 _PAUSED_GC_THRESHOLDS: Final = (2_500, 0, 1_200)
-"""While work is paused. Its objects survive, so a young collection of the usual size would take
-10 ms. A full collection would visit all of them, although they are freed when the work ends."""
+"""The collector's thresholds while work is paused.
+
+That work's objects survive, so a young collection of the usual size would take 10 ms. A full
+collection would visit all of them, although they are freed when the work ends.
+"""
 _PAUSED_GC_SECONDS: Final = 2.0
-"""They apply this long after the last pause, since work also waits for the controller."""
+"""How long the thresholds for paused work apply after the last pause, since work also waits for the
+controller.
+"""
 
 _reset: asyncio.TimerHandle | None = None
 
 
 def tune_collector() -> None:
-    """Use these thresholds in this process."""
+    """Apply the node's thresholds to this process's garbage collector."""
     gc.set_threshold(*GC_THRESHOLDS)
     turns.on_paused_work = _on_paused_work
 

@@ -40,7 +40,7 @@ def computing() -> Iterator[None]:
 
 
 async def compute_in_thread(function: Callable[[], T]) -> T:
-    """Run Python code that cannot pause, such as an import."""
+    """Run Python code that cannot pause, such as an import, in a thread."""
     with computing():
         return await asyncio.to_thread(function)
 

@@ -21,7 +21,9 @@ class LongLived:
         self._frozen = 0
 
     def note(self, count: int) -> None:
-        """There are `count` things."""
+        """Note that there are `count` things, and freeze the collector's objects if the count has
+        grown enough.
+        """
         if count >= self._frozen + self._per_freeze:
             self._frozen = count
             # Saves a pause of about 20 ms for each 1,000 replicas in each full collection. To

@@ -17,7 +17,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 MIB: Final = 1024 * 1024
 UNLIMITED: Final = sys.maxsize
 REPORTED_MS: Final = 30_000
-"""How long the problem lasts after a shortage, so that a scrape sees it."""
+"""How long a memory shortage is still reported after its end, so that a scrape sees it."""
 _IN_FLIGHT_BYTES_MIN: Final = 4 * MIB
 
 
@@ -70,10 +70,13 @@ class MemoryBudget:
 
     def __init__(self, limit_bytes: int = UNLIMITED) -> None:
         self.limit_bytes = limit_bytes
-        """This node's part, if several share a container."""
+        """The memory limit of this node. If several nodes share a container, it is this node's
+        part.
+        """
         self.used_bytes = 0
         self.free_bytes = UNLIMITED
-        """Both as last measured, of the whole container."""
+        """The whole container's free bytes at the last measurement, which also sets `used_bytes`.
+        """
         self.is_short = False
         self.log_directories = 1
         self.response_bytes_max = UNLIMITED
@@ -86,7 +89,7 @@ class MemoryBudget:
         return min(at_most, self.limit_bytes // DIVISORS[use])
 
     def count_for(self, use: Use, bytes_each: int, at_most: int = UNLIMITED) -> int:
-        """How many things of one size fit into the bound: at least one."""
+        """Return how many items of `bytes_each` fit into the bound. The result is at least one."""
         return min(at_most, max(1, self.bytes_for(use) // bytes_each))
 
     def within_free(self, bytes_max: int) -> int:
@@ -102,7 +105,9 @@ class MemoryBudget:
             )
 
     def when_short(self, free: Callable[[], object]) -> None:
-        """Call a bound method that empties a cache, for as long as its object exists."""
+        """Register a bound method that empties a cache when memory is short, for as long as its
+        object exists.
+        """
         self._caches.append(WeakMethod(free, self._caches.remove))
 
     def free_caches(self) -> None:
@@ -112,4 +117,4 @@ class MemoryBudget:
 
 
 budget: Final = MemoryBudget()
-"""Of this process. Tools and the simulation have no limit."""
+"""The memory budget of this process. Tools and the simulation have no limit."""

@@ -42,7 +42,9 @@ class Cgroup:
         return min((limit for limit in limits if 0 < limit < _NO_LIMIT), default=None)
 
     def used_bytes(self) -> int:
-        """Of all its processes. In version 2, the buffers of sockets count against the limit."""
+        """Return the memory that all the cgroup's processes use. In version 2, socket buffers count
+        too.
+        """
         if self.version == 1:
             return self._statistics("total_rss", "total_shmem")
         return self._statistics(
@@ -83,13 +85,17 @@ def _cgroups(memberships: str, mount_table: str, controller: str) -> tuple[Cgrou
 
 
 def limiting_cgroup(process: Path = _OWN) -> tuple[Cgroup, int] | None:
-    """The cgroup with the lowest limit, and that limit. Of equal ones, the outermost is fullest."""
+    """Return the cgroup with the lowest limit, and that limit.
+
+    If limits are equal, the outermost cgroup is chosen, since it is the fullest.
+    """
     limited = [(one, limit) for one in cgroups_of(process) if (limit := one.limit_bytes())]
     return min(reversed(limited), key=lambda found: found[1], default=None)
 
 
 def process_bytes(pid: int) -> int:
-    """The resident memory of a process without mapped files. 0 if it has ended."""
+    """Return the resident memory of a process without mapped files, or 0 if the process
+    has ended."""
     pages = _read(f"{_PROCESSES}/{pid}/statm").split()
     if not pages:
         return 0
@@ -98,7 +104,7 @@ def process_bytes(pid: int) -> int:
 
 
 def descendants(pid: int) -> list[int]:
-    """The children of all threads of a process, and theirs."""
+    """Return the children of all threads of a process, and all their descendants."""
     found: list[int] = []
     with contextlib.suppress(OSError):
         threads = f"{_PROCESSES}/{pid}/task"
@@ -115,7 +121,10 @@ def prefer_to_kill(pid: int) -> None:
 
 
 def _read(path: str) -> str:
-    """A node reads dozens of files a second. A `Path` for each would cost more than the read."""
+    """Return a file's text, or an empty string if it cannot be read.
+
+    A node reads dozens of files a second. A `Path` for each would cost more than the read.
+    """
     try:
         with open(path, "rb", buffering=0) as file:
             return file.read().decode(errors="surrogateescape")

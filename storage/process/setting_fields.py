@@ -56,16 +56,16 @@ class UpdateMode(Enum):
     """When a changed value takes effect. The words are those of Kafka's manual."""
 
     READ_ONLY = "read-only"
-    """At the next start of the node."""
+    """A change takes effect at the next start of the node."""
     PER_BROKER = "per-broker"
-    """At once, for one broker or as the default of all brokers."""
+    """A change takes effect at once, for one broker or as the default of all brokers."""
     CLUSTER_WIDE = "cluster-wide"
-    """At once, as the default of all brokers only."""
+    """A change takes effect at once, but only as the default of all brokers."""
 
 
 @dataclass(frozen=True, slots=True)
 class SettingSpec:
-    """A setting as its room declares it. Bounds are inclusive."""
+    """A setting as its package declares it. Bounds are inclusive."""
 
     name: str
     documentation: str
@@ -74,20 +74,25 @@ class SettingSpec:
     maximum: int | None = None
     choices: tuple[str, ...] = ()
     required: bool = False
-    """There is no default."""
+    """Whether the setting must be set, because it has no default."""
     secret: bool = False
     update_mode: UpdateMode = UpdateMode.READ_ONLY
     config_type: ConfigType = ConfigType.STRING
-    """Of a setting that is read at the start, the field's type decides (broker/settings)."""
+    """The type of the value. For a setting that is read at the start, the field's type decides
+    (broker/settings).
+    """
     allowed: str = ""
     """The allowed values in words, if bounds and choices do not describe them."""
     per_listener: bool = False
     """Whether a client listener may have its own value (`LISTENER_PREFIX`)."""
     role: str | None = None
-    """The role that reads the setting. None: as its section says."""
+    """The role that reads the setting. If it is None, the section's role applies."""
     needs: str | None = None
-    """Without this the setting has no effect: the name of a setting that must be true or have a
-    value, a kind of listener, or NOTHING. None: as its section says."""
+    """What the setting needs in order to have an effect. If it is None, the section's value
+    applies.
+
+    It is the name of a setting that must be true or have a value, a kind of listener, or NOTHING.
+    """
 
 
 def environment_name(name: str) -> str:
@@ -170,7 +175,7 @@ def run_time_setting(
 
 
 def value_of(name: str, default: Any = dataclasses.MISSING) -> Any:
-    """A field that receives the value of a setting which another room declares.
+    """A field that receives the value of a setting which another package declares.
 
     `default` applies only to an object that is not read from settings.
     """

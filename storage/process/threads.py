@@ -27,11 +27,13 @@ READ_BYTES_MAX: Final = 128 * 1024
 """A larger read is made by a thread, even from the page cache."""
 PACKED_BYTES_MAX: Final = 16 * 1024
 UNPACKED_BYTES_MAX: Final = 128 * 1024
-"""Records within both limits are decompressed on the event loop, which is cheaper than a thread."""
+"""Records within this limit and PACKED_BYTES_MAX are decompressed on the event loop, which is
+cheaper than a thread.
+"""
 UNPACKED_BATCHES_MAX: Final = 4
 """How many larger batches are decompressed in memory at a time. The others wait."""
 _USUAL_BYTES_MAX: Final = 17 * MIB
-"""Covers a decompressed batch of a topic with the default `max.message.bytes`."""
+"""A size that covers a decompressed batch of a topic with the default `max.message.bytes`."""
 _BYTES_PER_STEP: Final = 256
 
 readers: Final = ThreadPoolExecutor(4, "look-up")  # the threads start with the first work
@@ -55,7 +57,7 @@ def read_bytes(read: Callable[[], T], size: int, pace: Pace) -> T:
 def unpacked(
     packed: memoryview, codec: Compression, bytes_max: int, pace: Pace
 ) -> Iterator[Buffer]:
-    """The decompressed records of a batch. Raises the errors of `decompress`."""
+    """Provide the decompressed records of a batch. Raises the errors of `decompress`."""
     data: Buffer | None = None
     if codec is Compression.NONE:
         data = decompress_to_view(packed, codec, bytes_max)
