@@ -15,7 +15,9 @@ logger = logging.getLogger(__name__)
 FunctionT = TypeVar("FunctionT", bound=Callable[..., Any])
 
 is_strict = False
-"""Tests set this. Every call of `pause` or `paced` is then checked, and a misplaced one raises."""
+"""Whether every call of `pause` or `paced` is checked, so that a misplaced call raises. Tests set
+this.
+"""
 _guarded: Final[dict[int, CodeType]] = {}  # by id, because hashing code is slow
 _reported: Final[set[str]] = set()
 
@@ -42,7 +44,10 @@ def may_pause() -> bool:
 
 
 def report(bug: str) -> None:
-    """A node only logs the bug. Skipping a pause is safe, and failing inside a mutator is not."""
+    """Report a misplaced pause: raise in tests, and log it once in a node.
+
+    Skipping a pause is safe, but failing inside a mutator is not.
+    """
     if is_strict:
         raise InvariantError(bug)
     if bug not in _reported:

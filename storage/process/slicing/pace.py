@@ -16,7 +16,7 @@ from storage.process.slicing.work import pause, wait
 T = TypeVar("T")
 
 BRIEF_STEPS_MAX: Final = 512
-"""A step is a record or a header, and takes about a microsecond."""
+"""The most steps of brief work. A step is a record or a header, and takes about a microsecond."""
 
 
 class TooLong(Exception):

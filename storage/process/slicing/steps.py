@@ -13,13 +13,13 @@ Steps: TypeAlias = Generator[None, None, T]
 """A generator that yields after about TURN_MS of work. Small work never yields."""
 
 ITEMS_PER_TURN: Final = 250
-"""`for_each` also ends a slice after this many items. Virtual time ends none."""
+"""`for_each` also ends a slice after this many items, since virtual time never ends a slice."""
 
 
 async def for_each(items: Iterable[T], work: Callable[[T], object]) -> None:
     """Call `work` with each item, and let other tasks run after each slice.
 
-    The items are those of the moment of the call: `work` must expect that one is out of date.
+    The items are copied at the call, so `work` must expect an item to be out of date.
     """
     now = timer(asyncio.get_running_loop())
     ends = now() + TURN_MS / 1000

@@ -17,8 +17,11 @@ from ottla.core.clock import Clock
 TURN_MS: Final = 2
 """The length of a slice. Work lets other tasks run after this long."""
 RESUMED_MS_MIN: Final = 0.25
-"""Work that has paused gets as long a slice as all else took in the last turn, from this length to
-TURN_MS. A small request needs about ten turns on three brokers, and waits for a slice in each."""
+"""The shortest slice for work that has paused.
+
+Such work gets as much time as everything else took in the last turn, between this length and
+TURN_MS. A small request needs about ten turns on three brokers, and waits for a slice in each.
+"""
 RESUMED_MAX: Final = 4
 """How many pieces of short work, and of long work, continue in one turn."""
 SHORT_MS: Final = 20
@@ -58,7 +61,7 @@ class Turns:
         self._long: deque[asyncio.Future[float]] = deque()
         self._is_scheduled = False
         self._worked = self.now if isinstance(loop, asyncio.BaseEventLoop) else time.thread_time
-        """Leaves out the time in which other processes have the core."""
+        """A clock that excludes the time in which other processes use the core."""
         self._slice_ends = 0.0
 
     def end_for_new_work(self) -> float:
@@ -68,7 +71,9 @@ class Turns:
         return self._new_work_ends
 
     def next_slice(self, is_long: bool, *, has_begun: bool) -> asyncio.Future[float]:
-        """Completes when work may continue, with the length of its slice in milliseconds."""
+        """Return a future that completes when work may continue, with the length of its slice in
+        milliseconds.
+        """
         future: asyncio.Future[float] = self.loop.create_future()
         if has_begun:
             self._long.appendleft(future)
@@ -101,5 +106,9 @@ class Turns:
 
 
 def timer(loop: asyncio.AbstractEventLoop) -> Callable[[], float]:
-    """The time of asyncio's own loops is exact, or virtual. uvloop's stands still in a turn."""
+    """Return a clock that advances within a turn of the loop.
+
+    The time of asyncio's own loops is exact, or virtual. uvloop's time does not change within a
+    turn.
+    """
     return loop.time if isinstance(loop, asyncio.BaseEventLoop) else time.perf_counter

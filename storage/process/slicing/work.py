@@ -40,7 +40,8 @@ def pause(steps: int = 1) -> None:
 
 
 def paced(items: Iterable[T]) -> Iterable[T]:
-    """The items, with a `pause` before each. Copy a collection first if other tasks change it.
+    """Return the items with a `pause` before each. Copy a collection first if other tasks change
+    it.
 
     An empty collection pauses once, so only the innermost of nested loops needs `paced`.
     """
@@ -51,14 +52,14 @@ def paced(items: Iterable[T]) -> Iterable[T]:
 
 
 def wait(awaitable: Awaitable[T]) -> T:
-    """`await`, inside a `Work`."""
+    """Wait for `awaitable` inside a `Work`, and return its result."""
     if _thread.work is None or not guard.may_pause():
         raise InvariantError("a function waits where it cannot pause")
     return cast(T, _thread.work.wait(awaitable))
 
 
 def paced_sorted(items: Iterable[str]) -> Iterable[str]:
-    """The items of the moment of the call in order, with pauses."""
+    """Return a sorted copy of the items, with pauses."""
     copied = [*items]
     if _thread.work is None or len(copied) <= _SORTED_AT_ONCE:
         return paced(sorted(copied))
@@ -72,7 +73,7 @@ def paced_sorted(items: Iterable[str]) -> Iterable[str]:
 def check_after_pauses(check: Callable[[set[T]], None], item: T) -> None:
     """After each later pause of the current work, call `check` with the items given for it.
 
-    It raises an exception, which ends the work, if a fact that the work relies on has changed.
+    `check` raises an exception, which ends the work, if a fact that the work relies on has changed.
     """
     if _thread.work is not None:
         _thread.work.checks.setdefault(check, set()).add(item)
@@ -106,7 +107,7 @@ def detach(function: Callable[[], None]) -> None:
 
 
 async def run_coroutine(coroutine: Coroutine[Any, Any, T]) -> T:
-    """The result of `coroutine`, which may both pause and await."""
+    """Run `coroutine`, which may both pause and await, and return its result."""
     return await Work(lambda: _drive(coroutine))
 
 
@@ -138,7 +139,7 @@ class Work(Generic[T]):
         self._has_begun = False  # as long work
         self._turns: Turns | None = None
         self._ends: float | None = None
-        """The end of the current slice. None: the work shares the slice of new work."""
+        """The end of the current slice, or None if the work shares the slice of new work."""
         self.checks: dict[Callable[[set[Any]], None], set[Any]] = {}
         self.used_seconds = 0.0
         """For how long the work has occupied the loop."""
@@ -156,7 +157,7 @@ class Work(Generic[T]):
                 self._has_begun = is_long
 
     def wait(self, awaitable: Awaitable[Any]) -> Any:
-        """`await`, from inside the function."""
+        """Wait for `awaitable` from inside the work's function, and return its result."""
         self._ends = None
         result = cast(Any, self._greenlet).parent.switch(awaitable)
         for check, items in self.checks.items():
