@@ -56,7 +56,9 @@ class ProducerSnapshots:
         return True
 
     def drop_old(self, recovery_point: int, segment_starts: Collection[int]) -> None:
-        """Drop the snapshots that the rules of the module do not keep."""
+        """Drop all snapshots except the newest few on each side of the recovery point, and those at
+        segment starts above it.
+        """
         offsets = self._checkpoints.snapshot_offsets(self._key)
         below = [offset for offset in offsets if offset <= recovery_point]
         above = [offset for offset in offsets if offset > recovery_point]

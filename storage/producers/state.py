@@ -143,12 +143,14 @@ class ProducerState:
         return list(self._producers)
 
     def last_batches(self) -> Iterator[tuple[int, int | None, int]]:
-        """Yield (producer id, last offset of the newest data batch, producer epoch) of each."""
+        """Yield (producer id, last offset of the newest data batch, producer epoch) for each
+        producer.
+        """
         for producer_id, producer in self._producers.items():
             yield producer_id, producer.last_offset, producer.producer_epoch
 
     def items(self) -> Iterable[tuple[int, Producer]]:
-        """Return (producer id, producer) for each one. Do not keep the result across a change."""
+        """Return all pairs of producer id and producer. Do not keep the result across a change."""
         return self._producers.items()
 
     def check(self, header: BatchHeader, *, is_coordinators: bool = False) -> AppendedBatch | None:
@@ -343,7 +345,9 @@ class ProducerState:
         return len(late)
 
     def oldest_seen_ms(self) -> int | None:
-        """When the producer that is idle for the longest time last wrote. None without any."""
+        """Return when the producer that has been idle longest last wrote, or None if there are no
+        producers.
+        """
         return min(map(attrgetter("seen_ms"), self._producers.values()), default=None)
 
     def forget(self, producer_id: int) -> None:
