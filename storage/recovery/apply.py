@@ -45,7 +45,9 @@ _LEFTOVERS = (names.DELETED_SUFFIX, names.TEMPORARY_SUFFIX, names.CLEANED_SUFFIX
 
 @dataclass(frozen=True, slots=True)
 class RecoveredLog:
-    """The manifest of `recorder` describes `loaded`, and is not committed yet."""
+    """A log after recovery. The manifest of `recorder` describes `loaded`, and is not committed
+    yet.
+    """
 
     loaded: LoadedLog
     recorder: Recorder
@@ -143,10 +145,10 @@ def recover_log(
 
 
 def _sync_newest_manifest(survey: Survey, file: ManifestFile) -> None:
-    """A manifest that is newer than its copy may be only in the page cache.
+    """Sync a manifest that is newer than its copy, since it may be only in the page cache.
 
-    The log is about to act on it and to copy it. If a power cut then took it back, the next start
-    would mistake the older manifest for a restored file.
+    The log is about to act on that manifest and to copy it. If a power cut then undid the write,
+    the next start would mistake the older manifest for a restored file.
     """
     copied = survey.copy.generation if survey.copy else 0
     if survey.source is Source.MANIFEST and survey.record.generation > copied:
@@ -170,7 +172,9 @@ def _without_old_swaps(vfs: Vfs, folder: str, markers: MarkerFiles) -> list[str]
 def _change_files(
     vfs: Vfs, folder: str, survey: Survey, judgement: Judgement, keeper: Keeper
 ) -> list[int]:
-    """Returns the base offsets of the segments, ascending. Each has a file."""
+    """Apply the verdicts to the files. Returns the base offsets of the segments, ascending. Each
+    has a file.
+    """
     if survey.completes_swap and survey.record.pending_swap is not None:
         swap.complete(vfs, folder, *survey.record.pending_swap)
     bases = set(survey.files)

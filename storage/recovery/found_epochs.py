@@ -21,7 +21,10 @@ logger = logging.getLogger(__name__)
 
 
 class FoundEpochs:
-    """`entries` are those of the checkpoint. They count only below `recovery_point`."""
+    """Collects a log's leader epochs during a start.
+
+    `entries` are the checkpoint's epochs. They count only below `recovery_point`.
+    """
 
     def __init__(self, entries: Iterable[tuple[int, int]], recovery_point: int) -> None:
         self.recovery_point = recovery_point
@@ -36,12 +39,12 @@ class FoundEpochs:
         """The intact batches that this start has read first and last."""
 
     def note_walked(self, walked: Walked) -> None:
-        """Call this for batches below the recovery point, whose epochs the checkpoint has."""
+        """Note batches below the recovery point, whose epochs the checkpoint has."""
         self._first_read = self._first_read or walked.first
         self._last_read = walked.last or self._last_read
 
     def note_batch(self, header: BatchHeader) -> None:
-        """Call this for each intact batch of a scan, in order."""
+        """Note an intact batch. Call this for each batch of a scan, in order."""
         if self._first_read is None:
             self._first_read = header
         self._last_read = header
@@ -57,7 +60,11 @@ class FoundEpochs:
             self.cache.assign(leader_epoch, offset)
 
     def last_synced(self, segments: Sequence[Segment]) -> int:
-        """The epoch at the end of `segments`, or -1. The lower one, since either may be wrong."""
+        """Return the leader epoch at the end of `segments`, or -1.
+
+        If the last batch and the cache differ, the lower epoch is returned, since either may be
+        wrong.
+        """
         last = self._last_read
         if last is None or last.next_offset != segments[-1].next_offset:
             last = next(_backwards(segments), None)
@@ -91,7 +98,9 @@ class FoundEpochs:
         return suspects
 
     def _confirms(self, header: BatchHeader | None, offset: int) -> bool:
-        """Whether this batch has `offset`, and agrees. It then need not be read again."""
+        """Whether this batch contains `offset` and agrees with the epochs. It then need not be read
+        again.
+        """
         if header is None or not header.base_offset <= offset < header.next_offset:
             return False
         return self._agrees(header)

@@ -50,12 +50,14 @@ class LoadedLog:
     is_shortened: bool = False
     """Whether acknowledged records may have followed the end."""
     gap_offset: int = 0
-    """Where the last gap in the tail ends, if the manifest must know."""
+    """The end of the last gap in the tail, or 0 if the manifest need not record a gap."""
     unreplayed: list[Unreplayed] = field(default_factory=list)
     replay_offset: int | None = None
     """If set, producers and aborted transactions are still to be derived from this offset on."""
     knows_producers: bool = False
-    """See `LogDamage.knows_producers`."""
+    """Whether a snapshot has supplied the producers of removed first segments
+    (`LogDamage.knows_producers`).
+    """
     suspects: list[int] = field(default_factory=list)
     """Offsets whose batches are still to be examined."""
     unconfirmed_epochs: list[tuple[int, int]] = field(default_factory=list)
@@ -89,7 +91,10 @@ class SegmentLoader:
     def load(
         self, bases: Sequence[int], snapshots: ProducerSnapshots, *, rewrites_tail: bool
     ) -> LoadedLog:
-        """`rewrites_tail`: a sync has failed, so what is scanned has to be written again."""
+        """Load the segments with the base offsets `bases`.
+
+        `rewrites_tail` means that a sync has failed, so the scanned bytes have to be written again.
+        """
         if not bases:
             return self._begin_empty()
         manifest, checkpoint = self._judgement.manifest, self._survey.circumstances.checkpoint
@@ -115,8 +120,8 @@ class SegmentLoader:
         self._expected.epochs = epochs.cache
         epochs.cache.forget_below(log_start_offset)
         for segment in segments[:-1]:
-            segment.drop_files()  # three each; a broker has thousands of segments
-        # A missing segment has taken its aborted transactions along.
+            segment.drop_files()  # each has three files, and a broker has thousands
+        # The aborted transactions of a missing segment are lost with it.
         provisional += (d.base_offset for one in segments for d in one.damage if not d.size)
         return LoadedLog(
             segments,
@@ -188,7 +193,9 @@ class SegmentLoader:
             self._open.pop(0).sync_and_close()
 
     def _adopt_content(self, segment: Segment) -> None:
-        """The manifest says what the file should hold, which a scrub then compares."""
+        """Expect the content that the manifest records for a segment. A scrub compares the file
+        with it.
+        """
         entry = self._entries.get(segment.base_offset)
         if entry and entry.content and entry.end_offset == segment.next_offset:
             segment.checksums.expect(entry.content, entry.end_offset)

@@ -14,7 +14,7 @@ from storage.segments.placeholders import PLACEHOLDER_CRC_MASK
 
 
 def measure_bad_batches(batches: Batches, damage: Damage, *, is_last_file: bool) -> BadBatches:
-    """`is_last_file`: no later segment has bytes."""
+    """Measure bad batches for a verdict. `is_last_file` means that no later segment has bytes."""
     whole = complete_batches(batches, damage)
     return BadBatches(
         damage,
@@ -55,7 +55,10 @@ def complete_batches(batches: Batches, damage: Damage) -> Damage:
 
 
 def _offset_count(batches: Batches, position: int, size: int, header: BatchHeader) -> int:
-    """A header states it twice. If the two differ, the CRC decides. 0: unknown."""
+    """Return the number of offsets in a damaged batch, or 0 if it is unknown.
+
+    The header states that number twice. If the two values differ, the CRC decides.
+    """
     stated, records = header.last_offset_delta + 1, header.record_count
     if stated == records:
         return stated

@@ -41,7 +41,7 @@ class Circumstances:
     expects_manifest: bool = False
     """Whether the log directory uses manifests."""
     expects_blocks: bool = False
-    """Whether its new segments get the checksums of blocks."""
+    """Whether the directory's new segments get block checksums."""
     is_replicated: bool = False
     compacts: bool = False
     sealed_timestamp_ms: int | None = None
@@ -71,8 +71,10 @@ class SegmentFile:
     last: Match = Match.SAME
     modified_ms: int | None = None
     first_timestamp_ms: int | None = None
-    """The newest timestamp of its first batch. Both are read only for an unlisted file of a sealed
-    log."""
+    """The newest timestamp of the file's first batch.
+
+    This field and `modified_ms` are read only for an unlisted file of a sealed log.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,13 +83,15 @@ class Survey:
     record: Manifest
     source: Source
     copy: Manifest | None
-    """That of the checkpoints. Below level 29 it holds only the starts and the standing."""
+    """The manifest's copy in the checkpoints. Below level 29 it holds only the start offsets and
+    the standing.
+    """
     names: Sequence[str]
     files: Mapping[int, SegmentFile]
-    """By base offset, ascending, as they are once a pending swap is complete."""
+    """The segment files by base offset, ascending, as they are once a pending swap is complete."""
     completes_swap: bool
     transaction_sums: Mapping[int, TransactionSum]
-    """By base offset."""
+    """The checksums of the transaction indexes, by base offset."""
 
 
 def take_survey(
@@ -99,8 +103,12 @@ def take_survey(
     file: ManifestFile | None = None,
     markers: MarkerFiles | None = None,
 ) -> Survey:
-    """Blocks. Raises NewerFormat and OSError. A caller that goes on to write passes its own `file`
-    and `markers`, which then know what the folder holds."""
+    """Read what a log's folder holds, and what was recorded about it. Blocks. Raises NewerFormat
+    and OSError.
+
+    A caller that will write afterwards passes its own `file` and `markers`, which then know what
+    the folder holds.
+    """
     found = vfs.listdir(folder) if found is None else found
     own = None
     if names.MANIFEST in found:
@@ -187,7 +195,10 @@ def _unlisted_file(vfs: Vfs, path: str) -> SegmentFile:
 
 
 def _match(batches: Batches, position: int, crc: int) -> Match:
-    """Only the CRC is compared. A flipped bit elsewhere makes one batch damaged, not the file."""
+    """Compare the batch at `position` with a recorded CRC.
+
+    Only the CRC is compared. A flipped bit elsewhere damages one batch, not the whole file.
+    """
     header = batches.fields_at(position)
     if header is None:
         return Match.UNREADABLE

@@ -181,8 +181,11 @@ class TailScan:
     def _after_gap(
         self, segment: Segment, batches: Batches, header: BatchHeader
     ) -> BatchHeader | Damage:
-        """Nothing confirms the offset of a log's last batch. It is damaged if it is wrong by one
-        bit, and compaction cannot explain that."""
+        """Check the offset of a batch that follows a gap. Returns its header, or damage.
+
+        Nothing confirms the offset of a log's last batch. That batch is damaged if its offset is
+        wrong by one bit, and compaction cannot explain the gap.
+        """
         offset, position = segment.next_offset, segment.size
         after = batches.fields_at(position + header.size)
         is_last = batches.end_offset is None and (after is None or after.magic != header.magic)
@@ -207,7 +210,8 @@ class TailScan:
         return is_confirmed or offset < recorded or self._gap_end > recorded
 
     def _ends_at_wrong_offset(self, batches: Batches, damage: Damage) -> bool:
-        """The check of `_after_gap`, for a last batch that follows damaged ones."""
+        """Whether a last batch that follows damaged batches has an offset that is wrong by
+        one bit."""
         if batches.end_offset is not None:
             return False
         end = damage.position + damage.size

@@ -52,7 +52,8 @@ class Verdict(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """Concerns the offsets from `base_offset` on. `end_offset` is exclusive, or None if unknown.
+    """A verdict on the offsets from `base_offset` on. `end_offset` is exclusive, or None if
+    unknown.
 
     Unless the verdict is UNPROVEN, `base_offset` names a segment's file.
     """
@@ -66,13 +67,17 @@ class Finding:
 @dataclass(frozen=True, slots=True)
 class Judgement:
     manifest: Manifest
-    """What the log goes on with: its starts, its standing, and the segments that must exist."""
+    """The manifest with which the log continues: its start offsets, its standing, and the segments
+    that must exist.
+    """
     findings: Sequence[Finding]
-    """All but the intact segments."""
+    """The verdicts on everything but the intact segments."""
     synced_offset: int
-    """Everything below was synced, so no crash explains a fault there."""
+    """Everything below this offset was synced, so no crash explains a fault there."""
     stays_closed: bool
-    """Synced records are missing at the end. Nothing is changed, and the log is copied anew."""
+    """Whether synced records are missing at the end. Nothing is changed then, and the log is copied
+    again.
+    """
 
 
 def judge(survey: Survey) -> Judgement:
@@ -138,7 +143,9 @@ def _stale_after_end(survey: Survey) -> list[int]:
 
 
 def _sealed_last_segment(survey: Survey) -> SegmentEntry | None:
-    """None unless the manifest, the checkpoints and the file agree on where the log ended."""
+    """Return the last segment if the manifest, the checkpoints and the file agree on where the log
+    ended, or else None.
+    """
     checkpoint, segments = survey.circumstances.checkpoint, survey.record.segments
     if segments != (survey.copy.segments if survey.copy else ()):
         return None
@@ -158,7 +165,9 @@ def _sealed_last_segment(survey: Survey) -> SegmentEntry | None:
 
 
 def _with_recorded_start(survey: Survey) -> Manifest:
-    """The checkpoints may have a later start than the folder."""
+    """Return the manifest with the recorded log start. The checkpoints may have a later start than
+    the folder.
+    """
     record, copy, checkpoint = survey.record, survey.copy, survey.circumstances.checkpoint
     start = checkpoint.log_start_offset if checkpoint else 0
     # An older release moves the start without changing the copy.
@@ -175,7 +184,7 @@ def _with_recorded_start(survey: Survey) -> Manifest:
 
 
 def _without_deleted(survey: Survey, manifest: Manifest) -> Manifest:
-    """Nobody misses a segment whose records are all deleted."""
+    """Drop faulty segments whose records are all deleted, since nothing needs them."""
     for entry in reversed(manifest.segments[:-1]):
         is_deleted = entry.end_offset <= manifest.deleted_below
         if is_deleted and _judge_listed(survey, entry, is_last=False) is not None:
@@ -243,7 +252,7 @@ def _compare(survey: Survey, manifest: Manifest) -> Iterator[Finding]:
 def _judge_listed(
     survey: Survey, entry: SegmentEntry, *, is_last: bool
 ) -> tuple[Verdict, str] | None:
-    """None if the file is intact, as far as its size and its ends show."""
+    """Return a verdict and its reason, or None if the file's size and ends show no fault."""
     file, content = survey.files.get(entry.base_offset), entry.content
     if file is None:
         return Verdict.MISSING, "the file was removed"
@@ -276,9 +285,12 @@ def _unlisted(survey: Survey, manifest: Manifest) -> Iterator[Finding]:
 
 
 def _standing_after(survey: Survey, manifest: Manifest, findings: Sequence[Finding]) -> Standing:
-    """A range in the middle is repaired while the replica serves. Other faults may also have cost
-    the newest records or a newer start, so the replica has to hear from a leader first. So does a
-    replica whose checkpoint lacks the leader epochs of the range."""
+    """Return the standing that follows from the findings.
+
+    A range in the middle is repaired while the replica serves. Other faults may also have lost the
+    newest records or a newer log start, so the replica must first compare its log with a leader's.
+    That also applies if the checkpoint lacks the leader epochs of the range.
+    """
     if survey.source is Source.COPY:
         return Standing.SHORTENED
     ends = {one.base_offset for one in (*manifest.segments[:1], *manifest.segments[-1:])}
@@ -294,8 +306,12 @@ def _standing_after(survey: Survey, manifest: Manifest, findings: Sequence[Findi
 
 
 def _end_of_listed(survey: Survey, manifest: Manifest, findings: Sequence[Finding]) -> int:
-    """If the last listed segment is missing or foreign, its damaged range reaches to the next file.
-    The only replica would otherwise take the gap for a torn end, and give up the later segments."""
+    """Return the end offset of the listed segments.
+
+    On the only replica, the damaged range of a missing or foreign last segment reaches to the next
+    file. That replica would otherwise mistake the gap for a torn end, and give up the later
+    segments.
+    """
     if survey.circumstances.is_replicated or not manifest.segments:
         return manifest.synced_offset
     last = manifest.segments[-1]
@@ -307,8 +323,11 @@ def _end_of_listed(survey: Survey, manifest: Manifest, findings: Sequence[Findin
 def _lacks_its_end(
     survey: Survey, manifest: Manifest, findings: Sequence[Finding], synced_offset: int
 ) -> bool:
-    """The only replica goes on instead, if its folder still has a manifest or a segment. So does
-    any replica whose last file was cut short after a clean stop: the range is known exactly."""
+    """Whether the log stays closed because synced records are missing at its end.
+
+    The only replica opens anyway if its folder still has a manifest or a segment. Any replica opens
+    if its last file was cut short after a clean stop, since the range is then known exactly.
+    """
     is_replicated = survey.circumstances.is_replicated
     if not survey.files and (is_replicated or survey.source is not Source.MANIFEST):
         return synced_offset > manifest.start_offset
@@ -333,20 +352,21 @@ class BadBatches:
 
     damage: Damage
     whole: Damage
-    """Their first part: whole batches whose number of offsets is certain."""
+    """The first part of `damage`: whole batches whose number of offsets is certain."""
     is_last: bool
-    """Whether no bytes follow them in the log."""
+    """Whether no bytes follow `damage` in the log."""
     is_unfinished: bool
-    """Whether the file ends within their first batch, as after an interrupted write."""
+    """Whether the file ends within the first bad batch, as after an interrupted write."""
     is_rest_unfinished: bool
-    """The same for what follows `whole`."""
+    """Whether the file ends within the batch that follows `whole`."""
 
 
 @dataclass(frozen=True, slots=True)
 class TailJudgement:
-    """With DAMAGED the scan continues after `kept`. Any other verdict ends the log there.
+    """The verdict on bad batches in the tail.
 
-    TORN and UNPROVEN concern the bytes that are cut off. MISSING: the file was shortened.
+    With DAMAGED, the scan continues after `kept`. Any other verdict ends the log there. TORN and
+    UNPROVEN concern the bytes that are cut off. MISSING means that the file was shortened.
     """
 
     verdict: Verdict
