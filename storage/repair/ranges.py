@@ -54,11 +54,11 @@ from storage.vfs import Buffer, OpenMode, VfsFile, write_all
 
 
 class SegmentTooLarge(ProtocolError):
-    """The batches of several missing segments do not fit into one."""
+    """The batches of several missing segments do not fit into one segment."""
 
 
 async def damaged_bytes(log: Log, damage: Damage, bytes_max: int) -> bytes:
-    """Return the first bytes of a range as they are, or none if the range has changed."""
+    """Return the first bytes of a damaged range, or no bytes if the range has changed."""
     segment = log.segment_at(damage.base_offset)
     if segment.removed or damage not in segment.damage:
         return b""
@@ -74,8 +74,9 @@ async def repair(
 ) -> bool:
     """Replace [`base_offset`, `end_offset`) of one range with all that an intact copy has there.
 
-    Returns False if the range has changed, or if a compaction is under way. Raises CORRUPT_MESSAGE
-    if the batches do not fit, and KAFKA_STORAGE_ERROR. `keeps_bytes`: the range is given up.
+    Set `keeps_bytes` if the range is given up: its old bytes are then kept in a file. Returns False
+    if the range has changed, or if a compaction is under way. Raises CORRUPT_MESSAGE if the batches
+    do not fit, and KAFKA_STORAGE_ERROR.
     """
     segment, damage = _find(log, base_offset, end_offset)
     if damage is None or log.rewrites.is_running or damage.end_offset > log.written_end_offset:
@@ -385,7 +386,8 @@ def _without_records(
 async def _with_deleted_part(
     log: Log, segment: Segment, damage: Damage, batches: Buffer
 ) -> Buffer | None:
-    """Put batches for the offsets below the log start before a copy. None: the log has changed.
+    """Return a copy with batches for the offsets below the log start in front, or None if the log
+    has changed.
 
     A replay still reads these offsets, so the transactions that ended there need their markers.
     """
@@ -399,7 +401,8 @@ async def _with_deleted_part(
     markers = await _lost_markers(log, segment, replace(damage, end_offset=end), is_commit=False)
     if markers is None:
         return None
-    # The log has forgotten the leader epochs below its start, and they must not fall in the file.
+    # The log has forgotten the leader epochs below its start, but epochs must not decrease within
+    # the file.
     leader_epoch = _epoch_at(log.epochs.entries, first)
     after = await asyncio.to_thread(segment.batches().fields_at, damage.position + damage.size)
     if after is not None and after.base_offset == end:
@@ -412,10 +415,11 @@ async def _with_deleted_part(
 async def with_needed_markers(
     log: Log, base_offset: int, end_offset: int, batches: bytes
 ) -> bytes | None:
-    """Add markers to a copy whose source has removed some. None: the log has changed.
+    """Add markers to a copy whose source has removed some. Returns None if the log has changed.
 
     The source removes a marker once its own log has no batch of the transaction. This log may still
-    have one, which would stay open for ever. Nothing is added if the outcomes are unknown.
+    have such a batch, whose transaction would stay open for ever. Nothing is added if the outcomes
+    are unknown.
     """
     segment, damage = _find(log, base_offset, end_offset)
     if damage is None:
@@ -494,7 +498,7 @@ async def _lost_markers(
     ended = sorted(begun, key=lambda producer_id: producer_id.to_bytes(8) != old[43:51])
     outcomes: dict[int, tuple[int, bool]] = {}
     if not _is_unreplayed(log, damage):
-        is_commit = True  # of those that are neither aborted nor still open
+        is_commit = True  # a transaction that is neither aborted nor open has committed
         for one in log.aborted_transactions(first, end):
             if one.first_offset < first and one.producer_id in ended:
                 ended.remove(one.producer_id)

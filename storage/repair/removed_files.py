@@ -52,7 +52,11 @@ def find_removed(vfs: Vfs, logs: Iterable[Log]) -> list[Log]:
 
 
 def find_missing(vfs: Vfs, paths: Mapping[Log, str]) -> list[Log]:
-    """The same, faster, for logs whose active segments had these files a moment ago."""
+    """Return the logs whose active file is removed. `paths` has each log's active file of a moment
+    ago.
+
+    This is faster than `find_removed`.
+    """
     try:
         return find_removed(vfs, [log for log, path in paths.items() if not vfs.exists(path)])
     except OSError:
@@ -109,7 +113,9 @@ async def write_again(log: Log, segment: Segment) -> bool:
 
 
 class Rescue:
-    """The steps for one log. `copy` and `sync` block. The log's own thread runs the others."""
+    """Saves one log whose files were removed. `copy` and `sync` block. The log's own thread runs
+    the other methods.
+    """
 
     def __init__(self, vfs: Vfs, log: Log) -> None:
         self._vfs = vfs
@@ -152,7 +158,7 @@ class Rescue:
     def _copy_of(self, segment: Segment) -> VfsFile | None:
         path = segment.file_path(names.LOG_SUFFIX)
         if segment not in self._copies and not segment.removed and not self._vfs.exists(path):
-            # An older release takes a missing index for an empty one, and rebuilds a damaged one.
+            # An older release treats a missing index as empty, but rebuilds a damaged index.
             replace_file(self._vfs, segment.file_path(names.TRANSACTION_INDEX_SUFFIX), b"\xff")
             self._copies[segment] = self._vfs.open(path, OpenMode.CREATE_NEW)
         return self._copies.get(segment)

@@ -24,7 +24,7 @@ from storage.segments.checked_batches import Batches, Damage
 from storage.vfs import OpenMode, Vfs, VfsFile
 
 _INDEX_ENTRY: Final = struct.Struct(">II")
-"""(relative offset, position)."""
+"""An entry of the offset index: relative offset and position."""
 
 
 def set_aside_folders(
@@ -62,8 +62,9 @@ def intact_batches(vfs: Vfs, folder: str, offset: int) -> Iterator[tuple[BatchHe
 def _start_before(
     vfs: Vfs, path: str, file: VfsFile, base_offset: int, offset: int
 ) -> tuple[int, int]:
-    """(position, base offset) of a batch before `offset`, if the index leads to one. Otherwise
-    those of the segment's start."""
+    """Return (position, base offset) of a batch before `offset`, or of the segment's start if the
+    index names none.
+    """
     with (
         contextlib.suppress(OSError, DecodeError, struct.error),
         closing(vfs.open(path + names.INDEX_SUFFIX, OpenMode.READ)) as index,
