@@ -9,18 +9,23 @@ from __future__ import annotations
 from typing import Final
 
 SHARE_USUAL: Final = 0.02
-"""Of one core, for all log directories together."""
+"""The share of one core that scrubbing usually gets, for all log directories together."""
 SHARE_LATE: Final = 0.1
-"""For a pass that has taken half of its interval."""
+"""The share of one core for a pass that has taken half of its interval."""
 SHARE_IDLE: Final = 0.5
-"""For a requested pass, while the rest of the broker uses less than IDLE_LOAD_MAX of a core."""
+"""The share of one core for a requested pass, while the rest of the broker uses less than
+IDLE_LOAD_MAX of a core.
+"""
 IDLE_LOAD_MAX: Final = 0.1
 LOAD_WINDOW_MS: Final = 250
 CREDIT_MS_MAX: Final = 20.0
 TURN_MS: Final = 0.5
-"""About what the event loop spends on one job of a thread."""
+"""The approximate time that the event loop spends on one job of a thread."""
 PIECE_MS: Final = 8.0
-"""The event loop can interrupt a piece (`computing`). Smaller ones cost more CPU in all."""
+"""The CPU time to aim at for one piece.
+
+The event loop can interrupt a piece (`computing`). Smaller pieces cost more CPU in total.
+"""
 PIECE_BYTES_MIN: Final = 32 << 10
 PIECE_BYTES_MAX: Final = 1 << 20
 RATE_MIN: Final = 1 << 20
@@ -33,7 +38,7 @@ class CpuLimit:
         self.spent_ms = 0.0
         self._credit_ms = CREDIT_MS_MAX
         self._filled_ms = now_ms
-        self._window = (now_ms, process_ms)  # its start, and the CPU time of the rest then
+        self._window = (now_ms, process_ms)  # its start, and the CPU time of other work until then
         self._is_idle = False
 
     def spend(self, cpu_ms: float) -> None:
@@ -43,7 +48,7 @@ class CpuLimit:
     def pause_ms(
         self, now_ms: int, process_ms: float, *, is_requested: bool, is_late: bool
     ) -> float:
-        """How long to wait before asking again; 0 if the next piece may begin."""
+        """Return how long to wait before asking again, or 0 if the next piece may begin."""
         began_ms, others_before_ms = self._window
         if now_ms - began_ms >= LOAD_WINDOW_MS:
             others_ms = process_ms - self.spent_ms
@@ -58,7 +63,9 @@ class CpuLimit:
 
 
 def next_piece_bytes(piece_bytes: int, read_bytes: int, cpu_ms: float, rate: int) -> int:
-    """Aim at PIECE_MS of CPU for a piece, and at most the bytes of a second."""
+    """Return the size of the next piece: about PIECE_MS of CPU, and at most one second's bytes at
+    `rate`.
+    """
     wanted = int(read_bytes * PIECE_MS / cpu_ms) if cpu_ms > 0 else PIECE_BYTES_MAX
     return max(PIECE_BYTES_MIN, min(wanted, 4 * piece_bytes, rate, PIECE_BYTES_MAX))
 

@@ -26,7 +26,7 @@ InThread: TypeAlias = Callable[[Callable[[], Any]], Awaitable[Any]]
 
 class ScrubbedPiece(NamedTuple):
     next_offset: int
-    """Where to continue. It has not advanced if the log changed during the read."""
+    """The offset at which to continue. It has not advanced if the log changed during the read."""
     checked_bytes: int
     read_bytes: int
 
@@ -65,7 +65,9 @@ async def scrub_folder(log: Log, is_ours: Callable[[], bool], in_thread: InThrea
 
 
 def _check_folder(log: Log, is_ours: Callable[[], bool]) -> tuple[list[str], list[Segment]]:
-    """The file with the topic id is repaired here."""
+    """Return the damaged small files and the detached segments. The file with the topic id is
+    repaired at once.
+    """
     path = os.path.join(log.folder, names.PARTITION_METADATA)
     content = marks.partition_metadata_text(log.topic_id)
     damaged = [path] if marks.repair(log.vfs, path, content, is_ours) else []
@@ -75,7 +77,9 @@ def _check_folder(log: Log, is_ours: Callable[[], bool]) -> tuple[list[str], lis
 
 
 async def _repair_from_cache(log: Log, offset: int, end_offset: int) -> None:
-    """The page cache may still have what the disk has lost, and be the only intact copy."""
+    """Repair damage from the page cache, which may have the only intact copy of what the disk has
+    lost.
+    """
     for damage in [one for one in log.damage.ranges if offset < one.end_offset <= end_offset]:
         if 0 < damage.size <= CACHED_RANGE_BYTES_MAX:
             file = log.segment_at(damage.base_offset).batches().file

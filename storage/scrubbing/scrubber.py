@@ -41,7 +41,7 @@ SAVE_MS_MIN: Final = 250
 SAVE_MS_MAX: Final = 30_000
 IDLE_SAVE_MS: Final = 3_600_000
 OVERDUE_GRACE_MS: Final = 600_000
-"""Lets a small pass end before the alert, after a long stop or a jump of the clock."""
+"""The delay before the alert. It lets a small pass end after a long stop or a jump of the clock."""
 PASSES_MAX: Final = 16
 ATTEMPTS_MAX: Final = 5
 REPEATS_MAX: Final = 100
@@ -51,14 +51,17 @@ EMPTY_PIECE_MS: Final = 10
 
 
 class CpuClock(Protocol):
-    """The module `time`."""
+    """The CPU clocks of the module `time`."""
 
     def process_time(self) -> float: ...
     def thread_time(self) -> float: ...
 
 
 class Scrubber:
-    """An `interval_ms` of 0 leaves only requested passes. Without `cpu`, CPU has no limit."""
+    """Scrubs all log directories of a broker.
+
+    With an `interval_ms` of 0, only requested passes run. Without `cpu`, CPU time has no limit.
+    """
 
     def __init__(
         self,
@@ -152,8 +155,10 @@ class Scrubber:
 
 @dataclass(slots=True)
 class _Plan:
-    """The logs that a pass has left, last first. Logs that are created later are left to the next
-    pass, so that this one ends."""
+    """The logs that a pass still has to check, in reverse order.
+
+    Logs that are created later wait for the next pass, so that this pass ends.
+    """
 
     walk: Pass
     keys: list[PartitionKey]
@@ -199,7 +204,7 @@ class DirectoryScrub:
         return [] if self.directory.offline else self._state.running()
 
     def total_bytes(self, walk: Pass) -> int:
-        """An estimate, since the logs change."""
+        """Return the size of a pass. It is an estimate, since the logs change."""
         planned = sum(plan.total_bytes for plan in self._plans if plan.walk is walk)
         return max(planned, walk.checked_bytes)
 
@@ -247,8 +252,11 @@ class DirectoryScrub:
         self._state, self._counted, self._advanced_ms = state, 0, self._clock.now_ms()
 
     async def _save_if_due(self) -> None:
-        """The pause between two saves grows with the age of the process, so that a broker that is
-        killed every few seconds still makes progress."""
+        """Save the state if it has changed, or if the pause since the last save is over.
+
+        The pause grows with the age of the process, so that a broker that is killed every few
+        seconds still makes progress.
+        """
         now_ms = self._clock.now_ms()
         age_ms = max(self._saved_ms - self._started_ms, SAVE_MS_MIN)
         pause_ms = min(age_ms, SAVE_MS_MAX) if self.running() else IDLE_SAVE_MS
@@ -290,7 +298,9 @@ class DirectoryScrub:
         return 0 < self._owner.interval_ms < 2 * (self._state.time_ms - walk.began_ms)
 
     async def _wait_for_limits(self, walk: Pass) -> bool:
-        """False if the state has changed meanwhile."""
+        """Wait until the limits allow the next piece. Returns False if the state has changed
+        meanwhile.
+        """
         while not self.changed.is_set():
             now_ms = self._clock.now_ms()
             pause_ms = self._next_read_ms - now_ms
@@ -332,7 +342,9 @@ class DirectoryScrub:
     # Reading
 
     async def _step(self, plan: _Plan) -> None:
-        """What fails again and again is left out and reported, so that the rest is still read."""
+        """Do the next step of a pass. What fails repeatedly is skipped and reported, so that the
+        rest is still read.
+        """
         walk = plan.walk
         try:
             if plan.keys:
@@ -409,5 +421,5 @@ class DirectoryScrub:
 
 
 def _text(key: PartitionKey) -> str:
-    """Sorts like the key."""
+    """Return the key as text that sorts like the key."""
     return f"{key[0].hex()}-{key[1]:010d}"
