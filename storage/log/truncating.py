@@ -56,7 +56,7 @@ def truncate_to(log: Truncatable, offset: int) -> None:
 
 
 def reset_to(log: Truncatable, offset: int, *, start_stays: bool) -> None:
-    """Implement `Log.reset_to`."""
+    """Drop everything and restart the empty log at `offset`, for `Log.reset_to`."""
     log.health.check_usable()
     if log.written_end_offset < log.log_end_offset:
         _finish_writes(log)
@@ -99,7 +99,10 @@ def _record_truncation(log: Truncatable, edit: Edit) -> None:
 
 
 def _finish_writes(log: Truncatable) -> None:
-    """Wait for the queue before a truncation. A follower truncates only if it is empty."""
+    """Run the queued writes before a truncation.
+
+    A follower truncates only if the queue is empty.
+    """
     log.health.check_usable()
     if len(log.writes) or log.writes.refusal is not None:
         log.writes.run()
@@ -110,10 +113,11 @@ def _finish_writes(log: Truncatable) -> None:
 def _lower_recovery_point(
     log: Truncatable, offset: int, *, durably: bool = False, start_stays: bool = False
 ) -> None:
-    """Before what lies above `offset` goes: nobody may take it for synced any more.
+    """Lower the recovery point to `offset` before the files are cut.
 
-    `durably`: in any case, not only when the checkpoints may hold a higher one. `start_stays`:
-    see `Log.reset_to`.
+    Otherwise recovery would treat the replacing records as synced. With `durably`, the checkpoints
+    are always committed, and not only if they may hold a higher point. `Log.reset_to` describes
+    `start_stays`.
     """
     log.durability.lower(offset, is_truncating=True)
     if not start_stays:
@@ -125,7 +129,7 @@ def _lower_recovery_point(
 
 
 def _truncated(log: Truncatable, log_end_offset: int) -> None:
-    """The files end at `log_end_offset`: the rest follows."""
+    """Update the log's state in memory, after its files were cut at `log_end_offset`."""
     log.note_names_changed()
     log.log_end_offset = log_end_offset  # before the points: a flush reads it first
     log.written_end_offset = log_end_offset
