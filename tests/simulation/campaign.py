@@ -24,6 +24,7 @@ from tests.simulation.files.world import FileWorld
 from tests.simulation.histories.planted import HISTORY_PLANTED
 from tests.simulation.histories.settings import HISTORIES_FROM, HistorySettings, draw_histories
 from tests.simulation.histories.world import HistoryWorld
+from tests.simulation.lasting.planted import LASTING_PLANTED
 from tests.simulation.lasting.settings import LASTING_FROM, LastingSettings, draw_lasting
 from tests.simulation.lasting.world import LastingWorld
 from tests.simulation.ledger import Violation
@@ -55,6 +56,7 @@ ALL_PLANTED = (
     *FILES_PLANTED,
     *MOVE_PLANTED,
     *LINE_PLANTED,
+    *LASTING_PLANTED,
 )
 SEEN_ELSEWHERE = (
     "slow messages",

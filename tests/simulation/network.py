@@ -86,6 +86,10 @@ class Network:
             self.hosts[target].powered and self.hosts[source].powered
         )
 
+    def is_rejected(self, source: str, target: str) -> bool:
+        """Whether a firewall refuses these connections, so that a live process seems dead."""
+        return False
+
     def holds(self, source: End) -> bool:
         """Whether the messages from this end of a stream have to wait."""
         return self.is_cut(source.host, source.peer.host)

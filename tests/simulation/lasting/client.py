@@ -77,8 +77,12 @@ class RoutingClient:
 
     def _on_closed(self, host: str, session: Session) -> None:
         if self._sessions.get(host) is session:
-            self.disconnect(host)
-            self._hosts.sort(key=lambda known: known == host)
+            self.turn_away(host)
+
+    def turn_away(self, host: str) -> None:
+        """Ask the other brokers first from now on."""
+        self.disconnect(host)
+        self._hosts.sort(key=lambda known: known == host)
 
     async def describe(self, host: str, names: list[str]) -> Any:
         topics = [MetadataRequestTopic(name=name) for name in names]

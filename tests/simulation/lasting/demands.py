@@ -55,7 +55,7 @@ class Demands:
         ):
             return False
         placements = survey.placement(TOPIC, index), survey.placement(state_topic)
-        if are_connected(survey.topology, *placements):
+        if self._world.settings.demands_relays or are_connected(survey.topology, *placements):
             return True
         self._world.counts["not demanded: no link between two leaders"] += 1
         return False

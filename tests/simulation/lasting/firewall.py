@@ -33,6 +33,9 @@ class FirewalledNetwork(Network):
     def _rule_to(self, host: str) -> Rule | None:
         return self.rules.get((PROCESS.get().host, host))
 
+    def is_rejected(self, source: str, target: str) -> bool:
+        return self.rules.get((source, target)) == "refused"
+
     def holds(self, source: End) -> bool:
         return self._rule_of(source.stream) == "dropped" or super().holds(source)
 

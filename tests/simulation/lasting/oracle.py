@@ -123,7 +123,7 @@ def are_connected(topology: Topology, first: Placement, second: Placement) -> bo
     """Whether the leaders of two partitions reach each other.
 
     Markers, admissions and the state of share groups go directly from one leader to the other.
-    No broker relays them, and without them a commit or an acknowledgement would not be stored.
+    No broker relays them. This is a limit of the product, and has no reason of safety.
     """
     if first.leader is None or second.leader is None:
         return True

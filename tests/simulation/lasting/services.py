@@ -241,4 +241,7 @@ class User:
         topic = create_topics_request.CreatableTopic(self._new_name(), 1, 1)
         request = create_topics_request.CreateTopicsRequest([topic], timeout_ms=2_000)
         response = await self.client.send(host, CREATE_TOPICS, 7, request)
+        if response.topics[0].error_code == ErrorCode.REQUEST_TIMED_OUT:
+            # That broker cannot know whether another one reaches a controller.
+            self.client.turn_away(host)
         check(response.topics[0].error_code, f"CreateTopics at {host}")

@@ -53,6 +53,8 @@ class LastingSettings(Settings):
     retired: int = 0
     """So many of the last brokers have died before the faults, and are still registered."""
     faults: tuple[Fault, ...] = ()
+    demands_relays: bool = False
+    """Whether transactions and share groups are due although their two leaders have no link."""
 
 
 def draw_lasting(seed: int) -> LastingSettings:
@@ -62,7 +64,7 @@ def draw_lasting(seed: int) -> LastingSettings:
     controllers = chance.choice((1, 3, 3))
     is_combined = controllers <= brokers and chance.random() < 0.6
     replicas = min(brokers, chance.choice((1, 2, 3, 3, 3)))
-    spare = brokers - (controllers if is_combined else 1)
+    spare = max(0, brokers - max(2, controllers if is_combined else 0))
     kinds = [LASTING_FAULTS[(seed - LASTING_FROM) % len(LASTING_FAULTS)]]
     if chance.random() < 0.3:
         kinds.append(chance.choice(LASTING_FAULTS))

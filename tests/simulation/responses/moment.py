@@ -85,6 +85,8 @@ class Moment:
 
     def _has_refused(self, node: BrokerNode) -> bool:
         """Whether the broker refused connections at some time during the request."""
+        if self._world.network.is_rejected(self.node.host.name, node.host.name):
+            return True
         return self._running.get(node) is not node.process or _refuses(node)
 
 
