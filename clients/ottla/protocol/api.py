@@ -1,8 +1,8 @@
 """The table of APIs: keys, names, versions, and the messages of each.
 
-The versions here are those that the codec understands; what a broker serves is the business of its
-handlers. Keys without a schema (requests between brokers and controllers, which travel by gRPC in
-Ottla, and those that Kafka 4.0 removed) are named so that they can be told from unknown ones.
+The versions here are those that the codec understands. A broker's handlers decide which versions it
+serves. Some keys have no schema: requests between brokers and controllers, for which Ottla uses
+gRPC, and requests that Kafka 4.0 removed. They are listed to distinguish them from unknown keys.
 """
 
 from __future__ import annotations
@@ -116,7 +116,9 @@ class ApiKey(IntEnum):
     STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE = 93
     UNREGISTER_CONTROLLER = 94
     OTTLA_CALL = 17_000
-    """Above the keys of Kafka and Confluent. kafka-proxy forwards keys up to 20,000."""
+    """The key of Ottla's own request. It is above the keys of Kafka and Confluent, and below
+    20,000, up to which kafka-proxy forwards keys.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,23 +127,23 @@ class ApiSpec:
 
     key: ApiKey
     name: str
-    """As in Kafka's schemas: ``ListOffsets``."""
+    """The API's name as in Kafka's schemas, such as ``ListOffsets``."""
     request: str
-    """Module of the request message below ``ottla.protocol.messages``."""
+    """The module of the request message, below ``ottla.protocol.messages``."""
     response: str
     min_version: int
     max_version: int
-    """Inclusive."""
+    """The highest version that the codec understands (inclusive)."""
     first_flexible_version: int | None
 
     @property
     def request_type(self) -> type[Message]:
-        """The request's class; its module is imported when first asked for."""
+        """The request's class. Its module is imported on first use."""
         return _message_type(self.request, f"{self.name}Request")
 
     @property
     def response_type(self) -> type[Message]:
-        """The response's class; its module is imported when first asked for."""
+        """The response's class. Its module is imported on first use."""
         return _message_type(self.response, f"{self.name}Response")
 
 
@@ -167,29 +169,30 @@ API_SPECS: tuple[ApiSpec, ...] = tuple(_SPECS.values())
 
 
 def find_api_spec(key: int) -> ApiSpec | None:
-    """The API with this key, or None when it is unknown or has no schema."""
+    """Return the API with this key, or None if the key is unknown or has no schema."""
     return _SPECS.get(key)
 
 
 def api_spec(key: int) -> ApiSpec:
-    """The API with this key; KeyError when it has no schema."""
+    """Return the API with this key. Raises KeyError if it has no schema."""
     return _SPECS[key]
 
 
 def request_header_version(key: int, version: int) -> int:
-    """2 (with tagged fields) for flexible versions of an API, 1 otherwise (KIP-482).
+    """Return 2 (with tagged fields) for flexible versions of an API, and otherwise 1 (KIP-482).
 
-    Versions above the known ones count as flexible when the known ones end so: an ApiVersions
-    request from the future gets a response only once its header has been read.
+    A version above the known ones counts as flexible if the last known version is flexible. The
+    broker must read the header of a newer ApiVersions request before it can respond.
     """
     flexible = _SPECS[key].first_flexible_version
     return 2 if flexible is not None and version >= flexible else 1
 
 
 def response_header_version(key: int, version: int) -> int:
-    """1 (with tagged fields) for flexible versions, 0 otherwise.
+    """Return 1 (with tagged fields) for flexible versions of an API, and otherwise 0.
 
-    Always 0 for ApiVersions: its client does not know yet what the broker understands (KIP-511).
+    ApiVersions always uses 0, because its client does not know yet what the broker understands
+    (KIP-511).
     """
     if key == ApiKey.API_VERSIONS:
         return 0

@@ -1,8 +1,8 @@
-"""Which topics, groups, transactional ids … a request names, for access control.
+"""Finds the topics, groups, transactional ids and other entities of a request, for access control.
 
 The schema tables mark these fields as Kafka's message definitions do (`entity=`). The generator
-writes the paths in entity_table.py from the marks. Decoding does not know of them, so a request
-that nobody asks about costs nothing.
+writes the paths in entity_table.py from the marks. Decoding does not use the marks, so they cost
+nothing unless a caller asks for a request's entities.
 """
 
 from __future__ import annotations
@@ -26,7 +26,9 @@ class EntityType(Enum):
     PRODUCER_ID = "producerId"
     BROKER_ID = "brokerId"
     TOPIC_ID = "topicId"
-    """Not marked by Kafka: the generator knows these fields by their type and name."""
+    """A topic's id. Kafka does not mark these fields, so the generator recognises them by their
+    type and name.
+    """
 
 
 Entity: TypeAlias = "str | bytes | int"
@@ -36,9 +38,9 @@ MessageT = TypeVar("MessageT", bound=Message)
 def entities(
     request: Message, version: int, pause: Callable[[], None] = lambda: None
 ) -> dict[EntityType, list[Entity]]:
-    """What `request` names in this version: each value once, in order.
+    """Return the entities that `request` names in this version, each once and in order.
 
-    Types without a value are absent. An empty name is a name; null and the nil topic id are none.
+    Types without a value are absent. An empty name counts, but null and the nil topic id do not.
     `pause` is called for each value.
     """
     found: dict[EntityType, dict[Entity, None]] = {}
@@ -52,10 +54,12 @@ def entities(
 def split(
     request: MessageT, version: int, types: Container[EntityType], keeps: Callable[[Any], bool]
 ) -> tuple[MessageT | None, list[MessageT]]:
-    """`request` without the entities of `types` that `keeps` rejects, and requests with only those.
+    """Return `request` without the rejected entities, and a list of requests with only those
+    entities.
 
-    The first is None if nothing of it is left, as when a commit of offsets names a rejected group.
-    Parts that did not change are shared: `request` itself comes back if nothing is rejected.
+    An entity is rejected if its type is in `types` and `keeps` returns False for it. The first
+    result is None if nothing is left, as when a commit of offsets names a rejected group. Unchanged
+    parts are shared, so `request` itself is returned if nothing is rejected.
     """
     kept: MessageT | None = request
     rejected = []
@@ -70,14 +74,18 @@ def split(
 def paths(
     request_type: type[Message], version: int
 ) -> Iterator[tuple[EntityType, tuple[str, ...]]]:
-    """Where requests of this version name entities: the attributes from the request down."""
+    """Yield the type of each entity in requests of this version, and the path of attributes
+    to it.
+    """
     for kind, path, low, high in PATHS.get(request_type.__name__, ()):
         if low <= version <= high:
             yield EntityType(kind), path
 
 
 def values(holder: Any, path: tuple[str, ...]) -> Iterator[Entity]:
-    """What `holder`, a request or a part of one, names at `path`, without null and the nil id."""
+    """Yield the entities at `path` in a request or a part of a request, except null and the
+    nil id.
+    """
     value = getattr(holder, path[0])
     for item in value if isinstance(value, list) else (value,):
         if item is None:
@@ -91,7 +99,10 @@ def values(holder: Any, path: tuple[str, ...]) -> Iterator[Entity]:
 def _split(
     holder: Any, path: tuple[str, ...], keeps: Callable[[Any], bool]
 ) -> tuple[Any | None, Any | None]:
-    """`holder` with what is kept at `path`, and with the rest; None: there is nothing."""
+    """Return `holder` with the kept entities at `path`, and `holder` with the rejected ones.
+
+    Either result is None if it would have no entities.
+    """
     name, *rest = path
     value = getattr(holder, name)
     if not isinstance(value, list):

@@ -22,7 +22,7 @@ _FORMAT = ("--isolated", "--line-length", "100", "--target-version", "py311", "-
 
 
 def generate(schemas: Path) -> dict[str, str]:
-    """All generated modules by their path below the package, formatted."""
+    """Return the formatted source of all generated modules, by their paths below the package."""
     messages = load_schemas(schemas)
     sources = {f"messages/{message.module}.py": message_module(message) for message in messages}
     sources["table.py"] = table_module(messages)
@@ -31,7 +31,7 @@ def generate(schemas: Path) -> dict[str, str]:
 
 
 def format_sources(sources: dict[str, str]) -> dict[str, str]:
-    """`sources` as ruff formats them."""
+    """Return `sources` as ruff formats them."""
     with tempfile.TemporaryDirectory(prefix="ottla-generator-") as name:
         folder = Path(name)
         for path, source in sources.items():
@@ -44,7 +44,7 @@ def format_sources(sources: dict[str, str]) -> dict[str, str]:
 
 
 def committed(package: Path) -> dict[str, str]:
-    """The generated modules as they are in `package`."""
+    """Return the generated modules as they are stored in `package`."""
     paths = [
         *package.glob("messages/*.py"),
         package / "table.py",
@@ -58,14 +58,16 @@ def committed(package: Path) -> dict[str, str]:
 
 
 def differences(wanted: dict[str, str], present: dict[str, str]) -> list[str]:
-    """Paths that are missing, different or no longer generated, sorted."""
+    """Return the sorted paths of the modules that are missing, different or not generated
+    any more.
+    """
     return sorted(
         path for path in wanted.keys() | present.keys() if wanted.get(path) != present.get(path)
     )
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """The command; returns its exit code."""
+    """Run the command, and return its exit code."""
     parser = argparse.ArgumentParser(
         prog="python -m ottla.protocol.generator", description="Write the generated codecs."
     )

@@ -1,6 +1,7 @@
-"""The headers of requests and responses; `api` tells their versions.
+"""The headers of requests and responses. The module `api` selects their versions.
 
-Generated like every other message: request headers have versions 1 and 2, response headers 0 and 1.
+They are generated like every other message. Request headers have versions 1 and 2, and response
+headers have versions 0 and 1.
 """
 
 from __future__ import annotations

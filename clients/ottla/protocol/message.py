@@ -4,11 +4,11 @@ A message is a plain dataclass whose fields are named as in Kafka's schemas, in 
 have defaults. One class serves all versions: a field that a version does not carry keeps its
 default on decoding and is left out on encoding.
 
-- Decoding never raises anything but DecodeError, whatever the bytes are. Unknown tagged fields are
-  skipped; bytes behind the message are not looked at (`decode_from` tells where it ended).
-- Encoding raises ValueError for what a version cannot carry: null where it allows none, a number
-  or a text too long for its field, a field that the version lacks, holds something else than its
-  default and must not be dropped silently ("ignorable" in the schema table).
+- Decoding raises only DecodeError, whatever the bytes are. Unknown tagged fields are skipped.
+  Bytes after the message are ignored (`decode_from` returns where the message ends).
+- Encoding raises ValueError for what a version cannot carry. That is a null where none is allowed,
+  a number or a text that is too long for its field, or a value other than the default in a field
+  that the version lacks. A field that the schema table marks "ignorable" is dropped instead.
 """
 
 from __future__ import annotations
@@ -30,23 +30,23 @@ class Pacer(Protocol):
     """
 
     def reading(self, items: list[Any], count: int) -> Iterable[object]:
-        """`count` turns of a loop, each of which appends one element to `items`."""
+        """Return `count` turns for a loop, each of which appends one element to `items`."""
         ...
 
     def reading_in_bulk(self, items: list[Any], count: int) -> Iterable[int]:
-        """How many of the `count` elements each turn of a loop appends to `items`."""
+        """Return how many of the `count` elements each turn of a loop appends to `items`."""
         ...
 
     def tags(self, count: int) -> Iterable[object]:
-        """`count` turns of a loop, each of which reads one tagged field."""
+        """Return `count` turns for a loop, each of which reads one tagged field."""
         ...
 
     def before_text(self, size: int) -> None:
-        """The reader is about to decode a text of `size` bytes."""
+        """Note that the reader is about to decode a text of `size` bytes."""
         ...
 
     def writing(self, items: Sequence[T]) -> Iterable[T]:
-        """The elements of an array whose length has just been written."""
+        """Return the elements to write for an array whose length has just been written."""
         ...
 
 
@@ -57,18 +57,21 @@ class Message:
 
     MIN_VERSION: ClassVar[int]
     MAX_VERSION: ClassVar[int]
-    """Inclusive."""
+    """The highest version of the message (inclusive)."""
     FLEXIBLE_VERSION: ClassVar[int | None]
-    """First version with compact lengths and tagged fields (KIP-482); None: there is none."""
+    """The first version with compact lengths and tagged fields (KIP-482), or None if no version is
+    flexible.
+    """
     CARRIES_SOURCES: ClassVar[bool] = False
     """Whether a field can hold a RecordsSource, which only `encode_parts` can encode."""
 
     @classmethod
     def decode(cls, data: Buffer, version: int, offset: int = 0) -> Message:
-        """The message that starts at `offset`; DecodeError when `data` holds no such message.
+        """Decode the message that starts at `offset`. Raises DecodeError if `data` has no such
+        message.
 
-        A ``records`` field is a memoryview of `data` itself: it lives as long as that buffer is
-        left alone. Everything else is copied.
+        A ``records`` field is a memoryview of `data` itself, and is valid only while that buffer is
+        unchanged. Everything else is copied.
         """
         return cls.decode_from(data, offset, version)[0]
 
@@ -76,24 +79,31 @@ class Message:
     def decode_from(
         cls, data: Buffer, offset: int, version: int, pacer: Pacer | None = None
     ) -> tuple[Message, int]:
-        """As `decode`, with the position of the first byte behind the message."""
+        """Decode a message as `decode` does, and also return the position of the first byte after
+        it.
+        """
         raise TypeError(f"{cls.__name__} is not a generated message")
 
     def encode(self, version: int) -> bytes:
-        """The message's bytes in `version`; ValueError when that version cannot carry it."""
+        """Return the message's bytes in `version`. Raises ValueError if that version cannot carry
+        it.
+        """
         out = bytearray()
         self.encode_into(out, version)
         return bytes(out)
 
     def encode_into(self, out: bytearray, version: int, pacer: Pacer | None = None) -> None:
-        """Append the message to `out`. After a ValueError `out` ends in a torn message."""
+        """Append the message to `out`.
+
+        After a ValueError, `out` ends with an incomplete message.
+        """
         try:
             self._write(out, version, pacer)
         except struct.error as error:
             raise ValueError(f"{type(self).__name__} version {version}: {error}") from error
 
     def encode_parts(self, version: int, pacer: Pacer | None = None) -> list[Part]:
-        """The message as a list of parts: bytes, and the sources that its records fields hold."""
+        """Encode the message as a list of parts: bytes, and the sources in its records fields."""
         out = bytearray()
         self.encode_into(out, version, pacer)
         return [bytes(out)]

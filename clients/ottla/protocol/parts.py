@@ -1,6 +1,6 @@
-"""A response in parts: bytes of our own between record batches that stay where they are.
+"""A response in parts: encoded bytes, between record batches that are not copied.
 
-A ``records`` field of a response may hold a RecordsSource, such as a slice of a log segment,
+A ``records`` field of a response may contain a RecordsSource, such as a slice of a log segment,
 instead of bytes. `encode_parts` then writes the length and puts the source itself into the list, so
 that the network layer can hand the file to the kernel without reading it.
 """
@@ -12,11 +12,13 @@ from typing import Protocol, TypeAlias, runtime_checkable
 
 @runtime_checkable
 class RecordsSource(Protocol):
-    """Whole record batches that are written by whoever sends the parts."""
+    """Whole record batches, which the code that sends the parts writes itself."""
 
     @property
     def size(self) -> int:
-        """Bytes that the source will yield, exactly: it is on the wire before them."""
+        """The number of bytes that the source will yield. It must be exact, because it is sent
+        before them.
+        """
         ...
 
 
@@ -24,5 +26,5 @@ Part: TypeAlias = bytes | RecordsSource
 
 
 def parts_size(parts: list[Part]) -> int:
-    """Bytes of all parts together, as a frame's length prefix needs it."""
+    """Return the total bytes of all parts, for a frame's length prefix."""
     return sum(len(part) if isinstance(part, bytes) else part.size for part in parts)

@@ -21,9 +21,11 @@ T = TypeVar("T")
 STEP_ELEMENTS: Final = 64
 SHORT_ELEMENTS_MAX: Final = 16
 TEXT_BYTES_MAX: Final = 64 * 1024
-"""A text is decoded in one step. Kafka accepts 32,767 bytes."""
+"""The longest text, since a text is decoded in one step. Kafka accepts 32,767 bytes."""
 _TEXT_BYTES_PER_ELEMENT: Final = 1024
-"""A longer text is a step of its own, and counts as one element of work for so many bytes."""
+"""A text above this size is a separate step, which counts one element of work for every this many
+bytes.
+"""
 _SCALARS: Final = ("int", "bool", "float", "str", "bytes", "Buffer")
 
 
@@ -48,14 +50,20 @@ class Stepwise:
         self._steps: list[Sequence[Any]] = []
 
     def decode(self, kind: Any, data: Buffer, offset: int, version: int) -> Any:
-        """As `Message.decode`. Raises DecodeError for more than `elements_max` elements in all,
-        and for a text above `text_bytes_max`."""
+        """Decode a message as `Message.decode` does, but in steps.
+
+        Raises DecodeError for more than `elements_max` elements in all, and for a text above
+        `text_bytes_max`.
+        """
         message, _ = kind.decode_from(data, offset, version, self)
         self._finish_step((message,))
         return message
 
     def encode(self, message: Message, version: int) -> list[bytes | bytearray | RecordsSource]:
-        """As `Message.encode_parts`. A message without records has one part."""
+        """Encode a message as `Message.encode_parts` does, but in steps.
+
+        A message without records has one part.
+        """
         parts: list[bytes | bytearray | RecordsSource]
         if message.CARRIES_SOURCES:
             parts = list(message.encode_parts(version, self))
@@ -148,8 +156,11 @@ _SHORT_ONLY: Final = _ShortOnly()
 
 
 def decode_if_short(kind: Any, data: Buffer, offset: int, version: int) -> Any | None:
-    """As `Message.decode`. None for an error, for an array with more than SHORT_ELEMENTS_MAX
-    elements, for as many tagged fields, and for a long text."""
+    """Decode a short message as `Message.decode` does, or return None.
+
+    Returns None for an error, for an array with more than SHORT_ELEMENTS_MAX elements, for as many
+    tagged fields, and for a long text.
+    """
     try:
         return kind.decode_from(data, offset, version, _SHORT_ONLY)[0]
     except DecodeError:
@@ -157,7 +168,7 @@ def decode_if_short(kind: Any, data: Buffer, offset: int, version: int) -> Any |
 
 
 def has_more_elements(message: Message, limit: int) -> bool:
-    """Whether the arrays of `message` have more than `limit` elements in all."""
+    """Return whether the arrays of `message` have more than `limit` elements in all."""
     found: list[Any] = [message]
     for item in found:
         for name in _nested_fields(item.__class__):

@@ -1,7 +1,7 @@
 """Messages that carry their own version: int16 version, then the body in that version.
 
-So travel the keys and values of ``__consumer_offsets`` and ``__transaction_state`` and the consumer
-protocol's subscriptions and assignments, which clients put into JoinGroup and SyncGroup.
+The keys and values of ``__consumer_offsets`` and ``__transaction_state`` have this form. So do the
+consumer protocol's subscriptions and assignments, which clients put into JoinGroup and SyncGroup.
 """
 
 from __future__ import annotations
@@ -19,14 +19,19 @@ MessageT = TypeVar("MessageT", bound=Message)
 
 
 def encode_versioned(message: Message, version: int) -> bytes:
-    """`version` and the message in it; ValueError as `Message.encode`."""
+    """Encode `version`, followed by the message in that version.
+
+    Raises ValueError as `Message.encode` does.
+    """
     out = bytearray(_VERSION.pack(version))
     message.encode_into(out, version)
     return bytes(out)
 
 
 def peek_version(data: Buffer) -> int:
-    """The version that `data` starts with: for record keys it also tells the kind of the key."""
+    """Return the version that `data` starts with. In a record's key, it also identifies the key's
+    kind.
+    """
     if len(data) < VERSION_SIZE:
         raise DecodeError("a versioned message is shorter than its version")
     (version,) = _VERSION.unpack_from(data)
@@ -36,10 +41,11 @@ def peek_version(data: Buffer) -> int:
 def decode_versioned(
     kind: type[MessageT], data: Buffer, *, newer_as_newest: bool = False
 ) -> tuple[MessageT, int]:
-    """The message and the version that it says it has; DecodeError for an unknown version.
+    """Return the message and its version. Raises DecodeError for an unknown version.
 
-    With `newer_as_newest` a version above the known ones is read as the newest known one: clients
-    are to extend the consumer protocol only at its end (KIP-429), and bytes behind are ignored.
+    With `newer_as_newest`, a version above the known ones is read as the newest known version.
+    Clients may extend the consumer protocol only at its end (KIP-429), and trailing bytes are
+    ignored.
     """
     version = peek_version(data)
     read_as = min(version, kind.MAX_VERSION) if newer_as_newest else version

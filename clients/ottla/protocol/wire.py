@@ -5,9 +5,9 @@ Flexible versions (KIP-482) write length + 1 as an unsigned varint, 0 is null, a
 structure with tagged fields: count, then (tag, size, bytes) each, all unsigned varints.
 
 Bounds: an unsigned varint takes at most 5 bytes and holds at most 2**31 - 1. The number of elements
-of an array is compared with the bytes that are left before a list is made. Slices beyond the end
-come out short; `Message.decode_from` compares the final position with the length of the data, so
-that no generated line has to.
+of an array is compared with the bytes that are left before a list is made. A slice beyond the end
+is silently short. `Message.decode_from` therefore compares the final position with the length of
+the data, and the generated readers need no check of their own.
 """
 
 from __future__ import annotations
@@ -26,51 +26,54 @@ INT32_MAX = 2**31 - 1
 VARINT_BYTES_MAX = 5
 _SHORT_ARRAY_MAX = 16
 MALFORMED = (IndexError, struct.error, UnicodeDecodeError)
-"""What reading beyond the end or invalid UTF-8 raises inside generated code."""
+"""The errors that generated code raises when it reads beyond the end, or reads invalid UTF-8."""
 
 _pack_int16 = struct.Struct(">h").pack
 _pack_int32 = struct.Struct(">i").pack
 
 
 def malformed(name: str, version: int, error: Exception) -> DecodeError:
-    """The DecodeError for one of MALFORMED."""
+    """Return the DecodeError for an error in MALFORMED."""
     if isinstance(error, UnicodeDecodeError):
         return DecodeError(f"{name} version {version}: a text is not valid UTF-8")
     return DecodeError(f"{name} version {version} is cut off")
 
 
 def unknown_version(name: str, version: int) -> DecodeError:
-    """The DecodeError for a version outside the schema."""
+    """Return the DecodeError for a version outside the schema."""
     return DecodeError(f"{name} has no version {version}")
 
 
 def null_fault(field: str) -> DecodeError:
-    """The DecodeError for null in a field that allows none."""
+    """Return the DecodeError for null in a field that allows none."""
     return DecodeError(f"{field} must not be null")
 
 
 def count_fault(name: str, count: int) -> DecodeError:
-    """The DecodeError for an array that claims more elements than bytes are left."""
+    """Return the DecodeError for an array that claims more elements than bytes are left."""
     return DecodeError(f"{count} elements of {name} do not fit into the bytes that are left")
 
 
 def tag_fault(name: str, tag: int) -> DecodeError:
-    """The DecodeError for a tagged field whose content does not end where its size says."""
+    """Return the DecodeError for a tagged field whose content does not match its size."""
     return DecodeError(f"tagged field {tag} of {name} has another size than its content")
 
 
 def absent_fault(field: str, version: int) -> ValueError:
-    """The ValueError for a field that `version` does not carry but must not lose."""
+    """Return the ValueError for a field that `version` does not carry but must not lose."""
     return ValueError(f"{field} is set but version {version} does not carry it")
 
 
 def null_value_fault(field: str, version: int) -> ValueError:
-    """The ValueError for None in a field that allows no null in `version`."""
+    """Return the ValueError for None in a field that allows no null in `version`."""
     return ValueError(f"{field} must not be None in version {version}")
 
 
 def long_uvarint(data: Buffer, position: int, first: int) -> tuple[int, int]:
-    """The rest of an unsigned varint whose first byte `first` has been read: (value, position)."""
+    """Read the rest of an unsigned varint whose first byte was `first`.
+
+    Returns the value and the next position.
+    """
     value = first & 0x7F
     shift = 7
     while first > 127:
@@ -86,12 +89,15 @@ def long_uvarint(data: Buffer, position: int, first: int) -> tuple[int, int]:
 
 
 def read_uvarint(data: Buffer, position: int) -> tuple[int, int]:
-    """An unsigned varint of at most 5 bytes: (value, position)."""
+    """Read an unsigned varint of at most 5 bytes. Return the value and the next position."""
     return long_uvarint(data, position + 1, data[position])
 
 
 def long_length(data: Buffer, position: int, first: int, field: str) -> tuple[int, int]:
-    """A compact length + 1 outside 1..127: null is refused, more bytes are read."""
+    """Read the rest of a compact length whose first byte is outside 1 to 127.
+
+    Returns the length plus 1, and the next position. Raises DecodeError for null.
+    """
     if first == 0:
         raise null_fault(field)
     value, position = long_uvarint(data, position, first)
@@ -101,7 +107,7 @@ def long_length(data: Buffer, position: int, first: int, field: str) -> tuple[in
 
 
 def read_tag(data: Buffer, position: int) -> tuple[int, int, int]:
-    """The head of a tagged field: (tag, position of its content, position behind it)."""
+    """Read the head of a tagged field. Return the tag, and the start and the end of its content."""
     tag, position = read_uvarint(data, position)
     size, position = read_uvarint(data, position)
     end = position + size
@@ -111,10 +117,10 @@ def read_tag(data: Buffer, position: int) -> tuple[int, int, int]:
 
 
 def skip_tags(data: Buffer, position: int, count: int, pacer: Pacer | None = None) -> int:
-    """The position behind the tagged fields of a structure that knows none.
+    """Skip the tagged fields of a structure that defines none, and return the position after them.
 
-    `count` is the first byte of their number. Every turn reads at least two bytes, so that a lying
-    number ends at the end of the data.
+    `count` is the first byte of their number. Every turn reads at least two bytes, so a false
+    number fails at the end of the data.
     """
     if count > 127:
         count, position = long_uvarint(data, position, count)
@@ -124,7 +130,7 @@ def skip_tags(data: Buffer, position: int, count: int, pacer: Pacer | None = Non
 
 
 def _structs(code: str) -> list[struct.Struct]:
-    """One Struct for every short array: replica lists have few elements."""
+    """Return a Struct for each length of a short array. Lists of replicas have few elements."""
     return [struct.Struct(f">{count}{code}") for count in range(_SHORT_ARRAY_MAX + 1)]
 
 
@@ -178,13 +184,13 @@ def _number_array_writer(code: str) -> Callable[[bytearray, Sequence[int]], None
 
 
 read_int8_array = _number_array_reader("b")
-"""`count` numbers: (list, position); so are those below."""
+"""This reader and those below read `count` numbers, and return the list and the next position."""
 read_int16_array = _number_array_reader("h")
 read_int32_array = _number_array_reader("i")
 read_int64_array = _number_array_reader("q")
 
 write_int8_array = _number_array_writer("b")
-"""Append the elements, not their number; so do those below."""
+"""This writer and those below append the elements, but not their number."""
 write_int16_array = _number_array_writer("h")
 write_int32_array = _number_array_writer("i")
 write_int64_array = _number_array_writer("q")
@@ -193,7 +199,7 @@ write_int64_array = _number_array_writer("q")
 def read_uuid_array(
     data: Buffer, position: int, count: int, pacer: Pacer | None = None
 ) -> tuple[list[bytes], int]:
-    """`count` UUIDs of 16 bytes: (list, position)."""
+    """Read `count` UUIDs of 16 bytes. Return the list and the next position."""
     end = position + 16 * count
     if end > len(data):
         raise count_fault("UUIDs", count)
@@ -205,7 +211,7 @@ def read_uuid_array(
 def read_string_array(
     data: Buffer, position: int, count: int, pacer: Pacer | None = None
 ) -> tuple[list[str], int]:
-    """`count` texts with int16 lengths: (list, position)."""
+    """Read `count` texts with int16 lengths. Return the list and the next position."""
     if position + 2 * count > len(data):
         raise count_fault("texts", count)
     texts: list[str] = []
@@ -225,7 +231,7 @@ def read_string_array(
 def read_compact_string_array(
     data: Buffer, position: int, count: int, pacer: Pacer | None = None
 ) -> tuple[list[str], int]:
-    """`count` texts with compact lengths: (list, position)."""
+    """Read `count` texts with compact lengths. Return the list and the next position."""
     if position + count > len(data):
         raise count_fault("texts", count)
     texts: list[str] = []
@@ -306,7 +312,7 @@ def write_compact_records(
 
 
 def _move_source(out: bytearray, source: RecordsSource, parts: list[Part] | None) -> None:
-    """Close the part that `out` holds and put `source` behind it."""
+    """Move the bytes in `out` to `parts`, and append `source` after them."""
     if parts is None:
         raise ValueError("a message with a RecordsSource has no single encoding: use encode_parts")
     parts.append(bytes(out))

@@ -1,4 +1,4 @@
-"""What a client asks of a cluster's archive, and what it receives."""
+"""The arguments and results of the calls for a cluster's archive."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import TypeVar
 
 from ottla.core.text import typed_json
 
-# Earlier releases have these names here.
+# Earlier releases define these names in this module, so they stay importable.
 T = TypeVar("T")
 as_json = typed_json.as_json
 from_json = typed_json.from_json
@@ -16,29 +16,32 @@ from_json = typed_json.from_json
 
 class Action(StrEnum):
     STATUS = "status"
-    """Result: BackupStatus."""
+    """Returns a `BackupStatus`."""
     PROGRESS = "progress"
-    """Result: each TopicProgress of this broker."""
+    """Returns a `TopicProgress` for each restored topic, as this broker sees it."""
     LIST = "list"
-    """Selection of a cluster. Result: each RestorePoint."""
+    """Takes a `Selection` with a cluster id, and returns each `RestorePoint`."""
     CREATE = "create"
-    """Selection of a name. Result: a list with the RestorePoint, if it was created."""
+    """Takes a `Selection` with a name. Returns a list with the `RestorePoint`, if it was created.
+    """
     FORGET = "forget"
-    """Selection of a name. Result: RestorePoint."""
+    """Takes a `Selection` with a name, and returns the `RestorePoint`."""
     PRUNE = "prune"
-    """Result: the number of deleted objects."""
+    """Returns the number of deleted objects."""
     RETIRE = "retire"
-    """Selection of a cluster. Result: the number of deleted objects."""
+    """Takes a `Selection` with a cluster id, and returns the number of deleted objects."""
     UNDELETE = "undelete"
-    """Selection of a name, which may be a generation or a cluster's id. Result: a sentence."""
+    """Takes a `Selection` with a name, which may be a generation or a cluster's id. Returns a
+    sentence.
+    """
     TAKE_OVER = "take-over"
-    """Result: a sentence for each change."""
+    """Returns a sentence for each change."""
     REPAIR = "repair"
-    """Result: a sentence for each change."""
+    """Returns a sentence for each change."""
     RELEASE = "release"
-    """Selection of topics. Result: their names."""
+    """Takes a `Selection` with topics, and returns their names."""
     RESTORE = "restore"
-    """RestoreRequest. Result: RestorePlan."""
+    """Takes a `RestoreRequest`, and returns a `RestorePlan`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -49,9 +52,11 @@ class Selection:
     point_name: str = ""
     topics: tuple[str, ...] = ()
     is_hurried: bool = False
-    """Prune without the delay."""
+    """Whether PRUNE skips the delay of deletions."""
     lists_losses: bool = False
-    """RETIRE returns sentences about what only that cluster has. Brokers of 0.3.0 ignore it."""
+    """Whether RETIRE returns sentences about what only the retired cluster has. Brokers of release
+    0.3.0 ignore this field.
+    """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -61,9 +66,11 @@ class RestorePoint:
     timestamp_ms: int
     """Everything that was acknowledged before this time is in the point."""
     name: str
-    """Empty unless a person created the point. A point with a name does not expire."""
+    """The point's name, which is empty unless a person created the point. A point with a name does
+    not expire.
+    """
     lacks: str = ""
-    """Why the point is partial. Empty for a complete one."""
+    """Why the point is partial. It is empty for a complete point."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -77,21 +84,22 @@ class BackupStatus:
     point_count: int
     oldest_point: RestorePoint | None
     latest_point: RestorePoint | None
-    """Both are complete points."""
+    """The newest complete point. `oldest_point` is the oldest complete point."""
     topic_count: int
-    """The topics that are backed up, without internal ones."""
+    """The number of topics that are backed up, without internal topics."""
     tiered_topic_count: int
     records_bytes: int
-    """Of those topics in the latest manifest. Older points need more."""
+    """The bytes of records in the latest manifest, without internal topics. Older points need more.
+    """
     lag_offsets: int
     """How many offsets the latest upload has left behind."""
     obstacle: str | None
     """Why the latest attempt made no restore point, or left records behind."""
     problems: tuple[str, ...]
     generation: int = 0
-    """Of the latest manifest that the broker has read. 0 before the first."""
+    """The generation of the latest manifest that the broker has read, or 0 before the first."""
     expired_points: tuple[RestorePoint, ...] = ()
-    """Those that can still be undeleted, with their former names."""
+    """The expired points that can still be undeleted, with their former names."""
     notes: tuple[str, ...] = ()
     """Sentences about pins, partial points, and deletions that wait."""
     refusal: str = ""
@@ -101,26 +109,33 @@ class BackupStatus:
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RestoreRequest:
     cluster_id: str | None = None
-    """The cluster that wrote the restore point. None: the only one that fits."""
+    """The cluster that wrote the restore point. If None, the only cluster that fits is used."""
     point_name: str | None = None
     timestamp_ms: int | None = None
-    """The newest point at or before this time. Without it and a name: the latest point."""
+    """Selects the newest point at or before this time. Without a time and a name, the latest point
+    is used.
+    """
     topic: str | None = None
-    """None: the whole cluster."""
+    """The topic to restore, or None for the whole cluster."""
     new_name: str | None = None
-    """Only with `topic`."""
+    """The name for the restored topic. It is allowed only with `topic`."""
     is_download: bool = False
-    """Copy all records to the brokers, instead of reading old ones from the archive."""
+    """Whether to copy all records to the brokers, instead of reading old records from the archive.
+    """
     is_joining: bool = False
-    """Back up to the source's archive also after a download, which otherwise only reads it."""
+    """Whether to back up to the source's archive even after a download, which otherwise only reads
+    the archive.
+    """
     allows_partial: bool = False
-    """Accept a partial point, or one whose objects are not all there."""
+    """Whether to accept a partial point, or a point that lacks some of its objects."""
     is_dry_run: bool = False
-    """Return the plan, and change nothing."""
+    """Whether to only return the plan, and change nothing."""
     principal: str | None = None
-    """Who asks, as `User:name`. A restore never takes this user's password or access away."""
+    """The user who requests the restore, as `User:name`. A restore never removes this user's
+    password or access.
+    """
     groups: tuple[str, ...] = ()
-    """The groups that this user's token names. The broker sets both fields itself."""
+    """The groups that the user's token names. The broker sets this field and `principal` itself."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -139,7 +154,7 @@ class RestorePlan:
     generation: int
     timestamp_ms: int
     point_name: str
-    """Empty unless a person created the point."""
+    """The point's name, which is empty unless a person created the point."""
     topics: tuple[PlannedTopic, ...]
     notes: tuple[str, ...]
     """Sentences for the operator: what is restored, changed or left out."""
@@ -150,10 +165,12 @@ class Expired:
     """What retention deletes in a restored topic as soon as it is released."""
 
     settings: tuple[str, ...]
-    """Those that limit the topic, as `name=value`."""
+    """The settings that limit the topic, each as `name=value`."""
     partition_count: int
     examined_count: int
-    """The partitions whose leaders have reported. The other numbers are their sums."""
+    """How many partitions their leaders have examined. The following numbers are sums over those
+    partitions.
+    """
     total_offsets: int
     expired_offsets: int
     expired_bytes: int
@@ -161,15 +178,20 @@ class Expired:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TopicProgress:
-    """A topic that is restored and not yet released, as one broker sees it. The bytes are those of
-    this broker's replicas, so the cluster's are the sum over its brokers."""
+    """A topic that is restored and not yet released, as one broker sees it.
+
+    The byte counts cover this broker's replicas. The cluster's counts are the sums over its
+    brokers.
+    """
 
     name: str
     is_finished: bool
-    """Every partition serves. All brokers agree on this."""
+    """Whether every partition serves clients. All brokers agree on this."""
     downloaded_bytes: int
     total_bytes: int
     error: str | None
     """Why a replica on this broker makes no progress."""
     expired: Expired | None = None
-    """None until the restore is finished, and from brokers of 0.3.0."""
+    """What retention deletes at the release. It is None until the restore is finished, and from
+    brokers of release 0.3.0.
+    """

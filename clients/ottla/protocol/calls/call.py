@@ -31,18 +31,26 @@ ResultT = TypeVar("ResultT")
 
 SOFTWARE_NAME: Final = "ottla-python-calls"
 PROBE: Final = ""
-"""The name of a request that does nothing and needs no right. It tests the way to the broker."""
+"""The name of a request that does nothing and needs no right. It tests whether calls reach the
+broker.
+"""
 
 
 class Source(Enum):
-    """Which state a call relies on. It decides whether a broker in doubt serves the call."""
+    """The state that a call relies on. It decides whether a broker with an unconfirmed role serves
+    the call.
+    """
 
     CONTROLLER = auto()
-    """A broker with an authorizer fetches the latest rights first. This is the default."""
+    """The call relies on the controller. A broker with an authorizer fetches the latest rights
+    first. This is the default.
+    """
     METADATA = auto()
-    """The broker's metadata, if other nodes confirm it. The call works without a controller."""
+    """The call relies on the broker's metadata, if other nodes confirm it. It works without a
+    controller.
+    """
     BROKER = auto()
-    """Only the broker itself. Even an isolated broker serves the call."""
+    """The call relies only on the broker itself. Even an isolated broker serves the call."""
 
 
 @dataclass(frozen=True)
@@ -50,11 +58,11 @@ class Call(Generic[ArgumentsT, ResultT]):
     """One row of the table of calls."""
 
     name: str
-    """``/FAMILY/ACTION``."""
+    """The call's name, in the form ``/FAMILY/ACTION``."""
     arguments: type[ArgumentsT]
-    """A dataclass whose fields all have defaults."""
+    """The type of the arguments: a dataclass whose fields all have defaults."""
     result: type[ResultT]
-    """Any type that `ottla.core.text.typed_json` supports."""
+    """The type of the result: any type that `ottla.core.text.typed_json` supports."""
     right: Operation | None
     """The right on the cluster, which the broker checks before it parses the arguments.
     With None, every client that has logged in reaches the handler."""
@@ -64,9 +72,11 @@ class Call(Generic[ArgumentsT, ResultT]):
     preview_right: Operation | None = None
     """The right on the cluster that replaces `right` for a request with `validate_only`."""
     other_rights: str = ""
-    """For the manual: the rights that the handler checks in addition."""
+    """The other rights that the handler checks, as text for the manual."""
     has_secrets: bool = False
-    """If true, the audit log hides each argument that it does not know as public."""
+    """Whether the arguments may contain secrets. The audit log then hides each argument that it
+    does not know to be public.
+    """
     subject: str = ""
     """The argument that the audit log shows as the resource. By default it shows the call."""
     reads_from: Source = Source.CONTROLLER
@@ -90,7 +100,7 @@ class NoArguments:
 
 
 class CallPendingError(ProtocolError):
-    """The broker still works on the call. The same call, sent again, waits for the same work."""
+    """The broker is still working on the call. Repeating the call waits for the same work."""
 
     def __init__(self, message: str | None) -> None:
         super().__init__(ErrorCode.REQUEST_TIMED_OUT, message)

@@ -17,7 +17,9 @@ class HealingMove:
     adding: tuple[int, ...] = ()
     removing: tuple[int, ...] = ()
     reason: str = ""
-    """``replace`` for the replica of a dead broker, ``fill`` for a new broker."""
+    """Why the move was started: ``replace`` for a dead broker's replica, or ``fill`` for a new
+    broker.
+    """
     bytes_left: int = 0
 
 
@@ -38,5 +40,5 @@ class HealingStatus:
     """The first of `STATES` that applies."""
     moves: tuple[HealingMove, ...] = ()
     waiting: tuple[str, ...] = ()
-    """What healing waits for, as clauses. These need no operator."""
+    """What healing waits for, as clauses. These conditions need no operator."""
     obstacles: tuple[Obstacle, ...] = ()

@@ -7,10 +7,10 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class HiddenQuestion:
-    """The result is true if the user's rights hide a part of this list."""
+    """Asks whether the user's rights hide a part of a list. The result is true if they do."""
 
     listing: str = ""
-    """A `Listing` of `ottla.protocol.extensions.hidden`."""
+    """The list to check, as a `Listing` of `ottla.protocol.extensions.hidden`."""
     subject: str = ""
 
 
@@ -19,7 +19,7 @@ class RegistryOffer:
     """Where a broker serves its schema registry."""
 
     urls: tuple[str, ...] = ()
-    """The preferred one is first."""
+    """The registry's URLs, with the preferred URL first."""
     needs_login: bool = False
 
 

@@ -1,7 +1,7 @@
-"""What a client asks of a cluster's mirror links, and what it receives.
+"""The arguments and results of the calls for a cluster's mirror links.
 
-The cluster that has the link is the target. It copies from the source. No result contains a
-secret. A number that is not known is None, never 0.
+The cluster that has the link is the target. It copies from the source. No result contains a secret.
+A number that is not known is None, never 0.
 """
 
 from __future__ import annotations
@@ -28,11 +28,15 @@ SCHEMAS: Final = "schemas"
 SETTINGS: Final = "settings"
 
 PROBLEM: Final = "problem"
-"""Copying fails."""
+"""The severity of a difference that makes copying fail."""
 WARNING: Final = "warning"
-"""Copying works, but clients would behave differently after a switch."""
+"""The severity of a difference with which copying works, but clients would behave differently after
+a switch.
+"""
 NOTE: Final = "note"
-"""The difference is intended, passes by itself, or is beyond what the link can read."""
+"""The severity of a difference that is intended, ends by itself, or is beyond what the link can
+read.
+"""
 
 _UNSAFE_IN_DOUBLE_QUOTES: Final = frozenset("\"'$`\\!\n")
 STILL_WORKING: Final = "the broker still waits for the source; repeat the command"
@@ -41,46 +45,58 @@ STILL_WORKING: Final = "the broker still waits for the source; repeat the comman
 
 class Action(StrEnum):
     CREATE = "create"
-    """LinkRequest. Result: LinkPlan."""
+    """Takes a `LinkRequest`, and returns a `LinkPlan`."""
     UPDATE = "update"
-    """LinkRequest. Result: LinkPlan."""
+    """Takes a `LinkRequest`, and returns a `LinkPlan`."""
     UPDATE_LOGIN = "update-login"
-    """UPDATE with `LinkRequest.login`, which a broker of 0.4 would ignore."""
+    """Works as UPDATE with `LinkRequest.login`, a field that a broker of release 0.4 would ignore.
+    """
     LIST = "list"
-    """Result: each Link."""
+    """Returns each `Link`."""
     STATUS = "status"
-    """Selection. Result: LinkStatus."""
+    """Takes a `Selection`, and returns a `LinkStatus`."""
     VERIFY = "verify"
-    """Selection. Without topics, it compares the lists of topics. Result: Comparison."""
+    """Takes a `Selection`, and returns a `Comparison`. Without topics, it compares the lists of
+    topics.
+    """
     VERIFY_RECORDS = "verify-records"
-    """RecordRange, to the partition's leader. Result: RecordComparison."""
+    """Takes a `RecordRange`, and returns a `RecordComparison`. Send it to the partition's leader.
+    """
     VERIFY_RANGES = "verify-ranges"
-    """RecordRanges, to the leader of their partitions. Result: each RecordComparison."""
+    """Takes `RecordRanges`, and returns a `RecordComparison` for each range. Send it to the leader
+    of their partitions.
+    """
     PAUSE = "pause"
-    """Selection. Result: Link."""
+    """Takes a `Selection`, and returns the `Link`."""
     RESUME = "resume"
-    """Selection. The stopped topics that it names are checked again. Result: Link."""
+    """Takes a `Selection`, and returns the `Link`. The stopped topics that it names are checked
+    again.
+    """
     DELETE = "delete"
-    """Selection. Result: Link."""
+    """Takes a `Selection`, and returns the `Link`."""
     PROMOTE = "promote"
     FAILOVER = "failover"
-    """Both: SwitchRequest of mirror_switch.py. Result: SwitchReport."""
+    """PROMOTE and FAILOVER take a `SwitchRequest`, and return a `SwitchReport` (mirror_switch.py).
+    """
     REVERSE = "reverse"
-    """ReverseRequest, to the former source. Result: ReverseReport."""
+    """Takes a `ReverseRequest`, and returns a `ReverseReport`. Send it to the former source."""
     REVERSE_EXCLUDING = "reverse-excluding"
-    """REVERSE with `excluded_topics`, which a broker of 0.4 would ignore."""
+    """Works as REVERSE with `excluded_topics`, a field that a broker of release 0.4 would ignore.
+    """
     PROMOTION = "promotion"
-    """Selection, from the other cluster's brokers. Result: LinkPromotion."""
+    """Takes a `Selection`, and returns a `LinkPromotion`. The other cluster's brokers make this
+    call.
+    """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Selection:
     name: str = ""
-    """Of the link."""
+    """The name of the link."""
     topics: tuple[str, ...] = ()
-    """Names. Empty: all topics of the link."""
+    """The names of the topics. An empty tuple selects all topics of the link."""
     copies_anew: bool = False
-    """For RESUME: rename the stopped topics, and copy them from the start."""
+    """Whether RESUME renames the stopped topics, and copies them from the start."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -89,13 +105,15 @@ class SourceSecurity:
 
     tls: bool = False
     tls_ca: str = ""
-    """Empty: the authorities of each broker's machine."""
+    """The authorities to trust. If empty, each broker trusts the authorities of its machine."""
     tls_cert: str = ""
     tls_key: str = field(default="", repr=False)
-    """Not encrypted."""
+    """The private key, which must not be encrypted."""
     checks_hostname: bool = True
     mechanism: str = ""
-    """PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER. Empty: no SASL."""
+    """The SASL mechanism: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER. If empty, SASL is not
+    used.
+    """
     user: str = ""
     secret: str = field(default="", repr=False)
     """The password, or the token of OAUTHBEARER."""
@@ -103,27 +121,30 @@ class SourceSecurity:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LoginChange:
-    """Some fields of `SourceSecurity`. None means no change."""
+    """Changes some fields of `SourceSecurity`. A field that is None keeps its value."""
 
     tls: bool | None = None
     tls_ca: str | None = None
     mechanism: str | None = None
     user: str | None = None
-    """Empty: no SASL."""
+    """The new user. An empty name turns SASL off."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LinkRequest:
-    """A new link, or changes to one. None means the default of `Link`, or no change."""
+    """A new link, or changes to a link.
+
+    A field that is None gets the default of `Link` in a new link, and otherwise keeps its value.
+    """
 
     name: str = ""
     bootstrap: str | None = None
     security: SourceSecurity | None = None
-    """Replaces all of the stored one."""
+    """New security settings, which replace all the stored ones."""
     secret: str | None = field(default=None, repr=False)
-    """Replaces only the stored password or token."""
+    """A new password or token. The other security settings stay."""
     login: LoginChange | None = None
-    """If the link has a password or a token, this needs `secret` too."""
+    """Changes to the login. If the link has a password or a token, `secret` is needed too."""
     topics: tuple[str, ...] | None = None
     excluded_topics: tuple[str, ...] | None = None
     groups: tuple[str, ...] | None = None
@@ -145,12 +166,14 @@ class Link:
     mechanism: str = ""
     user: str = ""
     topics: tuple[str, ...] = ("*",)
-    """Names or patterns with `*` and `?`, like the next three fields."""
+    """The topics to copy, as names or patterns with `*` and `?`. The next three fields take
+    patterns too.
+    """
     excluded_topics: tuple[str, ...] = ()
     groups: tuple[str, ...] = ("*",)
     excluded_groups: tuple[str, ...] = ()
     bytes_per_second: int = 0
-    """0: no limit."""
+    """The limit on the copy rate, or 0 for no limit."""
     syncs_groups: bool = True
     syncs_rights: bool = True
     syncs_schemas: bool = True
@@ -170,16 +193,19 @@ class LinkPlan:
 class TopicStatus:
     name: str
     state: str
-    """MIRRORING, STOPPED, PROMOTING or PROMOTED."""
+    """The topic's state: MIRRORING, STOPPED, PROMOTING or PROMOTED."""
     partition_count: int
     lag_records: int | None = None
-    """Offsets that the source has and the copy lacks. None unless every partition's is known."""
+    """How many offsets the source has and the copy lacks. It is None unless every partition's lag
+    is known.
+    """
     lag_ms: int | None = None
     """The time since the slowest partition last had all that the source had."""
     total_records: int | None = None
-    """Offsets between the source's start and end."""
+    """The number of offsets between the source's start and end."""
     is_first_copy: bool = False
-    """The copy has never been complete. It then lacks records that are older than `lag_ms`."""
+    """Whether the copy has never been complete. It then lacks records that are older than `lag_ms`.
+    """
     reason: str = ""
     """Why the topic is stopped, or makes no progress at the moment."""
     remedy: str = ""
@@ -194,9 +220,11 @@ class SourceClient:
     """A group or a producer that still uses mirrored topics at the source."""
 
     kind: str
-    """`group` or `producer`."""
+    """The kind of client: `group` or `producer`."""
     name: str
-    """The group id, transactional id or producer id. Empty if only the log's growth shows it."""
+    """The group id, transactional id or producer id. It is empty if only the log's growth reveals
+    the client.
+    """
     topics: tuple[str, ...] = ()
     members: tuple[str, ...] = ()
     """Client ids and hosts, as far as the source reports them."""
@@ -209,12 +237,12 @@ class Difference:
     """Something in which the copy differs from its source, or may differ."""
 
     kind: str
-    """LINK, TOPICS, RECORDS, OFFSETS, RIGHTS, SCHEMAS or SETTINGS."""
+    """What differs: LINK, TOPICS, RECORDS, OFFSETS, RIGHTS, SCHEMAS or SETTINGS."""
     severity: str
-    """PROBLEM, WARNING or NOTE."""
+    """How serious the difference is: PROBLEM, WARNING or NOTE."""
     text: str
     remedy: str = ""
-    """It applies only before a switch."""
+    """What to do about the difference. The remedy applies only before a switch."""
     names: tuple[str, ...] = ()
     """Up to 1,000 of the things that differ. The text may show fewer."""
 
@@ -231,19 +259,23 @@ class LinkStatus:
     skipped_topics: tuple[str, ...] = ()
     """Selected topics that have no copy. `problems` has the reasons."""
     clients: tuple[SourceClient, ...] | None = None
-    """None: the source has not reported them."""
+    """The clients that still use the source, or None if the source has not reported them."""
     problems: tuple[str, ...] = ()
     """Sentences about what fails for the whole link, each with its remedy."""
     notes: tuple[str, ...] = ()
     """Sentences about what the link leaves out."""
     is_syncing: bool = False
-    """Topics, rights or group offsets have yet to arrive, as after a start or with a new topic."""
+    """Whether topics, rights or group offsets have yet to arrive, as after a start or with a new
+    topic.
+    """
     differences: tuple[Difference, ...] = ()
-    """The whole list, of which `problems`, `notes` and the topics' reasons are parts."""
+    """All differences. They include `problems`, `notes` and the reasons of the topics."""
 
     @property
     def findings(self) -> list[Difference]:
-        """`differences`, also from a broker of 0.4, which reports only sentences."""
+        """The differences. For a broker of release 0.4, they are built from the sentences that it
+        reports.
+        """
         return [*self.differences] or [
             *(Difference(kind=LINK, severity=PROBLEM, text=one) for one in self.obstacles),
             *(Difference(kind=LINK, severity=NOTE, text=one) for one in self.notes),
@@ -266,7 +298,7 @@ class LinkStatus:
 
     @property
     def percent(self) -> int | None:
-        """How much of the source has arrived. 100 only if nothing is missing."""
+        """The percentage of the source that has arrived. It is 100 only if nothing is missing."""
         if (lag := self.lag_records) is None:
             return None
         total = max(sum(one.total_records or 0 for one in self.copies), lag, 1)
@@ -291,12 +323,20 @@ class LinkStatus:
         return bool(self.problems) or any(one.state == STOPPED for one in self.topics)
 
     def has_caught_up(self, lag_ms_max: int) -> bool:
-        """A topic with a reason may lack partitions or settings, which its lag does not show."""
+        """Return whether the link has the source's records, is not syncing, and has no stalled
+        topic.
+
+        A topic with a `reason` may lack partitions or settings, which its lag does not show.
+        """
         is_following = not self.is_syncing and not any(one.reason for one in self.copies)
         return is_following and self.has_records(lag_ms_max)
 
     def has_records(self, lag_ms_max: int) -> bool:
-        """Also true if all topics are promoted. A link without topics has copied nothing."""
+        """Return whether each copy is complete, or lags by less than `lag_ms_max` after its first
+        copy.
+
+        Returns True if all topics are promoted, and False for a link without topics.
+        """
         if not self.copies:
             return bool(self.topics)
         return all(
@@ -312,7 +352,10 @@ class LinkStatus:
 
 
 def sentence_command(*words: str) -> str:
-    """A command in a sentence. The command line adds its cluster to one in single quotes."""
+    """Quote a command for use in a sentence.
+
+    The command line adds its cluster to a command that is in single quotes.
+    """
     if not all(map(_UNSAFE_IN_DOUBLE_QUOTES.isdisjoint, words)):
         return f"`ottla {shlex.join(words)}`"
     quoted = (word if shlex.quote(word) == word else f'"{word}"' for word in words)
@@ -320,12 +363,12 @@ def sentence_command(*words: str) -> str:
 
 
 def stopped_name(topic: str, topic_id: bytes) -> str:
-    """The name under which a stopped copy stays when its topic is copied anew."""
+    """Return the name under which a stopped copy is kept when its topic is copied anew."""
     return f"{topic[:230]}.stopped-{topic_id.hex()[:8]}"
 
 
 def lag_text(lag_records: int | None, lag_ms: int | None) -> str:
-    """'1,200 records, 3 s', or 'unknown'."""
+    """Describe a lag, such as '1,200 records, 3 s' or 'unknown'."""
     if lag_records is None:
         return "unknown"
     records = f"{lag_records:,} record{'' if lag_records == 1 else 's'}"
@@ -335,24 +378,26 @@ def lag_text(lag_records: int | None, lag_ms: int | None) -> str:
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RecordRange:
     name: str = ""
-    """Of the link."""
+    """The name of the link."""
     topic: str = ""
     partition: int = 0
     start_offset: int = 0
     end_offset: int = 0
-    """Exclusive."""
+    """The offset at which the range ends (exclusive)."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RecordRanges:
     name: str = ""
-    """Of the link."""
+    """The name of the link."""
     ranges: tuple[RecordRange, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Comparison:
-    """Partitions, settings and group offsets of some topics on both sides."""
+    """The result of comparing the partitions, settings and group offsets of topics on
+    both sides.
+    """
 
     ranges: tuple[RecordRange, ...] = ()
     """The offsets that the source has at present."""
@@ -363,10 +408,12 @@ class Comparison:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RecordComparison:
-    """One bounded step through a `RecordRange`."""
+    """The result of one bounded step through a `RecordRange`."""
 
     next_offset: int
-    """Where the next step starts. The range's start, if the copy has nothing more so far."""
+    """The offset at which the next step starts. It equals the range's start if the copy has no more
+    records yet.
+    """
     equal_records: int = 0
     compacted_records: int = 0
     """Records of a compacted topic that only one side still has."""

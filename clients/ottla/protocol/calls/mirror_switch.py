@@ -11,9 +11,9 @@ from ottla.protocol.calls.mirror import Difference, Link, SourceSecurity
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SwitchRequest:
     name: str = ""
-    """Of the link."""
+    """The name of the link."""
     topics: tuple[str, ...] = ()
-    """Names. Empty: the whole link."""
+    """The names of the topics. An empty tuple selects the whole link."""
     allows_members: bool = False
     """Whether a group with unread records may still have members at the source."""
     keeps_offsets: bool = False
@@ -23,7 +23,7 @@ class SwitchRequest:
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OpenTransaction:
     producer_id: int
-    """As at the source."""
+    """The producer's id at the source."""
     partition: int
     first_offset: int
 
@@ -34,22 +34,26 @@ class PromotedTopic:
 
     name: str
     source_topic_id: str = ""
-    """Hexadecimal."""
+    """The topic's id at the source, in hexadecimal."""
     is_failover: bool = False
     end_offsets: tuple[int, ...] = ()
-    """By partition, before any ABORT marker of a failover. Empty until the leaders report them."""
+    """The end offset of each partition, before any ABORT marker of a failover. The tuple is empty
+    until the leaders report them.
+    """
     source_end_offsets: tuple[int | None, ...] = ()
-    """The last that were seen. A broker forgets them when it restarts."""
+    """The last end offsets that were seen at the source. A broker forgets them when it restarts."""
     complete_timestamp_ms: int | None = None
     """After a failover, records that the source received after this time may be missing."""
     stop_reason: str = ""
     aborted_count: int = 0
     aborted: tuple[OpenTransaction, ...] = ()
-    """The first of them. The source may have committed them, and so may other partitions here."""
+    """The first of the aborted transactions. The source may have committed them, and so may other
+    partitions here.
+    """
     doubtful_producer_ids: tuple[int, ...] = ()
     """The latest producers that ended a transaction here while a partition may have been behind."""
     former_retention_ms: int | None = None
-    """Set if the failover changes retention.ms to -1, because the copy is outdated."""
+    """The former retention.ms, if the failover changes it to -1 because the copy is outdated."""
 
     @property
     def missing_records(self) -> int:
@@ -63,12 +67,12 @@ class SwitchReport:
     topics: tuple[PromotedTopic, ...] = ()
     """The chosen topics that are promoted, or that a dry run would promote."""
     earlier: tuple[str, ...] = ()
-    """Those of `topics` that were open before this call."""
+    """The names of the topics in `topics` that were open for writes before this call."""
     obstacles: tuple[str, ...] = ()
     """Why the switch is refused or not complete, each with its remedy."""
     notes: tuple[str, ...] = ()
     differences: tuple[Difference, ...] = ()
-    """The link's list at the switch. `notes` has their texts too."""
+    """The link's differences at the time of the switch. `notes` has their texts too."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -77,7 +81,9 @@ class LinkPromotion:
 
     link: Link
     generation: int = 0
-    """Of two links between the same clusters, the one with the higher number is current."""
+    """The link's generation. If two links connect the same clusters, the higher generation is
+    current.
+    """
     is_complete: bool = False
     """Whether the link and all its topics are promoted."""
     topics: tuple[PromotedTopic, ...] = ()
@@ -86,16 +92,19 @@ class LinkPromotion:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReverseRequest:
-    """For the former source. None means the value of its earlier link with this name."""
+    """Asks the former source to reverse a link.
+
+    A field that is None gets its value from that cluster's earlier link with the same name.
+    """
 
     name: str = ""
     bootstrap: str | None = None
-    """Of the promoted cluster."""
+    """The bootstrap addresses of the promoted cluster."""
     security: SourceSecurity | None = None
     sets_aside: bool = False
-    """The consent to rename diverged topics, and to copy them anew."""
+    """Whether the operator agrees to rename diverged topics, and to copy them anew."""
     excluded_topics: tuple[str, ...] = ()
-    """Patterns, in addition to the link's. Later reversals keep them."""
+    """Patterns of topics to exclude, in addition to the link's. Later reversals keep them."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -14,9 +14,9 @@ from ottla.protocol.calls.healing import Obstacle
 
 LEVEL: Final = Level.GOALS
 PARTITIONS_MAX: Final = 10_000
-"""In the arguments of one call."""
+"""The most partitions in the arguments of one call."""
 ARGUMENT_PARTS_MAX: Final = 120
-"""The old form divides long arguments over so many settings at most."""
+"""The most settings over which the old form of a call divides long arguments."""
 ARGUMENTS_BYTES_MAX: Final = ARGUMENT_PARTS_MAX * 32_767
 
 
@@ -26,11 +26,12 @@ class Action(StrEnum):
     HOLDINGS = "holdings"
     """Returns the `Holdings` of `broker_id`."""
     SET_GOALS = "set-goals"
-    """States `goals` with `rate`. Returns the planned `Change`s."""
+    """Sets `goals` with `rate`. Returns the planned `Change`s."""
     WITHDRAW_GOALS = "withdraw-goals"
-    """Withdraws the goals that move `topics`, or all. Returns them."""
+    """Withdraws the goals that move `topics`, or all goals. Returns the withdrawn goals."""
     REASSIGN = "reassign"
-    """Begins all moves in `partitions` with `rate`, or none. Returns the `Change`s."""
+    """Begins all moves in `partitions` with `rate`, or begins none of them. Returns the `Change`s.
+    """
     GIVE_UP = "give-up"
     """Removes the leaving replicas of `broker_id` from `partitions` without a proof, and gives
     up its folders that are set aside. Returns the `Loss`es. A trial needs no `partitions`."""
@@ -68,7 +69,8 @@ class Arguments:
     topics: tuple[str, ...] = ()
     broker_id: int | None = None
     rate: int | None = None
-    """Bytes per second. None keeps the rate of goals and moves that have begun."""
+    """The rate limit in bytes per second. If None, goals and moves that have begun keep their rate.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,10 +90,12 @@ class Progress:
 class GoalStatus:
     goal: Goal
     state: str
-    """``active``, ``reached`` or ``withdrawn``."""
+    """The goal's state: ``active``, ``reached`` or ``withdrawn``."""
     rate: int | None = None
     progress: Progress | None = None
-    """None if the goal has ended, or a new active controller has yet to examine it."""
+    """What is left to do. It is None if the goal has ended, or a new active controller has yet to
+    examine it.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,17 +103,20 @@ class MoveStatus:
     goals: tuple[GoalStatus, ...] = ()
     """The latest goal of each broker, of each topic and of the cluster."""
     moves: Progress = Progress()
-    """Of all reassignments in progress."""
+    """The progress of all running reassignments."""
 
 
 @dataclass(frozen=True, slots=True)
 class Holdings:
-    """What a broker has, by the metadata. Names that the user may not see are hidden."""
+    """What a broker stores, according to the metadata.
+
+    Names that the user may not see are hidden.
+    """
 
     is_registered: bool
     partitions: tuple[str, ...] = ()
     deleted_topics: tuple[str, ...] = ()
-    """Those that can still be undeleted. No move copies them."""
+    """The deleted topics that can still be undeleted. No move copies them."""
     refusal: str | None = None
     """Why the broker cannot be unregistered."""
     set_aside: tuple[str, ...] = ()
@@ -124,4 +131,4 @@ class Loss:
     partition: int
     records: str
     folder: str | None = None
-    """Its path on the broker. None for a replica."""
+    """The path of the folder on the broker, or None if the loss concerns a replica."""

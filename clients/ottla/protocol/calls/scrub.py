@@ -1,4 +1,4 @@
-"""What a client asks of a broker's scrubber, and what it receives.
+"""The arguments and results of the calls for a broker's scrubber.
 
 A call concerns only the broker that receives it.
 """
@@ -12,8 +12,11 @@ from ottla.core.health.problems import Problem, ProblemKind
 
 
 class Action(StrEnum):
-    """The result of GIVE_UP is each lost DamagedRange, or null without damage at that offset.
-    That of all others is the ScrubStatus afterwards."""
+    """The actions of the scrubber.
+
+    GIVE_UP returns each lost `DamagedRange`, or null if there is no damage at that offset. All
+    other actions return the `ScrubStatus` afterwards.
+    """
 
     STATUS = "status"
     START = "start"
@@ -24,7 +27,10 @@ class Action(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Arguments:
-    """A topic also limits the status to that topic. The other fields are for GIVE_UP."""
+    """The arguments of the scrubber's calls.
+
+    `topic` also limits the status to that topic. The other fields are for GIVE_UP.
+    """
 
     topic: str | None = None
     partition: int | None = None
@@ -41,9 +47,11 @@ class DamagedRange:
     partition: int
     base_offset: int
     end_offset: int
-    """Exclusive."""
+    """The offset at which the damaged range ends (exclusive)."""
     state: str
-    """`repairing`, `waiting` for a source that may have the records, or `no_copy`."""
+    """The state of the repair: `repairing`, `waiting` for a source that may have the records, or
+    `no_copy`.
+    """
     reason: str = ""
 
     def __str__(self) -> str:
@@ -68,12 +76,14 @@ class DamagedRange:
 class DirectoryStatus:
     path: str
     state: str
-    """`requested` or `scheduled` while such a pass runs, else `idle`, `paused` or `offline`."""
+    """The scrubber's state: `requested` or `scheduled` while such a pass runs, and otherwise
+    `idle`, `paused` or `offline`.
+    """
     checked_bytes: int = 0
-    """Of the pass that runs, like `total_bytes`."""
+    """How many of its `total_bytes` the running pass has checked."""
     total_bytes: int = 0
     age_ms: int | None = None
-    """Since the last complete pass ended."""
+    """The time since the last complete pass ended."""
     damage_count: int = 0
     """Damaged ranges and files that were found within 30 days, whether repaired or not."""
     error: str = ""

@@ -288,5 +288,5 @@ FAMILIES: Final = frozenset(call.family for call in CALLS.values())
 
 
 def family_of(name: str) -> str | None:
-    """The known family with which a name begins. The name itself may be unknown."""
+    """Return the known family with which a call's name begins, or None. The call may be unknown."""
     return next((family for family in FAMILIES if name.startswith(f"/{family}/")), None)

@@ -11,13 +11,13 @@ from ottla.core.security.scram import ScramMechanism
 @dataclass(frozen=True, slots=True)
 class UserSelection:
     names: tuple[str, ...] = ()
-    """If empty: all users with groups or a cut-off."""
+    """The users to describe. An empty tuple selects all users that have groups or a cut-off."""
 
 
 @dataclass(frozen=True, slots=True)
 class StoredPassword:
     mechanism: int
-    """A `ScramMechanism`."""
+    """The number of a `ScramMechanism`."""
     iterations: int
 
 
@@ -50,28 +50,31 @@ class UserStatus:
 
 @dataclass(frozen=True, slots=True)
 class UserChange:
-    """The result lists the brokers that have not confirmed the change."""
+    """Changes a user's groups or cut-off.
+
+    The call's result lists the brokers that have not confirmed the change.
+    """
 
     name: str = ""
     join: tuple[str, ...] = ()
     leave: tuple[str, ...] = ()
     cut_off: bool | None = None
-    """False lifts a cut-off. None changes nothing."""
+    """Whether to cut the user off. False lifts a cut-off, and None changes nothing."""
 
 
 @dataclass(frozen=True, slots=True)
 class NewPassword:
     mechanism: str
-    """Its name in SASL."""
+    """The mechanism's name in SASL."""
     salted: str = field(repr=False)
-    """``SALT,SALTED_PASSWORD``, both in hexadecimal."""
+    """The salted password as ``SALT,SALTED_PASSWORD``, both in hexadecimal."""
 
 
 @dataclass(frozen=True, slots=True)
 class PasswordChange:
-    """The result is empty."""
+    """Changes a user's password. The call's result is empty."""
 
     name: str = ""
     current: str = field(default="", repr=False)
     new: tuple[NewPassword, ...] = ()
-    """One for each mechanism that the user has."""
+    """The new password, once for each mechanism that the user has."""

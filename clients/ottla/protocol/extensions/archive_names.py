@@ -18,22 +18,29 @@ TEXT_CHARACTERS_MAX: Final = 32_767
 ARCHIVE: Final = "/archive/"
 ARGUMENTS: Final = "ottla.archive.arguments"
 SCRUB: Final = "/scrub/"
-"""A broker's scrubber is called in the same way (`ottla.protocol.calls.scrub`)."""
+"""The prefix of the calls to a broker's scrubber (`ottla.protocol.calls.scrub`)."""
 SCRUB_ARGUMENTS: Final = "ottla.scrub.arguments"
 CLOCK: Final = "/clock/"
-"""Its only action is `confirm`, which has no arguments and returns a `ClusterTime`."""
+"""The prefix of the clock's only call, `confirm`, which has no arguments and returns a
+`ClusterTime`.
+"""
 CLOCK_ARGUMENTS: Final = "ottla.clock.arguments"
 CONFIRMATION: Final = "/confirmation/"
-"""Its only action is `serve-reads`, which has no arguments and returns a `Standing`. It needs no
-controller."""
+"""The prefix of the call `serve-reads`, which has no arguments and returns a `Standing`. The call
+needs no controller.
+"""
 CONFIRMATION_ARGUMENTS: Final = "ottla.confirmation.arguments"
 HEALING: Final = "/healing/"
-"""Its only action is `status`, which has no arguments and returns a `HealingStatus`."""
+"""The prefix of healing's only call, `status`, which has no arguments and returns a
+`HealingStatus`.
+"""
 HEALING_ARGUMENTS: Final = "ottla.healing.arguments"
 MOVES: Final = "/moves/"
 MOVES_ARGUMENTS: Final = "ottla.moves.arguments"
 MIRROR: Final = "/mirror/"
-"""The calls of `ottla.protocol.calls.mirror`. Their arguments can contain the source's password."""
+"""The prefix of the calls in `ottla.protocol.calls.mirror`. Their arguments can contain the
+source's password.
+"""
 MIRROR_ARGUMENTS: Final = "ottla.mirror.arguments"
 MIRROR_SETTING: Final = "ottla.mirror"
 """A mirrored topic that is not promoted reports `STATE LINK` to a DescribeConfigs for this name."""

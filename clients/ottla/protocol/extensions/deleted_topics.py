@@ -38,7 +38,7 @@ class UndeletableTopic:
 
     @classmethod
     def decode(cls, text: str) -> UndeletableTopic:
-        """The inverse of `encode`. It ignores fields that it does not know. DecodeError."""
+        """Parse the result of `encode`, ignoring unknown fields. Raises DecodeError."""
         try:
             values = json.loads(text)
             return cls(

@@ -13,10 +13,11 @@ HIDDEN: Final = "/hidden/"
 
 class Listing(StrEnum):
     TOPICS = "topics"
-    """All topics. It has no subject."""
+    """The list of all topics. This listing takes no subject."""
     OFFSETS = "offsets"
-    """The topics in which a group has committed offsets. Only the group's coordinator knows."""
+    """The topics in which a group has committed offsets. Only the group's coordinator knows them.
+    """
     SHARE_OFFSETS = "share-offsets"
-    """The same for a share group."""
+    """The topics in which a share group has offsets. Only the group's coordinator knows them."""
     TRANSACTIONS = "transactions"
     """The transactional ids that have a producer id, among those that the broker coordinates."""

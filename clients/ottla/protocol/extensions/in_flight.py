@@ -21,7 +21,9 @@ from ottla.core.errors import DecodeError
 
 PREFIX: Final = "ottla.share.in.flight."
 ENTRIES_PER_REQUEST_MAX: Final = 16
-"""For each entry the leader walks through the unfinished records of a partition."""
+"""The most entries in one request. For each entry, the leader walks through the unfinished records
+of a partition.
+"""
 _NAME: Final = re.compile(re.escape(PREFIX) + r"(.{1,249})\.([0-9]{1,9})")
 
 
@@ -30,10 +32,11 @@ class InFlight:
     """The records of a share partition that were delivered and are not finished."""
 
     acquired: int
-    """How many are locked for a member. The others wait for their next delivery."""
+    """How many records are locked for a member. The others wait for their next delivery."""
     delivery_counts: Mapping[int, int] | None
-    """Delivery count → number of records. None: the leader has not loaded the share partition,
-    because no member has fetched from it."""
+    """The number of records for each delivery count. It is None if the leader has not loaded the
+    share partition, because no member has fetched from it.
+    """
 
     def encode(self) -> str:
         counts = self.delivery_counts
@@ -42,7 +45,7 @@ class InFlight:
 
     @classmethod
     def decode(cls, text: str) -> InFlight:
-        """The inverse of `encode`. DecodeError."""
+        """Parse the result of `encode`. Raises DecodeError."""
         try:
             value = json.loads(text)
             counts = value["delivery_counts"]
@@ -59,6 +62,6 @@ def entry_name(topic: str, index: int) -> str:
 
 
 def partition_named(name: str) -> tuple[str, int] | None:
-    """The inverse of `entry_name`. None for any other name."""
+    """Return the topic and the index in a name from `entry_name`, or None for any other name."""
     found = _NAME.fullmatch(name)
     return None if found is None else (found[1], int(found[2]))

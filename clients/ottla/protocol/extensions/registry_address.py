@@ -22,7 +22,7 @@ _EVERYWHERE: Final = (None, "0.0.0.0", "::")
 
 
 def usable_url(urls: Iterable[str], broker_host: str, *, needs_login: bool) -> str | None:
-    """The first URL for a client that reaches the broker at `broker_host`.
+    """Return the first URL that suits a client which reaches the broker at `broker_host`, or None.
 
     The loopback address of another machine would lead to an unrelated program on the client's
     machine. A password leaves the machine only with TLS.

@@ -1,1 +1,4 @@
-"""What turns schema tables into the codecs of `ottla.protocol.messages`; unused at run time."""
+"""Generates the codecs of `ottla.protocol.messages` from schema tables.
+
+It is unused at run time.
+"""

@@ -23,7 +23,7 @@ _LOCAL_NAMES = frozenset(
 """Names that generated functions use themselves."""
 
 _NAME_LETTERS = {"?": "o", "16s": "u", "B": "c", "H": "w", "I": "v"}
-"""How a struct code is written in the name of a constant: lower case, one letter."""
+"""The lower-case letter that stands for a struct code in the name of a constant."""
 
 
 class Code:
@@ -39,7 +39,7 @@ class Code:
 
     @contextmanager
     def block(self, head: str) -> Iterator[None]:
-        """Lines inside are indented below `head`."""
+        """Add the line `head`, and indent the lines that are added inside the block."""
         self.add(head)
         self._depth += 1
         yield
@@ -47,7 +47,7 @@ class Code:
 
     @contextmanager
     def when(self, condition: str | None) -> Iterator[None]:
-        """An `if` block, or no block at all when there is no condition."""
+        """Open an `if` block, or no block if `condition` is None."""
         if condition is None:
             yield
         else:
@@ -55,11 +55,11 @@ class Code:
                 yield
 
     def unpacker(self, codes: Sequence[str]) -> str:
-        """The name of the module's constant that unpacks `codes`, big-endian."""
+        """Return the name of the module's constant that unpacks `codes`, big-endian."""
         return self._constant("_unpack_", codes, "unpack_from")
 
     def packer(self, codes: Sequence[str]) -> str:
-        """The name of the module's constant that packs `codes`, big-endian."""
+        """Return the name of the module's constant that packs `codes`, big-endian."""
         return self._constant("_pack_", codes, "pack")
 
     def _constant(self, prefix: str, codes: Sequence[str], method: str) -> str:
@@ -76,11 +76,14 @@ class Run:
     present: tuple[Field, ...]
     absent: tuple[Field, ...]
     follows: bool
-    """Whether the field behind the run is on the wire too."""
+    """Whether the field after the run is on the wire too."""
 
 
 def runs_of(fields: Sequence[Field], behind: Field | None, versions: Versions) -> list[Run]:
-    """How a run of fixed-size fields, and what comes behind it, looks from version to version."""
+    """Group the versions by which of the fixed-size `fields` they carry.
+
+    The groups also differ in whether they carry `behind`, the field that follows.
+    """
     runs: list[Run] = []
     for version in range(versions.low, versions.high + 1):
         present = tuple(line for line in fields if version in line.versions)
@@ -95,7 +98,10 @@ def runs_of(fields: Sequence[Field], behind: Field | None, versions: Versions) -
 
 
 def branch_heads(runs: Sequence[Run]) -> list[tuple[str | None, Run]]:
-    """The runs newest first, each with the head of its branch; None when there is only one."""
+    """Return the runs, newest first, each with the head of its branch.
+
+    The head is None if there is only one run.
+    """
     if len(runs) == 1:
         return [(None, runs[0])]
     heads: list[tuple[str | None, Run]] = []
@@ -109,7 +115,10 @@ def branch_heads(runs: Sequence[Run]) -> list[tuple[str | None, Run]]:
 
 
 def condition_of(part: Versions, whole: Versions) -> str | None:
-    """What tells that `version`, known to be in `whole`, is in `part`; None when it always is."""
+    """Return the condition that tests whether a `version` within `whole` is in `part`.
+
+    Returns None if that is always true.
+    """
     if part.covers(whole):
         return None
     if part.high >= whole.high:
@@ -122,12 +131,12 @@ def condition_of(part: Versions, whole: Versions) -> str | None:
 
 
 def local_name(line: Field) -> str:
-    """The local variable of a field: its attribute, unless the generated code uses that name."""
+    """Return a field's local variable: its attribute, with "_" if generated code uses that name."""
     return line.attribute + "_" if line.attribute in _LOCAL_NAMES else line.attribute
 
 
 def mode_versions(message: MessageSchema, structure: Structure, flexible: bool) -> Versions:
-    """The versions of `structure` that are flexible, or those that are not."""
+    """Return the versions of `structure` that are flexible, or those that are not."""
     if message.flexible_from is None:
         return Versions(1, 0) if flexible else structure.versions
     if flexible:
@@ -136,13 +145,13 @@ def mode_versions(message: MessageSchema, structure: Structure, flexible: bool) 
 
 
 def function_name(verb: str, structure: Structure | str, flexible: bool) -> str:
-    """`_read_fetch_topic_flexible`, `_write_fetch_topic_classic` …"""
+    """Return the name of a reader or writer, such as `_read_fetch_topic_flexible`."""
     name = structure if isinstance(structure, str) else structure.name
     return f"_{verb}_{snake_case(name)}_{'flexible' if flexible else 'classic'}"
 
 
 def length_code(line: Field, flexible: bool) -> str:
-    """The struct code of what announces a field of variable size; empty when nothing does."""
+    """Return the struct code of the prefix of a variable-size field, or "" if it has no prefix."""
     if line.structure and not line.array:
         return "b" if line.nullable else ""
     if flexible and line.flexible:
@@ -151,7 +160,7 @@ def length_code(line: Field, flexible: bool) -> str:
 
 
 def size_min(message: MessageSchema, structure: Structure, flexible: bool) -> int:
-    """The fewest bytes that `structure` can take in any of its versions."""
+    """Return the fewest bytes that `structure` can take in any of its versions."""
     versions = mode_versions(message, structure, flexible)
     return min(
         _size_min(message, structure, flexible, version)
@@ -174,7 +183,7 @@ def _size_min(message: MessageSchema, structure: Structure, flexible: bool, vers
 
 
 def python_type(line: Field, response: bool) -> str:
-    """The annotation of a field."""
+    """Return the type annotation of a field."""
     if line.array:
         base = f"list[{_element_type(line, response)}]"
     else:
@@ -194,10 +203,10 @@ def _element_type(line: Field, response: bool) -> str:
 
 
 def default_literal(line: Field) -> str:
-    """The field's default as Python source.
+    """Return the field's default as Python source.
 
-    A tagged structure defaults to None: absent on the wire is None here, and a partition of a fetch
-    response need not build three objects that nobody reads.
+    A tagged structure defaults to None, as it is absent on the wire. A partition of a fetch
+    response then need not build three objects that nobody reads.
     """
     if line.default == "null" or (line.type == "records" and line.nullable):
         return "None"

@@ -3,8 +3,8 @@
 The reader of a message returns that message. Any other reader takes a number of structures and
 returns their list, so that a whole array costs one call. Every loop and text obeys the `Pacer`.
 
-Fields of fixed size that stand together, and the length that comes behind them, are unpacked by one
-call; where versions differ, the branch is over the whole run.
+One call unpacks adjacent fields of fixed size, and the length that follows them. Where versions
+differ, each branch unpacks the whole run.
 """
 
 from __future__ import annotations
@@ -99,7 +99,7 @@ class _Reader:
                 self.code.add(f"{local_name(line)}: {python_type(line, response=False)}")
 
     def _instance(self) -> str:
-        """The expression that creates the structure from the fields that were read."""
+        """Return the expression that creates the structure from the fields that were read."""
         arguments = ", ".join(
             default_literal(line) if line in self.never else local_name(line)
             for line in self.structure.arguments
@@ -123,7 +123,7 @@ class _Reader:
             self._tags()
 
     def _run(self, fields: list[Field], behind: Field | None, code_behind: str) -> None:
-        """Unpack `fields` and what announces the field behind them."""
+        """Emit code that unpacks `fields`, and the length prefix of the field that follows them."""
         target = "tags" if behind is None else "n"
         for head, run in branch_heads(runs_of(fields, behind, self.versions)):
             follows = code_behind if run.follows or behind is None else ""
@@ -164,7 +164,10 @@ class _Reader:
         code.add(f"position += {size}")
 
     def _variable(self, line: Field, announced: str) -> None:
-        """Read a field of variable size; `announced`: its length is still to be read."""
+        """Emit code that reads a field of variable size.
+
+        `announced` is the struct code of the field's length, or empty if no length is left to read.
+        """
         condition = condition_of(line.versions, self.versions)
         with self.code.when(condition):
             if announced:
@@ -175,7 +178,7 @@ class _Reader:
                 self.code.add(f"{local_name(line)} = {default_literal(line)}")
 
     def _value(self, line: Field, name: str) -> None:
-        """Read the content of a field of variable size; its length is in `n`."""
+        """Emit code that reads the content of a variable-size field, whose length is in `n`."""
         code = self.code
         if line.structure and not line.array:
             self._single(line, name)

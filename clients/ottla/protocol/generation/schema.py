@@ -78,16 +78,18 @@ class Field:
 
     name: str
     type: str
-    """Of the element, when `array`."""
+    """The field's type, or the type of its elements if `array` is true."""
     array: bool
     versions: Versions
     nullable: Versions
     default: str | None
-    """As written; None when the type's own zero is the default."""
+    """The default as the table writes it, or None if the type's zero value is the default."""
     tag: int | None
     ignorable: bool
     flexible: bool
-    """False: a classic length even in flexible versions (a request header's client id)."""
+    """Whether the field has a compact length in flexible versions. A request header's client id
+    does not.
+    """
     entity: str | None
     """One of ENTITY_TYPES, or None."""
     last: bool = False
@@ -113,7 +115,7 @@ class Structure:
 
     name: str
     versions: Versions
-    """In which it can occur: the hull over all its uses."""
+    """The smallest range that covers all versions in which the structure occurs."""
     fields: list[Field] = field(default_factory=list)
 
     @property
@@ -145,12 +147,12 @@ class MessageSchema:
 
 
 def snake_case(name: str) -> str:
-    """`TopicId` as `topic_id`, `V3AndBelowTopics` as `v3_and_below_topics`."""
+    """Convert `TopicId` to `topic_id`, and `V3AndBelowTopics` to `v3_and_below_topics`."""
     return re.sub(r"(?<=[a-z0-9])([A-Z])", r"_\1", name).lower()
 
 
 def load_schemas(folder: Path) -> list[MessageSchema]:
-    """All messages of all tables of `folder`, sorted by file name."""
+    """Return the messages of all tables in `folder`, sorted by file name."""
     return [
         message
         for path in sorted(folder.glob("*.schema"))
@@ -159,7 +161,7 @@ def load_schemas(folder: Path) -> list[MessageSchema]:
 
 
 def parse_schemas(text: str, source: str) -> list[MessageSchema]:
-    """The messages of one table; SchemaError names the line that is wrong."""
+    """Parse the messages of one table. Raises a SchemaError that names the wrong line."""
     messages: list[MessageSchema] = []
     owners: list[
         tuple[int, Structure]
@@ -261,7 +263,9 @@ def _field(words: list[str], all_versions: Versions) -> Field:
 
 
 def _settle(message: MessageSchema) -> None:
-    """Give every structure the hull of the versions of its uses, and check the whole."""
+    """Set each structure's versions to the range that covers all its uses, and check
+    the message.
+    """
     uses: dict[str, Versions] = {message.name: message.versions}
     pending = [message.name]
     while pending:

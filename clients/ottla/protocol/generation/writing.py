@@ -3,8 +3,8 @@
 The writer of a message takes that message. Any other writer takes a sequence of structures, so that
 a whole array costs one call. Every loop obeys the `Pacer`.
 
-Fields of fixed size that stand together are packed by one call; the empty list of tagged fields
-that ends a flexible structure is a pad byte of the last pack.
+One call packs adjacent fields of fixed size. The empty list of tagged fields that ends a flexible
+structure is a pad byte of the last pack.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from ottla.protocol.generation.schema import (
 
 
 def carries_parts(message: MessageSchema, structure: Structure) -> bool:
-    """Whether a record source may sit in `structure` or below it (responses only)."""
+    """Return whether `structure`, or a part of it, can contain a record source (responses only)."""
     return message.kind == "response" and any(
         line.type == "records"
         or (line.structure and carries_parts(message, message.structures[line.type]))
@@ -129,7 +129,7 @@ class _Writer:
         code.add(f"out += {code.packer(codes)}({values})")
 
     def _refuse(self, line: Field) -> None:
-        """Raise when a field that these versions lack would be lost."""
+        """Emit code that raises if a field that these versions lack would be lost."""
         if line.ignorable:
             return
         with self.code.block(f"if {_is_set(line)}:"):
@@ -139,7 +139,7 @@ class _Writer:
         return f"{self.structure.name}.{line.attribute}"
 
     def _value(self, line: Field, source: str, out: str) -> None:
-        """Write the length and the content of a field of variable size."""
+        """Emit code that writes the length and the content of a field of variable size."""
         code = self.code
         compact = self.flexible and line.flexible
         if line.structure and not line.array:
@@ -264,7 +264,7 @@ class _Writer:
 
 
 def _is_set(line: Field) -> str:
-    """What tells that a field holds something else than its default."""
+    """Return the expression that tests whether a field differs from its default."""
     value = f"item.{line.attribute}"
     default = default_literal(line)
     if default == "None":
@@ -273,7 +273,7 @@ def _is_set(line: Field) -> str:
         return value
     if default == "True":
         return f"not {value}"
-    # A tagged null must be written: a reader takes an absent tag for the empty default.
+    # A tagged null must be written: a reader treats an absent tag as the empty default.
     if default in ("[]", '""', 'b""') and not (line.nullable and line.tag is not None):
         return value
     return f"{value} != {default}"
