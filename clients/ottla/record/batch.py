@@ -105,7 +105,7 @@ class BatchHeader:
 
     @property
     def compression(self) -> Compression:
-        """The codec; DecodeError for the three numbers that have none."""
+        """The batch's codec. Raises DecodeError for the three numbers that name no codec."""
         number = self.attributes & COMPRESSION_MASK
         if number >= len(_CODECS):
             raise DecodeError(f"compression type {number} does not exist")
@@ -135,7 +135,9 @@ class BatchHeader:
 
     @property
     def last_sequence(self) -> int:
-        """Sequence number of the last record, or -1 without one. After 2^31 - 1 comes 0."""
+        """The sequence number of the last record, or -1 if there is none. It wraps to 0 after 2^31
+        - 1.
+        """
         if self.base_sequence == NO_SEQUENCE:
             return NO_SEQUENCE
         return (self.base_sequence + self.last_offset_delta) & 0x7FFFFFFF
@@ -153,10 +155,10 @@ class Record:
 
 
 def read_header(buffer: Buffer, position: int = 0) -> BatchHeader:
-    """The header at `position`; the records need not be in the buffer.
+    """Read the header at `position`. The records need not be in the buffer.
 
-    DecodeError: fewer than 61 bytes, another magic than 2, or a size below 61. The other fields are
-    returned unchecked: the log checks them when it appends the batch.
+    Raises DecodeError for fewer than 61 bytes, a magic other than 2, or a size below 61. The other
+    fields are returned unchecked: the log checks them when it appends the batch.
     """
     try:
         header = BatchHeader(*HEADER.unpack_from(buffer, position))
@@ -190,9 +192,9 @@ def _wrong_magic(magic: int) -> DecodeError:
 
 
 def iter_headers(buffer: Buffer, position: int = 0) -> Iterator[tuple[int, BatchHeader]]:
-    """(position, header) of each batch up to the end of the buffer.
+    """Yield the position and the header of each batch up to the end of the buffer.
 
-    DecodeError: the last batch is incomplete. It is raised after the complete batches.
+    If the last batch is incomplete, raises DecodeError after yielding the complete batches.
     """
     end = len(buffer)
     while position < end:
@@ -206,7 +208,10 @@ def iter_headers(buffer: Buffer, position: int = 0) -> Iterator[tuple[int, Batch
 
 
 def whole_batches(data: Buffer, position: int = 0) -> Iterator[tuple[int, BatchHeader]]:
-    """Yield (position, header). A response may end inside a batch (KIP-74). Raises DecodeError."""
+    """Yield the position and the header of each complete batch. Raises DecodeError.
+
+    An incomplete last batch is skipped, because a response may end inside a batch (KIP-74).
+    """
     size = len(data)
     while size - position >= HEADER_SIZE:
         header = read_header(data, position)
@@ -217,7 +222,7 @@ def whole_batches(data: Buffer, position: int = 0) -> Iterator[tuple[int, BatchH
 
 
 def crc_matches(buffer: Buffer, position: int, header: BatchHeader) -> bool:
-    """Whether the batch is complete and has the correct CRC-32C."""
+    """Return whether the batch is complete and has the correct CRC-32C."""
     end = position + header.size
     if end > len(buffer):
         return False
@@ -227,7 +232,7 @@ def crc_matches(buffer: Buffer, position: int, header: BatchHeader) -> bool:
 def patch_offset_and_epoch(
     buffer: bytearray | memoryview, position: int, *, base_offset: int, leader_epoch: int
 ) -> None:
-    """Set both fields in place. The CRC does not cover them."""
+    """Set the base offset and the leader epoch in place. The CRC does not cover them."""
     _OFFSET.pack_into(buffer, position, base_offset)
     _EPOCH.pack_into(buffer, position + _LEADER_EPOCH_POSITION, leader_epoch)
 
@@ -270,11 +275,11 @@ def iter_records(
     *,
     decompressed_bytes_max: int = DECOMPRESSED_BYTES_MAX,
 ) -> Iterator[Record]:
-    """The records of the batch at `position`, which may be a data or a control batch.
+    """Return the records of the batch at `position`, which may be a data or a control batch.
 
-    The CRC is not checked. DecodeError: an incomplete batch, damaged compressed data, more output
-    than `decompressed_bytes_max`, a record that contradicts its lengths, an offset outside the
-    batch, or bytes after the last record.
+    The CRC is not checked. Raises DecodeError for an incomplete batch, damaged compressed data,
+    more output than `decompressed_bytes_max`, a record that contradicts its lengths, an offset
+    outside the batch, or bytes after the last record.
     """
     end = position + header.size
     if end > len(buffer):
@@ -292,9 +297,9 @@ def iter_records(
 def records_in(
     data: bytes, header: BatchHeader, *, headers_max: int | None = None
 ) -> Iterator[Record]:
-    """Like `iter_records`, for records that are already decompressed.
+    """Yield records as `iter_records` does, from data that is already decompressed.
 
-    TooLarge: a record has more than `headers_max` headers.
+    Raises TooLarge if a record has more than `headers_max` headers.
     """
     base_offset = header.base_offset
     last_offset_delta = header.last_offset_delta
@@ -364,8 +369,10 @@ def _read_record_headers(
 
 
 def read_varint(data: Buffer, cursor: int) -> tuple[int, int]:
-    """Read a zig-zag varint of up to 64 bits. Return it and the next position. IndexError at the
-    end."""
+    """Read a zig-zag varint of up to 64 bits. Return its value and the next position.
+
+    Raises IndexError at the end of the data.
+    """
     byte = data[cursor]
     if byte < 0x80:
         return (byte >> 1) ^ -(byte & 1), cursor + 1

@@ -28,7 +28,7 @@ from ottla.record.compression import Buffer, Compression, compress
 
 Headers: TypeAlias = Sequence[tuple[str, Buffer | None]]
 RecordFields: TypeAlias = tuple[Buffer | None, Buffer | None, Headers, int]
-"""key, value, headers, timestamp in ms"""
+"""The fields of a record: key, value, headers, and timestamp in ms."""
 
 RECORD_OVERHEAD_MAX = 31
 """Maximum size of a record without its key, value and headers: length 5, attributes 1, timestamp
@@ -104,7 +104,8 @@ class BatchBuilder:
         control: bool = False,
         log_append_time: int | None = None,
     ) -> bytearray:
-        """Return the batch. ValueError: there are no records, or a number does not fit its field.
+        """Return the batch. Raises ValueError if it has no records, or a number does not fit its
+        field.
 
         `log_append_time` sets the broker's time in ms for all records.
         """
@@ -150,8 +151,10 @@ def build_batch(
     control: bool = False,
     log_append_time: int | None = None,
 ) -> bytearray:
-    """Build one batch of (key, value, headers, timestamp in ms). ValueError as in
-    `BatchBuilder.build`."""
+    """Build one batch from tuples of key, value, headers and timestamp in ms.
+
+    Raises ValueError as `BatchBuilder.build` does.
+    """
     builder = BatchBuilder()
     for key, value, headers, timestamp_ms in records:
         builder.append(key, value, headers, timestamp_ms)
@@ -179,10 +182,10 @@ def empty_batch(
     producer_epoch: int = -1,
     base_sequence: int = NO_SEQUENCE,
 ) -> bytearray:
-    """A batch without records. Compaction leaves it to preserve offsets or a producer's sequence
-    number.
+    """Build a batch without records.
 
-    Both offsets are inclusive. `attributes` has no codec. ValueError: a number does not fit its
+    Compaction leaves such a batch to preserve offsets or a producer's sequence number. Both offsets
+    are inclusive. `attributes` must name no codec. Raises ValueError if a number does not fit its
     field.
     """
     return pack_batch(
@@ -214,10 +217,10 @@ def pack_batch(
     base_sequence: int,
     record_count: int,
 ) -> bytearray:
-    """Add a header with the CRC to `records`, which are encoded and compressed as `attributes`
-    says.
+    """Add a header with the CRC to `records`, which are encoded and compressed to match
+    `attributes`.
 
-    ValueError: a number does not fit its field.
+    Raises ValueError if a number does not fit its field.
     """
     batch = bytearray(HEADER_SIZE)
     batch += records
@@ -250,8 +253,8 @@ def recompress(
 ) -> bytearray:
     """Rebuild the batch of `header` from its decompressed records `data`, compressed with `codec`.
 
-    All other fields are kept. Size, codec and CRC are updated in `header`. `level`: see `compress`.
-    After a RewriteError, `header` is unchanged.
+    All other fields are kept. Size, codec and CRC are updated in `header`. `compress` describes
+    `level`. After a RewriteError, `header` is unchanged.
     """
     records = data if codec is Compression.NONE else compress(data, codec, level)
     header.attributes = header.attributes & ~COMPRESSION_MASK | codec
@@ -284,7 +287,7 @@ def append_varint(out: bytearray, value: int) -> None:
 
 def _append_bytes(out: bytearray, data: Buffer | None) -> None:
     if data is None:
-        out.append(1)  # -1
+        out.append(1)  # the varint -1, which means null
     else:
         append_varint(out, len(data))
         out += data

@@ -60,11 +60,11 @@ class RewriteError(InvariantError):
 
 
 class TooLarge(DecodeError):
-    """More output than the caller allows; the data may be sound."""
+    """The output exceeds the caller's limit. The data may still be valid."""
 
 
 class Compression(IntEnum):
-    """Bits 0–2 of a batch's attributes."""
+    """A codec, as bits 0–2 of a batch's attributes number it."""
 
     NONE = 0
     GZIP = 1
@@ -74,7 +74,10 @@ class Compression(IntEnum):
 
     @classmethod
     def named(cls, name: str) -> Compression:
-        """The codec that Kafka's settings call `name`; ValueError names the allowed ones."""
+        """Return the codec that Kafka's settings call `name`.
+
+        Raises a ValueError that lists the allowed names.
+        """
         try:
             return cls[name.upper()]
         except KeyError:
@@ -85,10 +88,11 @@ class Compression(IntEnum):
 def compress(data: Buffer, codec: Compression, level: int | None = None) -> bytes:
     """Compress `data`, with the framing that Java clients read.
 
-    `level`: 1–9 for gzip, 1–17 for lz4, -131072–22 for zstd; None: the codec's default in this
-    module. As in Kafka, lz4's level 9 selects the fast compressor, and all others the thorough one.
+    `level` is 1–9 for gzip, 1–17 for lz4, and -131072–22 for zstd. If it is None, this module's
+    default for the codec applies. As in Kafka, lz4's level 9 selects the fast compressor, and all
+    other levels select the thorough one.
 
-    RewriteError: the result does not decompress to `data`.
+    Raises RewriteError if the result does not decompress to `data`.
     """
     packed = _compress(data, codec, level)
     if codec is not Compression.NONE and not _reads_back(packed, codec, data):
@@ -130,8 +134,8 @@ def _compress(data: Buffer, codec: Compression, level: int | None) -> bytes:
 def decompress(data: Buffer, codec: Compression, limit: int = DECOMPRESSED_BYTES_MAX) -> bytes:
     """Return the original bytes, at most `limit` of them.
 
-    DecodeError: the input is damaged. Its subclass TooLarge: the output has more than `limit`
-    bytes.
+    Raises DecodeError if the input is damaged, and its subclass TooLarge if the output has more
+    than `limit` bytes.
     """
     return bytes(decompress_to_view(data, codec, limit))
 
@@ -139,7 +143,7 @@ def decompress(data: Buffer, codec: Compression, limit: int = DECOMPRESSED_BYTES
 def decompress_to_view(
     data: Buffer, codec: Compression, limit: int, *, expected_bytes: int = _FIRST_GUESS_BYTES
 ) -> Buffer:
-    """Like `decompress`, without a copy of the output, which would hold the GIL."""
+    """Decompress as `decompress` does, but without copying the output, which would hold the GIL."""
     try:
         match codec:
             case Compression.NONE:
@@ -157,9 +161,9 @@ def decompress_to_view(
 
 
 def new_buffer(size: int) -> memoryview:
-    """Zeros. The system provides the pages of a large buffer only when they are written.
+    """Return a buffer of zeros. A large buffer gets its pages only when they are written.
 
-    A bytearray fills all its pages at once, and holds the GIL for up to 1 ms per MB.
+    A bytearray would fill all its pages at once, and hold the GIL for up to 1 ms per MB.
     """
     if size <= _ZEROED_BYTES_MAX:
         return memoryview(bytearray(size))
@@ -203,7 +207,10 @@ def _decompress_into(data: Buffer, codec: Compression, output: memoryview) -> in
 
 @cache
 def _output_full_message(codec: Compression) -> str:
-    """Provoke the error for a full output buffer. Only its undocumented text sets it apart."""
+    """Return the text of the library's error for a full output buffer, by provoking that error.
+
+    Only its undocumented text distinguishes that error from damage.
+    """
     try:
         _decompress_into(_compress(b"ab", codec, None), codec, new_buffer(1))
     except cramjam.DecompressionError as error:
@@ -212,7 +219,10 @@ def _output_full_message(codec: Compression) -> str:
 
 
 def _snappy_size(block: Buffer, limit: int) -> int:
-    """The size that a raw snappy block declares. DecodeError: the block cannot have that size."""
+    """Return the size that a raw snappy block declares.
+
+    Raises DecodeError if the block cannot have that size.
+    """
     size = cramjam.snappy.decompress_raw_len(block)
     if size > limit:
         raise _too_large(limit)

@@ -33,14 +33,14 @@ _TYPES = {int(member): member for member in ControlRecordType}
 
 
 def control_record_key(record_type: ControlRecordType) -> bytes:
-    """The four bytes of a control record's key, version 0."""
+    """Return the four bytes of a control record's key, in version 0."""
     return _KEY.pack(0, record_type)
 
 
 def control_record_type(key: Buffer | None) -> ControlRecordType | None:
-    """The type in a control record's key. None: a type that a newer version added.
+    """Return the type in a control record's key, or None for a type that a newer version added.
 
-    DecodeError: there is no key, it is shorter than 4 bytes, or its version is negative.
+    Raises DecodeError if there is no key, it is shorter than 4 bytes, or its version is negative.
     """
     if key is None or len(key) < _KEY.size:
         raise DecodeError("the key of a control record is shorter than 4 bytes")
@@ -51,13 +51,15 @@ def control_record_type(key: Buffer | None) -> ControlRecordType | None:
 
 
 def end_transaction_value(coordinator_epoch: int) -> bytes:
-    """The value of an ABORT or COMMIT marker, version 0."""
+    """Return the value of an ABORT or COMMIT marker, in version 0."""
     return _END_TRANSACTION.pack(0, coordinator_epoch)
 
 
 def coordinator_epoch_of(value: Buffer | None) -> int:
-    """The coordinator epoch in the value of an ABORT or COMMIT marker. DecodeError: it is too
-    short."""
+    """Return the coordinator epoch in the value of an ABORT or COMMIT marker.
+
+    Raises DecodeError if the value is too short, or its version is negative.
+    """
     if value is None or len(value) < _END_TRANSACTION.size:
         raise DecodeError("the value of a transaction marker is shorter than 6 bytes")
     version, coordinator_epoch = _END_TRANSACTION.unpack_from(value)
@@ -74,7 +76,7 @@ def end_transaction_batch(
     is_commit: bool,
     timestamp_ms: int,
 ) -> bytearray:
-    """The control batch with the marker that ends a transaction in one partition."""
+    """Build the control batch with the marker that ends a transaction in one partition."""
     kind = ControlRecordType.COMMIT if is_commit else ControlRecordType.ABORT
     record = (control_record_key(kind), end_transaction_value(coordinator_epoch), (), timestamp_ms)
     return build_batch(

@@ -13,11 +13,11 @@ from uuid import UUID
 import msgspec
 
 Key: TypeAlias = str | bytes | int | UUID | None
-"""An int or a UUID is sent as its text, so 7 and "7" are one key."""
+"""The types of a key. An int or a UUID is sent as its text, so 7 and "7" are the same key."""
 
 
 def key_bytes(key: Key) -> bytes | None:
-    """The bytes of a key. TypeError: its type is none of `Key`."""
+    """Return the bytes of a key. Raises TypeError if its type is not in `Key`."""
     if isinstance(key, str):
         return key.encode("utf-8", "surrogateescape")
     if key is None or isinstance(key, bytes):
@@ -32,16 +32,19 @@ def key_bytes(key: Key) -> bytes | None:
 
 
 def header_bytes(name: object, value: object) -> bytes | None:
-    """The bytes of a header's value. TypeError: the name or the value has a wrong type."""
+    """Return the bytes of a header's value. Raises TypeError if the name or the value has a wrong
+    type.
+    """
     if not (isinstance(name, str) and isinstance(value, str | bytes | None)):
         raise TypeError(f"the header {name!r} needs a str as name, and str or bytes as value")
     return value.encode() if isinstance(value, str) else value
 
 
 def value_bytes(value: Any) -> bytes | None:
-    """The bytes of a value, in the format that its type implies. None is a tombstone.
+    """Return the bytes of a value, in the format that its type implies.
 
-    Raises the errors of the library that writes the value.
+    A value of None is a tombstone, and returns None. Raises the errors of the library that writes
+    the value.
     """
     if type(value) is dict:
         return JSON_ENCODER.encode(value)
@@ -57,14 +60,14 @@ def value_bytes(value: Any) -> bytes | None:
 
 
 def to_json(value: Any) -> bytes:
-    """The JSON of any supported value."""
+    """Encode any supported value as JSON."""
     if hasattr(value, "__pydantic_serializer__"):
         return bytes(value.__pydantic_serializer__.to_json(value, by_alias=True))
     return JSON_ENCODER.encode(value)
 
 
 def is_pydantic(kind: object) -> bool:
-    """Whether `kind` is a model or a dataclass of pydantic 2."""
+    """Return whether `kind` is a model or a dataclass of pydantic 2."""
     return isinstance(kind, type) and hasattr(kind, "__pydantic_validator__")
 
 

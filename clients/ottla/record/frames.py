@@ -48,7 +48,7 @@ _PRIMES = (2654435761, 2246822519, 3266489917, 668265263, 374761393)  # of xxHas
 def check_frame(data: Buffer, codec: int) -> None:
     """Check the compressed records of a batch, in a time that does not depend on their size.
 
-    DecodeError: Java clients cannot read them. Damage inside a block is not found.
+    Raises DecodeError if Java clients cannot read them. Damage inside a block is not found.
     """
     if codec == Compression.LZ4:
         _check_lz4(data, BLOCKS_MAX, None)
@@ -61,7 +61,10 @@ def check_frame(data: Buffer, codec: int) -> None:
 
 
 def check_whole_frame(data: Buffer, codec: int, step: Callable[[int], None] | None = None) -> None:
-    """Like `check_frame`, but follow all lz4 blocks. `step` is called with 1 for each block."""
+    """Check compressed records as `check_frame` does, but follow all lz4 blocks.
+
+    `step` is called with 1 for each block.
+    """
     if codec == Compression.LZ4:
         _check_lz4(data, len(data), step)
     else:
@@ -101,7 +104,10 @@ def _check_lz4(data: Buffer, blocks_max: int, step: Callable[[int], None] | None
 
 
 def _check_lz4_end(data: Buffer, end: int) -> None:
-    """Java ignores all bytes after the first frame. Padding is harmless, but records are lost."""
+    """Raise DecodeError if the lz4 frame is cut off, or another frame follows it.
+
+    Java ignores all bytes after the first frame. Padding is harmless, but records would be lost.
+    """
     if end > len(data):
         raise DecodeError(_LZ4_CUT)
     magic = int.from_bytes(data[end : end + 4], "little")
@@ -123,7 +129,7 @@ def _read_lz4_descriptor(descriptor: bytes) -> int:
 
 
 def _short_xxhash32(data: bytes) -> int:
-    """xxHash32 with seed 0, for fewer than 16 bytes."""
+    """Return the xxHash32 of fewer than 16 bytes, with seed 0."""
     first, second, third, fourth, fifth = _PRIMES
     value = fifth + len(data)
     words_end = len(data) & ~3

@@ -26,11 +26,15 @@ FIELDS: Final = frozenset(
     {"topic", "partition", "offset", "timestamp", "key", "key_base64", "headers", *VALUE_FIELDS}
 )
 PLACE_FIELDS: Final = frozenset({"topic", "partition", "offset"})
-"""An object with all of these was written by a program, and may have more than `FIELDS`."""
+"""The fields that locate a record. An object with all of them was written by a program, and may
+have fields beyond `FIELDS`.
+"""
 
 _HEADER_FIELDS: Final = frozenset({"name", "value", "value_base64"})
 _UNPRINTABLE: Final = re.compile("[\x7f-\x9f\u2028-\u202e\u2066-\u2069\ud800-\udfff]")
-"""What JSON may leave unescaped, but controls a terminal, ends a line or reverses text."""
+"""The characters that JSON may leave unescaped, but that control a terminal, end a line or reverse
+text.
+"""
 _BETWEEN_TOKENS: Final = re.compile(r"[\s{:,]")
 _ENCODER: Final = json.JSONEncoder(ensure_ascii=False)
 _DECODER: Final = json.JSONDecoder()
@@ -55,7 +59,7 @@ class StoredRecord(Protocol):
 
 @dataclass(slots=True)
 class NewRecord:
-    """A record to send. The producer chooses a partition or a timestamp that is None."""
+    """A record to send. If the partition or the timestamp is None, the producer chooses it."""
 
     value: bytes | None
     key: bytes | None = None
@@ -78,7 +82,9 @@ def record_json(record: StoredRecord) -> dict[str, Any]:
 
 
 def bytes_field(name: str, data: bytes | None, *, as_base64: bool = False) -> dict[str, Any]:
-    """`{name: text}`, or `{name_base64: …}` if the bytes are not UTF-8."""
+    """Return `{name: text}`, or `{name_base64: …}` with `as_base64` or for bytes that are not
+    UTF-8.
+    """
     if data is None:
         return {name: None}
     if not as_base64:
@@ -90,13 +96,19 @@ def bytes_field(name: str, data: bytes | None, *, as_base64: bool = False) -> di
 
 
 def json_line(fields: Mapping[str, Any]) -> bytes:
-    """One line in UTF-8 with its newline. It is safe to print on a terminal."""
+    """Encode the fields as one line of UTF-8 with its newline.
+
+    It is safe to print on a terminal.
+    """
     text = _UNPRINTABLE.sub(lambda found: f"\\u{ord(found[0]):04x}", _ENCODER.encode(fields))
     return text.encode() + b"\n"
 
 
 def parse_record(line: bytes) -> NewRecord:
-    """Read one object. ConfigError says what is wrong, in words that can follow "line 7 "."""
+    """Parse one JSON object as a record.
+
+    Raises a ConfigError whose message can follow the words "line 7 ".
+    """
     try:
         text = line.decode()
         fields = _DECODER.decode(text)
@@ -170,8 +182,10 @@ def _integer(fields: dict[str, Any], name: str, allowed: range, expected: str) -
 
 
 def _raw_field(text: str, name: str) -> bytes:
-    """The text of a field of the valid JSON object `text`. Parsing and writing it again would
-    change numbers such as 1.10."""
+    """Return the unparsed text of a field of the valid JSON object `text`.
+
+    Parsing the field and writing it again would change numbers such as 1.10.
+    """
     tokens: list[tuple[Any, str]] = []
     at = 0
     while text[at] != "}":

@@ -19,10 +19,10 @@ RecordSpan: TypeAlias = tuple[int, int, int, int, bytes | None, bool]
 
 
 def iter_spans(data: Buffer, header: BatchHeader) -> Iterator[RecordSpan]:
-    """The spans of the records in `data`, the decompressed records of a batch.
+    """Yield the spans of the records in `data`, the decompressed records of a batch.
 
-    DecodeError: the header has another number of records, a length does not fit, an offset does not
-    increase or is outside the batch, or bytes are left over.
+    Raises DecodeError if the header has another number of records, a length does not fit, an offset
+    does not increase or is outside the batch, or bytes are left over.
     """
     size = len(data)
     cursor = 0

@@ -15,7 +15,9 @@ from ottla.record.compression import Buffer
 NO_TIMESTAMP = -1
 _STEP = 128
 _COPIED_BYTES_MAX = 1 << 20
-"""Indexing `bytes` is faster than indexing a view. A larger copy would delay the event loop."""
+"""The largest data that is copied to `bytes`, which is faster to index than a view. A larger copy
+would delay the event loop.
+"""
 _INT64_MIN = -(2**63)
 _INT64_MAX = 2**63 - 1
 # A zig-zag varint of up to two bytes is _LOW[first] + second * _UNIT[first]. These look-ups are
@@ -38,11 +40,13 @@ class Walk:
 def walk_records(
     data: Buffer, header: BatchHeader, on_step: Callable[[int], None] = lambda count: None
 ) -> Walk:
-    """Check the records in `data` against each other and against the `header` that the producer
-    sent. `on_step` is called regularly, with the number of records or headers that were read.
+    """Check the records in `data` against each other and against the producer's `header`.
 
-    DecodeError: the header has another number of records, the offset deltas are not 0, 1, 2 …, a
-    length does not fit, a number or a time has too many bits, or bytes follow the last record.
+    `on_step` is called regularly, with the number of records or headers that were read.
+
+    Raises DecodeError if the header has another number of records, the offset deltas are not 0, 1,
+    2 and so on, a length does not fit, a number or a time has too many bits, or bytes follow the
+    last record.
     """
     if len(data) <= _COPIED_BYTES_MAX:
         data = bytes(data)
@@ -141,7 +145,10 @@ def walk_records(
 
 
 def _skip_headers(data: Buffer, cursor: int, on_step: Callable[[int], None]) -> int:
-    """The position after the headers of a record. `cursor` is the position of their count."""
+    """Return the position after the headers of a record.
+
+    `cursor` is the position of their count.
+    """
     count, cursor = read_varint(data, cursor)
     if count < 0:
         raise DecodeError(f"a record claims {count} headers")
