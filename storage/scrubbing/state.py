@@ -20,7 +20,7 @@ STATE_NAME: Final = "scrub.state"
 DAY_MS: Final = 86_400_000
 DAMAGE_DAYS: Final = 30
 DAMAGE_COUNT_ALERT: Final = 3
-"""So many damaged places within DAMAGE_DAYS are no accident."""
+"""This many damaged places within DAMAGE_DAYS indicate a failing disk."""
 
 
 @dataclass(slots=True)
@@ -30,19 +30,24 @@ class Pass:
     began_ms: int
     is_requested: bool = False
     topic: str | None = None
-    """None: all logs, and the directory's own files."""
+    """The topic to check. If it is None, the pass checks all logs and the directory's own files."""
     log_key: str = ""
     """The log that is being read. All logs with a lower key are done."""
     offset: int = 0
     end_offset: int = 0
-    """Where that log ended when its turn came. A fast producer must not keep the pass there."""
+    """The end offset of the current log when the pass reached it. A fast producer must not keep the
+    pass in that log.
+    """
     checked_bytes: int = 0
     error: str = ""
 
 
 @dataclass(slots=True)
 class ScrubState:
-    """All times but `timestamp_ms` are values of `time_ms`. The methods are pure."""
+    """The scrub state of one folder. The methods do no I/O.
+
+    All times except `timestamp_ms` are values of `time_ms`.
+    """
 
     timestamp_ms: int
     """The wall time of the last `advance`."""
@@ -76,21 +81,28 @@ class ScrubState:
             self.passes.append(Pass(self.time_ms))
 
     def request(self, topic: str | None) -> None:
-        """Join the same request, or begin a pass. A scheduled pass is not joined, because it may
-        have read a part days ago."""
+        """Begin a requested pass, unless the same request is already running.
+
+        A scheduled pass does not satisfy the request, because it may have read a part days ago.
+        """
         self.was_stopped = False
         if not any(one.is_requested and one.topic == topic for one in self.passes):
             self.passes.append(Pass(self.time_ms, is_requested=True, topic=topic))
 
     def stop(self, interval_ms: int) -> None:
-        """End the requested passes. The scheduled one keeps its position, and continues by itself
-        after a day."""
+        """End the requested passes.
+
+        The scheduled pass keeps its position, and continues by itself after a day, or after
+        `interval_ms` if that is shorter.
+        """
         self.was_stopped |= any(one.is_requested for one in self.passes)
         self.passes = [one for one in self.passes if not one.is_requested]
         self.paused_until_ms = self.time_ms + min(interval_ms, DAY_MS)
 
     def running(self) -> list[Pass]:
-        """The passes that take turns. The scheduled one waits for a request that replaces it."""
+        """Return the passes that take turns. The scheduled pass waits while a request covers all
+        logs.
+        """
         requested = [one for one in self.passes if one.is_requested]
         if self.time_ms < self.paused_until_ms or any(one.topic is None for one in requested):
             return requested
