@@ -139,8 +139,8 @@ class Gateway:
 
     def _serves_registry(self, verdict: Verdict) -> bool:
         """The registry uses only its topic, whose leader confirms its own role."""
-        services = self.broker.services
-        has_topic = services.settings.web.schemas_topic in services.metadata.state.topic_ids
+        topic_ids = self.broker.services.metadata.state.topic_ids
+        has_topic = self.broker.settings.web.schemas_topic in topic_ids
         is_isolated = self.broker.confirmation.is_isolated
         return verdict.is_metadata_current or (has_topic and not is_isolated)
 

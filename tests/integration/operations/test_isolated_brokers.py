@@ -127,7 +127,11 @@ def test_two_survivors_serve_what_they_confirm_and_the_rest_after_the_command():
         cluster.pause(2)
         assert read_with_librdkafka(cluster.address(3), "full", 3) == [0, 1, 2]
         only = ("--bootstrap", cluster.address(3))
-        wait_until(lambda: ottla(cluster, "ottla broker serve-reads 3", *only).code == 0)
+        problems = sorted(finding["problem"] for finding in isolation_findings(cluster, 3))
+        assert problems[0].startswith("node 3: ")
+        assert "only what the remaining replicas confirm" in problems[0]
+        assert not is_isolated(cluster, 3)
+        ottla(cluster, "ottla broker serve-reads 3", *only, code=0)
         assert read_with_librdkafka(cluster.address(3), "pair", 3) == [0, 1, 2]
         consumed = ottla(cluster, CONSUME.replace("TOPIC", "full").replace("N", "0"), *only, code=0)
         assert consumed.output.split() == ["0", "1", "2"]

@@ -35,6 +35,17 @@ async def serve_reads(context: CallContext, arguments: NoArguments) -> Standing:
             context.session.principal,
         )
         confirmation.assume_survivor()
+    if problem is None and verdict is not None and verdict.is_cut_off:
+        # Such a broker refuses the doctor's other requests, like an isolated one.
+        cause = (
+            f"no controller confirms broker {services.node_id}, and most other brokers are silent, "
+            "so it serves only what the remaining replicas confirm"
+        )
+        remedy = (
+            "check the network between this broker and the silent nodes; if they are down, "
+            f"'ottla broker serve-reads {services.node_id}' lets clients read what it has"
+        )
+        return Standing(services.node_id, refusal, cause, remedy)
     if problem is None:
         return Standing(services.node_id, refusal, is_confirmed=verdict is None)
     return Standing(services.node_id, refusal, problem.cause, problem.remedy)
