@@ -24,7 +24,7 @@ from storage.vfs import Buffer
 KEEP_LOCK: Final = 0
 """The `gil_release_mode` of crc32c."""
 UNKNOWN_TIMESTAMP: Final = -2
-"""Marks the first block if it stands for blocks that are lost, or were never saved."""
+"""The timestamp of a first block that replaces blocks which are lost, or were never saved."""
 _CELLS: Final = 4
 _POSITION, _OFFSET = 0, 1
 _BOUNDARY_BYTES: Final = 8 * _CELLS
@@ -41,7 +41,7 @@ class Boundary(NamedTuple):
 
 
 class Blocks:
-    """The boundaries of one segment, from its start on. They only grow, so any thread may read."""
+    """The block boundaries of one segment. They are only appended, so any thread may read them."""
 
     __slots__ = ("_cells",)
 
@@ -66,7 +66,9 @@ class Blocks:
         self._cells.extend(boundary)
 
     def add_from(self, other: Blocks, end: int) -> None:
-        """Add the later boundaries of `other`, up to the byte `end`. It has the same bytes."""
+        """Add the later boundaries of `other`, up to the byte `end`. `other` must describe the same
+        bytes.
+        """
         first, last = other._floor(self.last.position) + 1, other._floor(end)
         self._cells += other._cells[first * _CELLS : (last + 1) * _CELLS]
 

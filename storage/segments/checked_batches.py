@@ -57,7 +57,7 @@ _OFFSET_MAX: Final = 2**63
 _MAGIC: Final = re.compile(rb"\x02(?<=\x00.{16})(?=.{4}\x00)", re.DOTALL)
 
 Epochs: TypeAlias = Sequence[tuple[int, int]]
-"""(leader epoch, start offset), oldest first."""
+"""Pairs of leader epoch and start offset, oldest first."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,16 +66,16 @@ class Damage:
 
     base_offset: int
     end_offset: int
-    """Exclusive."""
+    """The offset after the damaged range (exclusive)."""
     position: int
     size: int
-    """0 if the file lacks the bytes."""
+    """The number of damaged bytes, or 0 if the file lacks them."""
     reason: str
     may_hold_marker: bool = True
 
     @property
     def next_offset(self) -> int:
-        """As in a `BatchHeader`."""
+        """The end offset, under the name that `BatchHeader` uses."""
         return self.end_offset
 
 
@@ -99,7 +99,7 @@ class KnownDamage(DecodeError):
 
 
 class NoFile:
-    """Stands for a segment's file that somebody has removed."""
+    """An empty substitute for a segment's file that somebody has removed."""
 
     def __init__(self, path: str) -> None:
         self.path = path
@@ -109,7 +109,9 @@ class NoFile:
 
 
 def epoch_span(epochs: Epochs, offset: int) -> tuple[int | None, int]:
-    """Return the leader epoch of `offset`, None if it is unknown, and where the next one begins."""
+    """Return the leader epoch of `offset` (None if unknown), and the start offset of the next
+    epoch.
+    """
     begun = bisect_right(epochs, offset, key=itemgetter(1))
     return (
         epochs[begun - 1][0] if begun else None,
@@ -135,7 +137,7 @@ class Batches:
     """The first `size` bytes of a segment's file, for one walk at a time, in any thread.
 
     `end_offset` is None if it is unknown. `known` is damage that is not read again, ascending.
-    `compacts`: whether gaps are to be expected.
+    `compacts` means that gaps between batches are expected.
     """
 
     def __init__(
@@ -158,11 +160,13 @@ class Batches:
         self.known = known
         self.pace: Pace = AT_ONCE
         self.indexed: Callable[[int], tuple[int, int] | None] = lambda _: None
-        """`floor_position` of the offset index."""
+        """Returns the offset index's last entry at or before a position (`floor_position`)."""
         self.following: BatchHeader | None = None
         """The first header of the next segment, for the check of leader epochs by neighbours."""
         self.recovery_point: int | None = None
-        """Set during recovery. Any bytes may follow the batch that ends there."""
+        """The recovery point, which is set only during recovery. Any bytes may follow the batch
+        that ends there.
+        """
         self._epochs = epochs
         self._compacts = compacts
         self._batch_bytes_max = max(batch_bytes_max, BATCH_BYTES_DEFAULT)
@@ -182,12 +186,15 @@ class Batches:
         is_quick: bool = False,
         leader_epoch: int | None = None,
     ) -> Walk:
-        """Yield (position, header or damage) from a boundary on, where `offset` is next.
+        """Yield (position, header or damage) from the batch boundary `position` on, where `offset`
+        is next.
 
-        At new damage this raises Suspicion, unless it `resolves`. Damage that reaches an unknown
-        end has no offsets. `is_quick`: a large batch is not read if the next one confirms its
-        offsets and its size; its other fields are then unchecked. `leader_epoch` is that of the
-        batch before, and asks for the check by neighbours.
+        New damage raises Suspicion, unless `resolves` is set. Damage that reaches an unknown end
+        has no offsets.
+
+        With `is_quick`, a large batch is not read if the next batch confirms its offsets and its
+        size. Its other fields are then unchecked. `leader_epoch` is the epoch of the previous
+        batch. If it is given, each batch's epoch is checked against its neighbours.
         """
         offset = self.base_offset if offset is None else offset
         end_offset = self.end_offset
@@ -246,9 +253,11 @@ class Batches:
         return self._window[start : start + size]
 
     def bytes_of(self, position: int, header: BatchHeader) -> memoryview | None:
-        """Return the checked bytes of the batch that a walk has just yielded. It must not be quick.
+        """Return the checked bytes of the batch that a walk has just yielded. The walk must not be
+        quick.
 
-        A batch that is larger than the window is read and checked again. None: it has changed.
+        A batch that is larger than the window is read and checked again. Returns None if it has
+        changed.
         """
         start = position - self._window_start
         if 0 <= start <= len(self._window) - header.size and self._checked_window is self._window:
@@ -264,7 +273,9 @@ class Batches:
         return HEADER.unpack_from(batch)[:5] == (*fields, header.crc)
 
     def fields_at(self, position: int) -> BatchHeader | None:
-        """Read any bytes as a header. None: the file ends."""
+        """Read the bytes at `position` as a header, without a check. Returns None if the file ends
+        first.
+        """
         data = self.read(position, HEADER_SIZE)
         if len(data) < HEADER_SIZE:
             return None

@@ -24,11 +24,13 @@ from storage.segments.slices import FRESH_MS, LogSlice
 from storage.vfs import Buffer, NotCached, from_cache, read_cached_into
 
 PIECE_BYTES: Final = 128 * 1024
-"""Or one larger batch. A walk over a piece of the smallest batches takes about 2 ms."""
+"""The largest size of a piece, unless one batch is larger. A walk over a piece of the smallest
+batches takes about 2 ms.
+"""
 LOOP_BYTES_MAX: Final = 2 * 1024 * 1024
 """A larger piece is checked by a thread."""
 CACHED_MS: Final = 100
-"""For so long after a check, the page cache is assumed to have the bytes."""
+"""How long after a check the page cache is assumed to have the bytes."""
 _AHEAD_BYTES: Final = 2 * 1024 * 1024
 
 
@@ -99,12 +101,18 @@ class SliceCheck:
         return view[: end - start]
 
     def _whole_blocks(self, start: int) -> int:
-        """The size of a piece from `start` on that ends with a block, or at most 0."""
+        """Return the size of a piece from `start` on that ends with a block, or at most 0 if there
+        is none.
+        """
         position, blocks = self._found.position + start, self._found.blocks
         return 0 if blocks is None else blocks.floor(position + PIECE_BYTES).position - position
 
     def add_cached(self) -> memoryview | None:
-        """`add` on the event loop. None: it needs a thread. The next call overwrites the result."""
+        """Check the next piece from the page cache, on the event loop, and return its whole
+        batches.
+
+        Returns None if the piece needs a thread. The next call overwrites the result.
+        """
         if self.piece_bytes > LOOP_BYTES_MAX:
             return None
         file, piece = self._found.file, _scratch()[: self.piece_bytes]
@@ -121,7 +129,10 @@ class SliceCheck:
             return None
 
     def add_read(self) -> memoryview:
-        """`add` with bytes from the disk. Blocks, or raises NotCached inside `from_cache`."""
+        """Read and check the next piece, and return its whole batches.
+
+        Blocks, or raises NotCached inside `from_cache`.
+        """
         file, position = self._found.file, self._found.position + self.checked_bytes
         self._check_file()
         return self.add(read_pages(file, self.piece_bytes, position))
@@ -160,5 +171,7 @@ def _now_ms(found: LogSlice) -> int:
 
 @cache
 def _scratch() -> memoryview:
-    """Only the pages that are written take memory."""
+    """Return the shared buffer for checks on the event loop. Only the pages that are written use
+    memory.
+    """
     return memoryview(mmap.mmap(-1, LOOP_BYTES_MAX, mmap.MAP_PRIVATE))

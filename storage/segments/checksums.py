@@ -29,7 +29,9 @@ _FILE_BYTES_MAX = 64 << 20
 
 
 class Sums:
-    """Adds up the batches of a segment in their order. Without `blocks`, only their headers."""
+    """Computes the checksums of a segment's batches, in order. Without `blocks`, only the headers
+    are covered.
+    """
 
     __slots__ = (
         "_block_end",
@@ -96,8 +98,10 @@ class Sums:
                 added = end
 
     def add_blocks(self, data: memoryview, known: Blocks) -> bool:
-        """Add the next bytes, which end at a boundary of `known`. False, and nothing is added:
-        all bytes so far do not have that boundary's checksum."""
+        """Add the next bytes, which end at a boundary of `known`.
+
+        Returns False and adds nothing if the bytes up to that boundary do not match its checksum.
+        """
         end = known.floor(self.size + len(data))
         if self.blocks is None or checksum(data, self.digest) != end.crc:
             return False
@@ -139,18 +143,20 @@ class Checksums:
         self._stored: tuple[Content, int] | None = None
         """The content and its end offset, for as long as `_sums` is not loaded."""
         self._saved: tuple[Blocks, int] | None = None
-        """The file has so many of these blocks."""
+        """The blocks that were saved, and how many of them the file has."""
 
     @property
     def content(self) -> Content | None:
-        """None if it is unknown."""
+        """What the segment's file should hold, or None if that is unknown."""
         if (sums := self._sums) is not None:
             return sums.content
         return None if (stored := self._stored) is None else stored[0]
 
     @property
     def sums(self) -> Sums | None:
-        """None if the content is unknown. The first use may read the file, and raise OSError."""
+        """The sums, or None if the content is unknown. The first use may read the file, and raise
+        OSError.
+        """
         if self._sums is None and self._stored is not None:
             content, end_offset = self._stored
             blocks = None
@@ -168,18 +174,18 @@ class Checksums:
 
     @property
     def loaded_blocks(self) -> Blocks | None:
-        """The same if that needs no read."""
+        """The blocks if they are in memory, or else None. This never reads the file."""
         return None if (sums := self._sums) is None else sums.blocks
 
     def expect(self, content: Content | None, end_offset: int) -> None:
-        """Believe a manifest, whatever the batches have added up to."""
+        """Use the content that a manifest records, even if the sums of the batches differ."""
         if content != self.content:
             self._stored = None if content is None else (content, end_offset)
             self._sums = None
         self.end_block()
 
     def replace(self, sums: Sums | None) -> None:
-        """None makes the content unknown."""
+        """Replace the sums. With None, the content becomes unknown."""
         self._sums, self._stored = sums, None
 
     def end_block(self) -> None:
@@ -200,11 +206,14 @@ class Checksums:
                 file.fsync()
             self._saved = saved
         except OSError as error:
-            if error.errno not in DISK_FULL:  # that must not fail a flush or a compaction
+            if error.errno not in DISK_FULL:  # a full disk must not fail a flush or a compaction
                 raise
 
     def is_file_intact(self, blocks: Blocks, reopen: Callable[[VfsFile], VfsFile]) -> bool:
-        """Whether the file has `blocks`, or they need none. Any thread. Raises OSError."""
+        """Whether the file has `blocks`, or no file is needed.
+
+        Runs in any thread. Raises OSError.
+        """
         path = self._files.path_of(names.CHECKSUMS_SUFFIX)
         is_one_block = blocks.last.position <= BLOCK_BYTES
         return is_one_block or _read(self._files.vfs, path, reopen) == blocks.encode()
@@ -229,7 +238,10 @@ class Checksums:
 def load_blocks(
     vfs: Vfs, path: str, base_offset: int, end_offset: int, size: int, crc: int
 ) -> Blocks:
-    """See `Blocks.decode`. Blocks. Raises OSError."""
+    """Read the blocks of a segment from its checksum file (see `Blocks.decode`).
+
+    Blocks the calling thread. Raises OSError.
+    """
     data = _read(vfs, path) if size > BLOCK_BYTES else b""
     return Blocks.decode(data, base_offset, end_offset, size, crc)
 

@@ -39,7 +39,7 @@ class CutFile:
 
 
 def find_cut_files(vfs: Vfs, folder: str, found: Iterable[str]) -> list[CutFile]:
-    """Return those among the names `found`. Blocks."""
+    """Return the .cut and .torn files among the names `found`. Blocks."""
     files = []
     for match in filter(None, map(_NAME.fullmatch, found)):
         path = os.path.join(folder, match[0])
@@ -49,7 +49,9 @@ def find_cut_files(vfs: Vfs, folder: str, found: Iterable[str]) -> list[CutFile]
 
 
 def copy_bytes(source: VfsFile, start: int, end: int, target: VfsFile) -> None:
-    """Append exactly so many bytes to `target`. What `source` lacks becomes zeros."""
+    """Append exactly the bytes [`start`, `end`) of `source` to `target`. Missing bytes become
+    zeros.
+    """
     for position in range(start, end, CHUNK_BYTES):
         size = min(CHUNK_BYTES, end - position)
         write_all(target, read_pages(source, size, position).ljust(size, b"\0"))
@@ -65,7 +67,7 @@ class Keeper:
         self._timestamp_ms = max([timestamp_ms, *(one.timestamp_ms + 1 for one in self.files)])
 
     def copy(self, source: VfsFile, start: int, end: int, offset: int, suffix: str) -> None:
-        """Copy bytes durably. `offset` is the one that was expected at `start`."""
+        """Copy bytes durably. `offset` is the record offset that was expected at `start`."""
         path = self._path(offset, suffix)
         temporary = path + names.TEMPORARY_SUFFIX
         try:
@@ -80,7 +82,7 @@ class Keeper:
         self._vfs.fsync_dir(self._folder)
 
     def move(self, source: str, offset: int, suffix: str) -> None:
-        """Keep a whole file, which needs no space."""
+        """Keep a whole file by renaming it, which needs no space."""
         path, size = self._path(offset, suffix), self._vfs.open(source, OpenMode.READ).size()
         self._vfs.rename(source, path)
         logger.warning("%d bytes from offset %d on are kept in %s", size, offset, path)

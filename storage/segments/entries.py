@@ -41,7 +41,7 @@ class Content(NamedTuple):
     last_crc: int = 0
     last_size: int = 0
     has_blocks: bool = False
-    """If not, `digest` is a digest of headers."""
+    """Whether the segment has block checksums. If not, `digest` is a digest of headers."""
 
 
 NO_BATCHES: Final = Content()
@@ -56,7 +56,7 @@ class TransactionSum(NamedTuple):
 
 NO_ABORTS: Final = TransactionSum()
 DAMAGED_SUM: Final = TransactionSum(-1)
-"""The index has to be rebuilt, whatever its file contains."""
+"""The checksum of an index that has to be rebuilt, whatever its file contains."""
 
 
 class SegmentEntry(NamedTuple):
@@ -65,6 +65,11 @@ class SegmentEntry(NamedTuple):
     base_offset: int
     end_offset: int
     content: Content | None = None
-    """None while it is unknown: after an import or a repair, until all batches have been read."""
+    """The segment's content. It is None after an import or a repair, until all batches have been
+    read.
+    """
     transactions: TransactionSum | None = None
-    """None if it is unknown. An absent index then does not prove that nothing was aborted."""
+    """The checksum of the transaction index, or None if it is unknown.
+
+    If it is unknown, an absent index does not prove that nothing was aborted.
+    """

@@ -23,9 +23,11 @@ class LeaderEpochCache:
 
     def __init__(self, entries: Iterable[tuple[int, int]] = ()) -> None:
         self.entries: tuple[tuple[int, int], ...] = ()
-        """(leader epoch, start offset), oldest first. A thread may keep this value."""
+        """Pairs of leader epoch and start offset, oldest first. A thread may keep this value."""
         self.newest_epoch = self.newest_offset = -1
-        """The last entry, for appends to compare with. Without one, both are below any other."""
+        """The values of the last entry, for appends to compare with. Both are -1 if there is no
+        entry.
+        """
         for leader_epoch, start_offset in entries:
             self.assign(leader_epoch, start_offset)
 
@@ -66,7 +68,7 @@ class LeaderEpochCache:
     def lower_to(self, leader_epoch_max: int) -> None:
         """Replace the epochs above `leader_epoch_max`, which were read from damaged batches.
 
-        Each becomes the lowest fitting epoch that differs by one bit, or else the one before it.
+        Each becomes the lowest fitting epoch that differs by one bit, or else the previous epoch.
         """
         wrong = [entry for entry in self.entries if entry[0] > leader_epoch_max]
         self._set(self.entries[: len(self.entries) - len(wrong)])

@@ -1,4 +1,4 @@
-"""Gives a segment its sparse indexes: from their files after a check, or anew from the batches.
+"""Loads and checks the sparse indexes of a segment, or rebuilds them from the batches.
 
 | segment | function |
 |---|---|
@@ -83,7 +83,10 @@ def install_indexes(segment: Segment, built: Segment) -> None:
 
 
 def check_index_files(segment: Segment, reopen: Callable[[VfsFile], VfsFile]) -> None:
-    """Raise DecodeError unless both indexes ascend, within the segment. Any thread."""
+    """Raise DecodeError unless both indexes ascend and stay within the segment.
+
+    Runs in any thread.
+    """
     is_final = segment.sealed and not segment.dirty
     segment.indexes.check_saved(reopen)
     if is_final:
@@ -168,7 +171,7 @@ def adopt_indexes(segment: Segment, index_interval_bytes: int) -> None:
 def _walk_unnoted(
     segment: Segment, entry: tuple[int, int] | None, size: int
 ) -> Iterator[tuple[int, BatchHeader]]:
-    """Raises Suspicion at damage."""
+    """Walk over the batches from an offset index entry on. Raises Suspicion at damage."""
     batches = Batches(segment.file, size, segment.base_offset, None, window_bytes=NEAR_WINDOW)
     start = start_at(segment, batches, entry)
     if start is None:

@@ -59,10 +59,12 @@ def boundary_at(segment: Segment, offset: int) -> tuple[int, int]:
 
 
 def time_floor(segment: Segment, timestamp: int | None, end_offset: int) -> tuple[int, int]:
-    """Return two offsets for a search of `timestamp`, or of the largest below `end_offset`.
+    """Return two offsets for a search of `timestamp`, or of the largest timestamp below
+    `end_offset`.
 
-    No result lies before the batch of the second, if its index entry is right. The search
-    begins at the first, one entry earlier, since a batch cannot prove that. Raises Suspicion.
+    No result lies before the batch of the second offset, if its index entry is right. A batch
+    cannot prove that, so the search begins at the first offset, one entry earlier. Raises
+    Suspicion.
     """
     index = segment.indexes.times
     try:
@@ -94,7 +96,9 @@ def walk_from(segment: Segment, offset: int, *, is_quick: bool = False) -> Walk:
 
 
 def load_first_timestamp(segment: Segment) -> int | None:
-    """Return the max timestamp of the first batch, -1 if it is damaged, None without one."""
+    """Return the max timestamp of the first batch, -1 if it is damaged, or None if there is no
+    batch.
+    """
     if segment.first_timestamp is None and segment.size:
         first = None
         with contextlib.suppress(Suspicion):
@@ -117,7 +121,7 @@ def start_for(segment: Segment, batches: Batches, offset: int) -> tuple[int, int
 def start_at(
     segment: Segment, batches: Batches, entry: tuple[int, int] | None
 ) -> tuple[int, int] | None:
-    """Return (position, offset) for an offset index entry. None if its batch contradicts it."""
+    """Return (position, offset) for an offset index entry, or None if its batch contradicts it."""
     if entry is None:
         return 0, segment.base_offset
     for damage in batches.known:

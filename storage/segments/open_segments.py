@@ -40,7 +40,9 @@ class OpenSegments:
             self._closers.move_to_end(path)
 
     def note_warm(self, segments: Releasable) -> None:
-        """The sealed segments of a log may hold files or memory. Any thread may call this."""
+        """Note that the sealed segments of a log may hold files or memory. Any thread may call
+        this.
+        """
         with self._lock:
             self._warm[segments] = None
 
@@ -50,7 +52,9 @@ class OpenSegments:
         return [*warm]
 
     def trim(self) -> None:
-        """Close those that were opened first. Only the thread that owns the logs may call this."""
+        """Close the segments that were opened first, down to the limit. Only the thread that owns
+        the logs may call this.
+        """
         for _ in range(min(len(self._closers), _ATTEMPTS_MAX)):
             if not self.is_exceeded:
                 return

@@ -12,7 +12,7 @@ _GIVEN_UP_SEQUENCE: Final = -2
 
 
 def placeholder(base_offset: int, end_offset: int, leader_epoch: int, size: int = 0) -> bytes:
-    """The header of a batch with a wrong CRC, which every reader takes for damage.
+    """Return the header of a batch with a wrong CRC, which every reader treats as damage.
 
     Its length includes `size` bytes that follow it.
     """
@@ -23,7 +23,7 @@ def placeholder(base_offset: int, end_offset: int, leader_epoch: int, size: int 
 
 
 def given_up(base_offset: int, end_offset: int, leader_epoch: int) -> bytes:
-    """An intact batch that readers skip."""
+    """Return an intact, empty batch for offsets that are given up. Readers skip it."""
     last_offset = end_offset - 1
     return bytes(
         empty_batch(base_offset, last_offset, leader_epoch, base_sequence=_GIVEN_UP_SEQUENCE)

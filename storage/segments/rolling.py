@@ -18,7 +18,9 @@ from storage.segments.write_queue import QueuedFile
 
 
 def append_limits(active: Segment, config: LogConfig, key: LogKey) -> AppendLimits | None:
-    """None if `must_roll` has to decide about the next batch."""
+    """Return the limits within which batches need no new segment, or None if `must_roll` has to
+    decide.
+    """
     file, first = active.files.log, active.first_timestamp
     if not isinstance(file, QueuedFile) or first is None or first < 0:
         return None

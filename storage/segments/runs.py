@@ -30,7 +30,9 @@ _FIELDS: Final = Struct(">8xIi6xB12xqq")
 _OFFSETS: Final = Struct(">q15xi")
 _OF_TRANSACTIONS: Final = TRANSACTIONAL_BIT | CONTROL_BIT
 _RECENT_MAX: Final = 100
-"""So many of the last batches of transactions matter too: aborted records do not count as lag."""
+"""This many of the last transactional batches matter too, because aborted records do not count as
+lag.
+"""
 
 Mark: TypeAlias = tuple[int, int, int, int, int]
 """A batch that may get an index entry or end a block: its position, its end, its last offset, the
@@ -42,7 +44,9 @@ class Run:
     batches: memoryview
     count: int
     marks: list[Mark]
-    """The last one is the last batch."""
+    """The batches that may get an index entry or end a block. The last mark is the run's last
+    batch.
+    """
     of_producers: list[int]
     """The positions of the batches that determine the producers' state, ascending."""
 
@@ -116,7 +120,7 @@ class _Transactions:
         self._begun: set[int] = set()
 
     def note(self, position: int, producer_id: int, attributes: int) -> bool:
-        """Returns whether the batch has records, and not a marker."""
+        """Note a batch of a transaction. Returns whether it has records, and not a marker."""
         if attributes & CONTROL_BIT:
             self._begun.discard(producer_id)
             self.ends.append(position)

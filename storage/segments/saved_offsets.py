@@ -45,7 +45,7 @@ class OffsetsWriter:
         """The entry of the previous batch, which is needed only if a gap follows."""
 
     def add(self, header: BatchHeader) -> None:
-        """Call this for every batch, in order."""
+        """Note a batch. Call this for every batch, in order."""
         fields = _FIELDS.pack(self._size, header.base_offset - self._base_offset)
         entry = fields + crc32c(fields, header.crc).to_bytes(4)
         if header.base_offset > self._next_offset:
@@ -103,7 +103,10 @@ class SavedOffsets:
 
 
 def read_entries(vfs: Vfs, path: str, batches: Batches, position: int) -> Iterator[tuple[int, ...]]:
-    """Not a method: the reference cycle would keep the files open after the walk."""
+    """Yield the file's entries from the segment's byte `position` on.
+
+    This is not a method, because the reference cycle would keep the files open after the walk.
+    """
     with contextlib.suppress(OSError):
         file = vfs.open(path, OpenMode.READ)
         end = file.size() - _TRAILER.size

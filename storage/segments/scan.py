@@ -14,14 +14,14 @@ NEAR_WINDOW = 4096
 """Bytes per read if the wanted batch is near, within an index interval."""
 FAR_WINDOW = 64 << 10
 UNREADABLE_PAGES_MAX = 16
-"""Of one read. With more, the disk counts as failed."""
+"""The most unreadable pages in one read. With more, the disk counts as failed."""
 _PAGE_BYTES = 4096
 _LENGTH = Struct(">8xI")
 _UNREADABLE = b"\xa5"  # not zero, which may be the right content
 
 
 def read_pages(file: VfsFile, size: int, position: int) -> bytes:
-    """Like `file.pread`, but a few pages that the disk cannot read are returned as wrong bytes."""
+    """Read like `file.pread`, but return a few pages that the disk cannot read as wrong bytes."""
     try:
         return file.pread(size, position)
     except OSError as error:

@@ -36,11 +36,11 @@ from storage.segments.slices import LogSlice
 from storage.segments.transaction_index import AbortedTransaction
 
 Found: TypeAlias = tuple[int, int, int]
-"""(timestamp, offset, leader epoch) of a record."""
+"""The timestamp, offset and leader epoch of a record."""
 
 REMEMBERED_MAX: Final = 4_096
 _UNUSED_SHARE: Final = 16
-"""To end with a block, a slice may be smaller than allowed by one such part."""
+"""To end with a block, a slice may be up to 1/16 smaller than allowed."""
 _HEADER_STEPS: Final = 4
 _BRIEF_BYTES_MAX: Final = 4 << 20
 _TIMESTAMP_MAX: Final = 2**63 - 1
@@ -52,7 +52,9 @@ _remembered: Final[OrderedDict[Hashable, Found | None]] = OrderedDict()
 def find_slice(
     segment: Segment, offset: int, max_bytes: int, end_offset: int, at_least_one: bool
 ) -> LogSlice | None:
-    """Implement `Log.read` for one segment, which holds `offset`."""
+    """Return whole batches from `offset` on, as `Log.read` does, from the segment that holds
+    `offset`.
+    """
     base_offset, start, changes = segment.last_slice_end
     if base_offset != offset or changes != segment.changes or segment.damage:
         start, header = locate(segment, offset)
@@ -78,9 +80,9 @@ def find_slice(
 
 
 def _block_end(segment: Segment, limit: int, max_bytes: int) -> tuple[int, int] | None:
-    """(position, offset) of the end of a block shortly before the byte `limit`.
+    """Return (position, offset) of the end of a block shortly before the byte `limit`, or None.
 
-    A slice that ends there needs no index, and neither it nor the next one needs a walk.
+    A slice that ends there needs no index, and neither that slice nor the next needs a walk.
     """
     if (blocks := segment.checksums.loaded_blocks) is None or segment.damage:
         return None
@@ -165,7 +167,7 @@ def find_max_timestamp(
 
 
 def find_timestamp_in(batches: LogSlice, timestamp: int, first_offset: int) -> Found | None:
-    """`find_timestamp` for one slice."""
+    """Return the first record of a slice at or after `timestamp`, from `first_offset` on."""
     span = _Span.of_slice(batches)
     return computed(
         (span.key, timestamp, first_offset), partial(span.first_record, timestamp, first_offset)
@@ -173,7 +175,9 @@ def find_timestamp_in(batches: LogSlice, timestamp: int, first_offset: int) -> F
 
 
 def find_max_timestamp_in(batches: LogSlice, first_offset: int) -> Found | None:
-    """`find_max_timestamp` for one slice. Records below `first_offset` do not count."""
+    """Return the first record of a slice with the largest timestamp. Records below `first_offset`
+    do not count.
+    """
     span = _Span.of_slice(batches)
     timestamp, last_offset = computed(span.key, span.max_timestamp)
     if timestamp < 0:
@@ -200,7 +204,9 @@ def find_aborted(
 
 
 def may_be_transactional(segment: Segment, offset: int, end_offset: int) -> bool:
-    """False if a brief read shows that no batch in [`offset`, `end_offset`) is transactional."""
+    """Return False if a brief read shows that no batch in [`offset`, `end_offset`) is
+    transactional.
+    """
     if not segment.base_offset <= offset < end_offset <= segment.next_offset:
         return True
     batches = segment.batches()
@@ -222,7 +228,7 @@ class _Span:
     name: Hashable
     batches: Batches
     start: tuple[int, int]
-    """(position, offset)"""
+    """The position and the offset of the first batch."""
     end_offset: int
     lowest: int = 0
     """Damage below this offset does not matter."""
@@ -268,7 +274,9 @@ class _Span:
         return None
 
     def max_timestamp(self, pace: Pace) -> tuple[int, int]:
-        """(largest timestamp, last offset of its batch), or (-1, -1)."""
+        """Return (largest timestamp, last offset of its batch), or (-1, -1) if no batch has a
+        timestamp.
+        """
         known = -1, -1
         for _, header in self._walk(pace):
             if not isinstance(header, Damage) and header.max_timestamp > known[0]:

@@ -47,7 +47,9 @@ from storage.segments.write_queue import QueuedFile, WriteQueue
 from storage.vfs import Buffer, Vfs, VfsFile, write_all
 
 RANGES_MAX = 256
-"""With more damaged ranges in a segment, the nearest are joined with what lies between them."""
+"""The most damaged ranges in a segment. Beyond that, the nearest ranges are joined with what lies
+between them.
+"""
 _BOUNDARIES_MAX = 256  # 16 bytes each; above this, the older half is dropped
 
 
@@ -59,7 +61,7 @@ class Scrubbed:
     """A digest of headers. It stays behind if a piece is checked by its blocks."""
     blocks: Sums
     changes: int
-    """Those of the segment at that time."""
+    """The value of `Segment.changes` when the pieces were read."""
     has_abort_marker: bool = False
 
 
@@ -143,7 +145,7 @@ class Segment:
         self.boundaries: array[int] | None = None
         """Offset and position after each of the newest batches, alternating. With them, reads at
         the end of the log need no index. Only the active segment has them."""
-        self.limits: AppendLimits | None = None  # None: the next append computes them
+        self.limits: AppendLimits | None = None  # if None, the next append computes them
         self.scrubbed: Scrubbed | None = None
         self.sealed = False
         self.dirty = False  # part of the segment is not synced
@@ -157,7 +159,8 @@ class Segment:
         self.max_timestamp_offset = base_offset  # last offset of the batch with `max_timestamp`
         self.expected = _ANYTHING
         self.damage: tuple[Damage, ...] = ()  # ascending
-        self.has_unchecked_entries = False  # a scrub could not compare those of a damaged range
+        # a scrub could not compare a damaged range's index entries
+        self.has_unchecked_entries = False
         self.has_unindexed_damage = False  # the time index may lack the timestamps of a range
         self.changes = 0  # rises when anything but an append changes batches, damage or indexes
         self.last_slice_end = -1, 0, 0  # (offset, position, `changes`): the next read begins there
@@ -195,12 +198,12 @@ class Segment:
 
     @property
     def content(self) -> Content | None:
-        """What the file should hold. None if that is unknown."""
+        """What the file should hold, or None if that is unknown."""
         return self.checksums.content
 
     @property
     def first_batch(self) -> FirstBatch | None:
-        """None if it is unknown, or may be damaged."""
+        """The identity of the first batch, or None if it is unknown or may be damaged."""
         content = self.content
         if content is None or not content.size or self.damage:
             return None
@@ -223,7 +226,9 @@ class Segment:
 
     @property
     def entry(self) -> SegmentEntry:
-        """For the manifest. Another thread may ask only while the segment does not grow."""
+        """The segment's entry for the manifest. Another thread may read it only while the segment
+        does not grow.
+        """
         checksum = self.transactions.checksum
         return SegmentEntry(self.base_offset, self.next_offset, self.content, checksum)
 
@@ -236,7 +241,7 @@ class Segment:
         return file
 
     def note_renamed(self) -> None:
-        """The files that compaction wrote are about to get their final names.
+        """Prepare for the files that compaction wrote to get their final names.
 
         Until then those names belong to another segment, so everything is opened now.
         """
@@ -279,7 +284,9 @@ class Segment:
                 del self.boundaries[:_BOUNDARIES_MAX]
 
     def note_run(self, run: Run, index_interval_bytes: int) -> None:
-        """The same for a run of batches. Only its marks can get index entries."""
+        """Update sizes, offsets, indexes and checksums for a run of batches. Only its marks can get
+        index entries.
+        """
         start, indexes = self.size, self.indexes
         if not start:
             self._note_first(read_header(run.batches))
@@ -310,7 +317,9 @@ class Segment:
             self.limits = None
 
     def note_damage(self, damage: Damage) -> None:
-        """The same for a damaged range."""
+        """Update the size and the offsets for a damaged range at the end. The content becomes
+        unknown.
+        """
         self.size, self.next_offset = damage.position + damage.size, damage.end_offset
         self.indexes.unindexed_bytes += damage.size
         self.checksums.replace(None)
@@ -365,7 +374,8 @@ class Segment:
         return True
 
     def note_overwritten(self, damage: Damage, end: int, rest: Damage | None) -> None:
-        """Intact batches up to the byte `end` have replaced `damage`, except for `rest`."""
+        """Note that intact batches up to the byte `end` have replaced `damage`, except
+        for `rest`."""
         replaced = (rest if one == damage else one for one in self.damage)
         self.damage = tuple(filter(None, replaced))
         self.changes += 1
@@ -477,7 +487,10 @@ class Segment:
         self.limits = None
 
     def save_indexes(self) -> bool:
-        """Save the indexes of a segment that may still grow. Otherwise the same as `flush`."""
+        """Save the indexes of a segment that may still grow. Returns whether files were created.
+
+        Like `flush`, this runs in a worker thread, and only once at a time for each segment.
+        """
         try:
             return not self.removed and self.files.is_created and self._save_all(is_growing=True)
         except FileNotFoundError:

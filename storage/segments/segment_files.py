@@ -16,7 +16,7 @@ from storage.vfs import OpenMode, Vfs, VfsFile
 
 
 class SegmentFiles:
-    """A file's path is `path`, its suffix, and `ending`."""
+    """The files of one segment. A file's path consists of `path`, its suffix, and `ending`."""
 
     __slots__ = ("ending", "is_used", "log", "path", "synced_size", "vfs")
 
@@ -42,7 +42,7 @@ class SegmentFiles:
 
     @property
     def is_created(self) -> bool:
-        """False while the creation of the .log file is still queued."""
+        """Whether the .log file is created. It is not while its creation is still queued."""
         return not isinstance(file := self.log, QueuedFile) or file.file is not None
 
     @property

@@ -77,7 +77,7 @@ class Segments:
         self._bases = [segment.base_offset for segment in segments]
         self._unlinked_later: list[tuple[int, str]] = []  # (earliest `now_ms`, path)
         self._open = open_segments or OpenSegments()
-        # Weak, or the files of a log that is gone would stay open.
+        # The reference is weak, or the files of a removed log would stay open.
         self._on_open = partial(_note_open, self._open, weakref.ref(self))
         for segment in segments:
             segment.on_open = self._on_open
@@ -174,7 +174,7 @@ class Segments:
     def find_slice(
         self, offset: int, max_bytes: int, end_offset: int, at_least_one: bool
     ) -> LogSlice | None:
-        """Implement `Log.read` for an `offset` below the log end."""
+        """Return whole batches from an `offset` below the log end on, for `Log.read`."""
         damage = self.active.damage
         if offset < self._boundaries[0] or (damage and offset < damage[-1].end_offset):
             self._open.trim()
@@ -197,7 +197,7 @@ class Segments:
         )
 
     def forget_boundaries(self) -> None:
-        """A repair may have moved them."""
+        """Forget the batch boundaries of the active segment, since a repair may have moved them."""
         self._set_active()
 
     def at(self, offset: int) -> Segment:
@@ -218,13 +218,17 @@ class Segments:
         return self._summary.with_aborts(self._segments, self._number_at(offset))
 
     def may_be_transactional(self, offset: int, end_offset: int) -> bool:
-        """See `search.may_be_transactional`."""
+        """Return False if a brief read shows that no batch in [`offset`, `end_offset`) is
+        transactional.
+        """
         return search.may_be_transactional(self.at(offset), offset, end_offset)
 
     def find_timestamp(
         self, timestamp: int, start_offset: int, end_offset: int, *, is_exact: bool
     ) -> search.Found | None:
-        """See `search.find_timestamp`."""
+        """Return the first record at or after `timestamp` in [`start_offset`, `end_offset`), or
+        None.
+        """
         segments = self._segments
         first = max(
             self._summary.first_reaching(segments, timestamp), self._number_at(start_offset)
@@ -236,7 +240,7 @@ class Segments:
     def find_max_timestamp(
         self, start_offset: int, end_offset: int, *, is_exact: bool
     ) -> search.Found | None:
-        """See `search.find_max_timestamp`."""
+        """Return the first record with the largest timestamp below `end_offset`, or None."""
         segments, last = self._segments, self._number_at(end_offset)
         newest = self._summary.newest_before(segments, last)
         if newest is not None and segments[newest].next_offset > start_offset:
@@ -281,9 +285,9 @@ class Segments:
         self._writes.add(partial(self._vfs.fsync_dir, self._folder))
 
     def remove_oldest(self, count: int, unlink_ms: int, record: Step) -> None:
-        """Remove `count` segments from the start, without a sync. `record` runs before.
+        """Remove `count` segments from the start, without a sync. `record` runs first.
 
-        `count` excludes the active one.
+        The active segment must not be among them.
         """
         for segment in self._segments[:count]:
             segment.removed = True  # before `record`, or a flush could list it again

@@ -24,7 +24,7 @@ from storage.segments.scan import NEAR_WINDOW, read_pages, walk_headers
 from storage.vfs import Buffer, VfsFile, read_into
 
 FRESH_MS: Final = 1_000
-"""For so long after their append, batches may go to consumers and followers unchecked."""
+"""How long after their append batches may be sent to consumers and followers unchecked."""
 # Base offset, length, leader epoch, magic, CRC, last offset delta.
 _CHECKED: Final = Struct(">qiibI2xi")
 
@@ -72,19 +72,21 @@ class LogSlice:
         self._size = size
         self.position = position
         self.base_offset = base_offset
-        """At or below the offset of the first record (inclusive)."""
+        """An offset at or below the offset of the first record (inclusive)."""
         self.end_offset = end_offset
-        """Above the offset of the last record (exclusive)."""
+        """An offset above the offset of the last record (exclusive)."""
         self.ends_segment = False
-        """If so, the last batch ends exactly at `end_offset`."""
+        """Whether the slice ends with its segment. If so, the last batch ends exactly at
+        `end_offset`.
+        """
         self.origin: Origin | None = None
         self.epochs: Epochs = ()
         self.first_batch: FirstBatch | None = None
         """What the file must begin with, if that is known."""
         self.blocks: Blocks | None = None
-        """Those of the file, if it has any."""
+        """The block checksums of the file, if it has any."""
         self.appended_ms: int | None = None
-        """At or before the time at which this process appended the first batch."""
+        """A time at or before which this process appended the first batch, or earlier."""
 
     @property
     def is_fresh(self) -> bool:
@@ -106,7 +108,10 @@ class LogSlice:
         return self.read_with_end()[0]
 
     def read_with_end(self) -> tuple[bytes, int]:
-        """The same, with the offset after the last batch. A gap may precede `end_offset`."""
+        """Return a checked copy of the bytes, and the offset after the last batch.
+
+        A gap may lie between that offset and `end_offset`.
+        """
         data, offset = read_pages(self._file, self._size, self.position), 0
         if self.end_offset:  # a slice without offsets only fills the page cache
             self.check_file()
@@ -146,7 +151,7 @@ class LogSlice:
         return self._walk(view, start, offset)
 
     def _walk(self, view: memoryview, start: int, offset: int) -> tuple[int, int]:
-        """`check`, batch by batch."""
+        """Check the bytes batch by batch. The result is the same as for `check`."""
         size, left = len(view), self._size - start
         unpack, last_header = _CHECKED.unpack_from, size - HEADER_SIZE
         usual_epoch, usual_end, at = None, 0, 0
@@ -231,8 +236,9 @@ class MemorySlice(LogSlice):
 
 
 class TargetedSlice(LogSlice):
-    """The bytes of a slice from `start` on that fit `target`. `read` puts them there, and returns
-    nothing."""
+    """The bytes of a slice from `start` on that fit into `target`. `read` copies them there, and
+    returns no bytes.
+    """
 
     __slots__ = ("_target",)
 

@@ -49,7 +49,7 @@ class SparseIndexes:
     )
 
     def __init__(self, vfs: Vfs, path: str, ending: str, base_offset: int) -> None:
-        self.unindexed_bytes = 0  # of the segment, from the batch of the last entry on
+        self.unindexed_bytes = 0  # the segment's bytes from the last entry's batch on
         self._vfs = vfs
         self._path = path
         self._ending = ending
@@ -164,7 +164,9 @@ class SparseIndexes:
             raise DecodeError(f"{path} is missing") from None
 
     def check_saved(self, reopen: Callable[[VfsFile], VfsFile]) -> None:
-        """Raise DecodeError unless the disk holds what look-ups use, in order. Any thread."""
+        """Raise DecodeError unless the files hold the entries that look-ups use, in order. Runs in
+        any thread.
+        """
         with self._lock:
             offsets, times = self._offsets, self._times
             counts = self._saved_offsets, self._saved_times

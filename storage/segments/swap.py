@@ -32,14 +32,14 @@ _ALL: Final = (names.OFFSETS_SUFFIX, names.CHECKSUMS_SUFFIX, *LOG_LAST)
 
 
 def install(vfs: Vfs, path: str, ending: str = names.CLEANED_SUFFIX) -> None:
-    """Do step 4. It may be repeated."""
+    """Give the cleaned files their final names, the .log file last. This may be repeated."""
     for suffix in _ALL:
         if vfs.exists(path + suffix + ending):
             vfs.rename(path + suffix + ending, path + suffix)
 
 
 def discard(vfs: Vfs, path: str) -> None:
-    """Remove the files that step 1 wrote."""
+    """Remove the `*.cleaned` files of a segment."""
     for suffix in _ALL:
         if vfs.exists(path + suffix + names.CLEANED_SUFFIX):
             vfs.unlink(path + suffix + names.CLEANED_SUFFIX)
@@ -48,7 +48,9 @@ def discard(vfs: Vfs, path: str) -> None:
 def complete(
     vfs: Vfs, folder: str, base_offset: int, end_offset: int, ending: str = names.CLEANED_SUFFIX
 ) -> None:
-    """Do steps 3 and 4 for the segment with these offsets, unless they are done."""
+    """Remove the sources of the cleaned segment with these offsets, and install it, unless that is
+    done.
+    """
     path = os.path.join(folder, names.segment_name(base_offset))
     if not vfs.exists(path + names.LOG_SUFFIX + ending):
         return

@@ -74,7 +74,7 @@ class TransactionIndex:
         self._saved_count = 0
         self._on_change: Callable[[], object] | None = None
         self.checksum: TransactionSum | None = None
-        """That of the file, as the manifest has it or is to record it."""
+        """The checksum of the file, as the manifest has recorded it or will record it."""
         self.is_checked = True
         self.is_damaged = False
 
@@ -141,7 +141,7 @@ class TransactionIndex:
     ) -> None:
         """Set the entries of the markers in [`offset`, `end_offset`).
 
-        `is_all`: any other entry was appended by this process.
+        `is_all` means that this process has appended every other entry.
         """
         old = self.unchecked_entries()
         new = [one for one in old if one.last_offset < offset and not is_all]
@@ -164,7 +164,10 @@ class TransactionIndex:
         return [*self.entries_from(0)]
 
     def entries_from(self, offset: int) -> Iterator[AbortedTransaction]:
-        """Like `entries`, for markers at or above `offset`. It decodes only what is used."""
+        """Yield the entries of the markers at or above `offset`, and decode only what is used.
+
+        Raises DecodeError unless `is_checked`.
+        """
         data = self._loaded()
         if not self.is_checked:
             raise DecodeError(f"{self._path} has to be rebuilt")
@@ -178,13 +181,15 @@ class TransactionIndex:
         return next(_entries(data[-_ENTRY.size :]), None) if self.is_checked else None
 
     def marker_offsets(self, offset: int, end_offset: int) -> set[int] | None:
-        """Return those in [`offset`, `end_offset`), or None unless `is_checked`."""
+        """Return the offsets of the abort markers in [`offset`, `end_offset`), or None unless
+        `is_checked`.
+        """
         data = self._loaded()
         part = data[_position_of(data, offset) : _position_of(data, end_offset)]
         return {one.last_offset for one in _entries(part)} if self.is_checked else None
 
     def is_file_intact(self, reopen: Callable[[VfsFile], VfsFile]) -> bool:
-        """Whether the file agrees with its checksum. Any thread."""
+        """Whether the file agrees with its checksum. Runs in any thread."""
         old_data, old_count = self._data, self._saved_count
         if self.unsaved:
             return True
@@ -193,7 +198,9 @@ class TransactionIndex:
         return is_changed or (data is not None and len(data) == old_count * _ENTRY.size)
 
     def save_again(self) -> bool:
-        """Let `save` replace the file. False if the memory does not hold checked entries."""
+        """Make the next `save` replace the file. Returns False if the entries in memory are not
+        checked.
+        """
         data = self._loaded()
         self._set(bytearray(data), _SOMETHING_ELSE)
         return self.is_checked

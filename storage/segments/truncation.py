@@ -49,7 +49,9 @@ def truncate(
 
 
 def sums_below(segment: Segment, size: int, next_offset: int) -> Sums | None:
-    """What remains of the checksums after a truncation to this boundary."""
+    """Return the checksums that remain after a truncation to this boundary, or None if they are
+    unknown.
+    """
     if not size:
         return Sums(NO_BATCHES, None)
     sums = segment.checksums.sums
@@ -73,7 +75,7 @@ def sums_below(segment: Segment, size: int, next_offset: int) -> Sums | None:
 
 
 def _subtracted(segment: Segment, content: Content, size: int, next_offset: int) -> Sums | None:
-    """The same for a digest of headers."""
+    """Return the digest of headers that remains after a truncation, or None if it is unknown."""
     if segment.size - size > _READ_BYTES_MAX:
         return None
     last: BatchHeader | None = None

@@ -32,9 +32,12 @@ JOINED_BYTES_MAX: Final = 128 * 1024
 """Batches that follow each other are joined up to this size, which saves system calls."""
 BRIEF_BYTES_MAX: Final = 256 * 1024
 WRITE_BACK_BYTES: Final = 8 * 1024 * 1024
-"""After so many bytes the kernel is asked to write them. Otherwise it collects gigabytes, and the
-sync of a sealed segment holds up every write to the file system. Only so many are on their way:
-reads and syncs would queue behind more, and so would appends while ext4 reads its bitmaps."""
+"""After this many bytes, the kernel is asked to write them.
+
+Otherwise it collects gigabytes, and the sync of a sealed segment delays every write to the file
+system. No more than this is being written at a time. Reads and syncs would queue behind more, and
+so would appends while ext4 reads its bitmaps.
+"""
 
 
 class QueuedFile:
@@ -68,12 +71,16 @@ class QueuedFile:
         self.file: VfsFile | None = None if callable(file) else file
         self._create: Callable[[], VfsFile] | None = file if callable(file) else None
         self.written = size
-        """The bytes that the file has."""
+        """The number of bytes that the file has."""
         self.unwritten: deque[tuple[int, Buffer]] = deque()
-        """(position, bytes) of what follows them."""
+        """The position and the bytes of each queued append."""
         self._queue = queue
         self.written_back = size - size % WRITE_BACK_BYTES
-        """Aligned, because an append may have to wait while its page is on the way to the disk."""
+        """The position up to which write-back was requested.
+
+        It is aligned, because an append may have to wait while its page is being written to the
+        disk.
+        """
         self._write_back_error: OSError | None = None
         self._write_back_lock = threading.Lock()
         self._is_cut = False
@@ -226,7 +233,7 @@ class WriteQueue:
         self.on_names_changed: Callable[[], object] = on_names_changed
         self.fail: Callable[[OSError], object] = fail
         self.steps: deque[_Append | _Step] = deque()
-        """A step leaves after it has run, and after its failure is noted."""
+        """The queued steps. A step is removed after it has run, and after its failure is noted."""
         self._is_skipping = False
         self._lock = threading.Lock()
 
@@ -265,12 +272,15 @@ class WriteQueue:
         is_slow: bool = True,
         is_last: bool = False,
     ) -> None:
-        """Queue another change. A slow one does not run in the thread that appends. The
-        last one runs although the queue is stopped."""
+        """Queue a change other than an append.
+
+        A step that `is_slow` does not run in the thread that appends. A step that `is_last` runs
+        even if the queue is stopped.
+        """
         self.steps.append(_Step(work, may_repeat, is_slow, is_last))
 
     def resume(self) -> None:
-        """The log has dropped the batches that were skipped: write those that come next."""
+        """Write later batches again, after the log has dropped the batches that were skipped."""
 
         def end_skipping() -> None:
             self._is_skipping = False
@@ -295,7 +305,10 @@ class WriteQueue:
             self._run(bytes_max)
 
     def run_if_brief(self) -> None:
-        """Like `run` with a limit, if the queue `is_brief`. This waits for no other thread."""
+        """Run steps up to BRIEF_BYTES_MAX if the queue `is_brief`.
+
+        This waits for no other thread.
+        """
         if self.counted_bytes <= BRIEF_BYTES_MAX and self._lock.acquire(blocking=False):
             try:
                 if len(self.steps) == 1 and isinstance(step := self.steps[0], tuple):
@@ -378,7 +391,9 @@ class WriteQueue:
         self.steps.popleft()
 
     def _write_failed(self, queued: QueuedFile, error: OSError) -> bool:
-        """Cut off what a failed write has left (SAFETY.md, rule 18). False: repeat the write."""
+        """Cut off what a failed write has left (SAFETY.md, rule 18). Returns False if the write
+        must be repeated.
+        """
         try:
             if queued.file is not None:
                 queued.file.truncate(queued.written)
