@@ -29,7 +29,8 @@ def count_freed_space(fileno: Callable[[], int]) -> None:
 
 
 def prefer_in_place_in(folder: str) -> None:
-    """The same for the files that will be created in a folder of the machine."""
+    """Let the files that will be created in a folder be overwritten in place, as `chattr
+    +C` does."""
     descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         prefer_in_place(lambda: descriptor)

@@ -151,9 +151,9 @@ class Vfs(Protocol):
         ...
 
     def lock_held(self, path: str) -> bool | None:
-        """Whether a process holds the lock, without taking it.
+        """Whether a process holds the lock. This does not acquire the lock.
 
-        None if that cannot be determined.
+        Returns None if that cannot be determined.
         """
         ...
 
@@ -191,8 +191,8 @@ def read_file(vfs: Vfs, path: str) -> bytes:
 def replace_file(vfs: Vfs, path: str, data: Buffer, *, is_overwritten: bool = False) -> None:
     """Replace the content of `path` durably.
 
-    After a crash, the file has the old or the new content. `is_overwritten`: the file will be
-    changed in place later, also on a full disk.
+    After a crash, the file has the old or the new content. Set `is_overwritten` if the file will
+    later be changed in place, also on a full disk.
     """
     temporary = path + ".tmp"
     if vfs.exists(temporary):

@@ -45,7 +45,9 @@ this_thread: Final = _Thread()
 
 
 def from_cache(look_up: Callable[[], T]) -> T:
-    """Return the result of `look_up`, or raise NotCached. It must be safe to end at any read."""
+    """Return the result of `look_up`, or raise NotCached. `look_up` must be safe to end at any
+    read.
+    """
     before, this_thread.may_wait = this_thread.may_wait, False
     try:
         return look_up()
@@ -64,7 +66,9 @@ def waiting_for_disk() -> Iterator[None]:
 
 
 def read_if_cached(descriptor: int, position: int, size: int) -> bytes | None:
-    """Return the bytes, fewer at the end of the file. None if that would wait for the disk."""
+    """Return the bytes, or fewer at the end of the file. Returns None if that would wait for the
+    disk.
+    """
     data = bytearray(size)
     count = _read_into(descriptor, (data,), position)
     if count == size:
@@ -110,7 +114,7 @@ def read_into(file: VfsFile, target: memoryview, position: int) -> int:
 def write_uncached(file: VfsFile, data: Buffer, position: int) -> None:
     """Write bytes that nobody reads soon, so that they displace no log in the page cache.
 
-    That needs an aligned `data` and `position`. Others take the usual way.
+    That needs an aligned `data` and `position`. Other bytes are written through the page cache.
     """
     rest = memoryview(data)
     with contextlib.suppress(io.UnsupportedOperation):

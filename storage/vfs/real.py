@@ -187,5 +187,5 @@ class OsVfs:
 
 
 def _unknown() -> str:
-    """A new identity each time, so that every crash counts as a power cut."""
+    """Return a new identity at each call, so that every crash counts as a power cut."""
     return f"unknown-{uuid.uuid4()}"

@@ -21,11 +21,12 @@ from ottla.core.system.operating_system import (
 from storage.vfs.interface import OpenMode, Vfs, VfsFile
 
 UNREADABLE_PAGES_MAX: Final = 16
-"""Of one read. With more, the whole disk counts as failed."""
+"""The most unreadable pages in one read. With more, the whole disk counts as failed."""
 
 
 def read_uncached(file: VfsFile, size: int, position: int) -> bytes:
-    """Like `file.pread`. Blocks. The kernel first writes the range's unwritten pages.
+    """Read from the disk, bypassing the page cache. Blocks. The kernel first writes the range's
+    unwritten pages.
 
     A page that the disk cannot read is returned as zeros, so that it fails its checksum like any
     other damage.
