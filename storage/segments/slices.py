@@ -86,7 +86,7 @@ class LogSlice:
         self.blocks: Blocks | None = None
         """The block checksums of the file, if it has any."""
         self.appended_ms: int | None = None
-        """A time at or before which this process appended the first batch, or earlier."""
+        """The time at which this process appended the first batch, or an earlier time."""
 
     @property
     def is_fresh(self) -> bool:
