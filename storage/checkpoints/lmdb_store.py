@@ -55,7 +55,7 @@ _DAMAGE = (
     lmdb.VersionMismatchError,
     lmdb.PanicError,
 )
-# the size of a kind and a log, which is the common prefix of a log's snapshot keys
+# The size of a kind and a log, which is the common prefix of a log's snapshot keys.
 _GROUP_BYTES = 37
 _DATA_FILE = "data.mdb"
 _SEAL_KEY = b"s"

@@ -38,7 +38,7 @@ from storage.vfs import Buffer, OpenMode, Vfs
 
 CHUNK_BYTES = 256 << 10
 """The size of a chunk. Only a chunk's last batch or block may extend beyond this size."""
-# a larger batch is not read at once, since its length field may be wrong
+# A larger batch is not read at once, since its length field may be wrong.
 _UNCHECKED_BYTES_MAX: Final = 16 << 20
 _BOUNDARIES_MAX: Final = 32_768  # 5 MB, for 8 GiB. Further sources are checked in each reading.
 # base offset, length, leader epoch, magic, CRC, last offset delta

@@ -205,7 +205,7 @@ class Compactor:
             _may_compact(log)
             and not log.rewrites.is_running
             and (log not in self._paused or self._paused[log][0] <= now_ms)
-            # otherwise the log is an unfinished copy
+            # A log that ends below its removed deletions is an unfinished copy.
             and log.log_end_offset >= log.deletions.removed.end_offset
         )
 

@@ -97,7 +97,7 @@ def delete_old_segments(
     """
     log.health.check_usable()
     ages = [SegmentAge(one.size, one.next_offset, _newest_ms(log, one)) for one in log.segments]
-    # a file that replaces removed segments is newer than they were
+    # An empty file that replaces removed segments is newer than they were.
     if len(ages) > 1 and not ages[0].size:
         ages[0] = SegmentAge(0, ages[0].next_offset, ages[1].timestamp_ms)
     count = decide_deletable(

@@ -247,7 +247,7 @@ class Housekeeping:
             timestamp_ms = self._clock.timestamp_ms()
             replays = self._logs.agenda(directory).replays.candidates(work_max, timestamp_ms)
             due = choose_due(replays, work_max, timestamp_ms)
-            # a failed sync would take the directory offline
+            # On a full disk a sync might fail, which would take the directory offline.
             if not due or directory.free_space.full:
                 return False
             for log in due:

@@ -151,7 +151,7 @@ class MarkerFiles:
         try:
             self._write_hints(manifest)
         except OSError as error:
-            # a full disk must not block the queue, which frees space
+            # A full disk must not block the queue, which frees space.
             if error.errno not in DISK_FULL:
                 raise
             logger.warning("%s: the disk has no room for a marker file", self._folder)

@@ -159,7 +159,7 @@ class Segment:
         self.max_timestamp_offset = base_offset  # last offset of the batch with `max_timestamp`
         self.expected = _ANYTHING
         self.damage: tuple[Damage, ...] = ()  # ascending
-        # a scrub could not compare a damaged range's index entries
+        # Whether a scrub could not compare the index entries of a damaged range.
         self.has_unchecked_entries = False
         self.has_unindexed_damage = False  # the time index may lack the timestamps of a range
         self.changes = 0  # rises when anything but an append changes batches, damage or indexes
