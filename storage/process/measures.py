@@ -17,7 +17,10 @@ logger = logging.getLogger(__name__)
 
 @dataclass(slots=True)
 class Durations:
-    """`note` costs a fraction of a microsecond. Code on a hot path updates the fields directly."""
+    """A histogram of durations.
+
+    `note` costs a fraction of a microsecond. Code on a hot path updates the fields directly.
+    """
 
     buckets: list[int] = field(default_factory=lambda: [0] * 64)
     """Bucket n counts the durations whose nanoseconds have n bits."""
@@ -42,7 +45,7 @@ Subject: TypeAlias = tuple[str | bytes, int] | str
 
 
 class ErrorCounts:
-    """Bounded by the APIs and the error codes that there are."""
+    """Counts errors by API and error code. The number of APIs and codes bounds its size."""
 
     __slots__ = ("counts", "on_error", "refusals")
 
@@ -66,7 +69,7 @@ WARN_MS = 500.0
 
 
 class LoopLag:
-    """Measures the delay of a timer on the loop. Milliseconds."""
+    """Measures the delay of a timer on the event loop, in milliseconds."""
 
     __slots__ = ("durations", "last_ms", "stalls", "worst_ms")
 
