@@ -22,7 +22,7 @@ from ottla.tools.apply.plan import Consent, Plan, Step, changed_keys
 from ottla.tools.apply.planner import Options, file_refusal, make_plan
 
 BATCH_MAX: Final = 200
-"""Steps in one request. A new topic counts once for each partition."""
+"""The most steps in one request. A new topic counts once for each partition."""
 _VALIDATED: Final = (
     steps.CreateTopic,
     steps.ChangeFactor,
@@ -30,7 +30,9 @@ _VALIDATED: Final = (
     steps.ChangeQuotas,
 )
 _BATCHED: Final = (steps.CreateTopic, steps.DeleteTopic, steps.AddRight, steps.RemoveRight)
-"""Not settings: a broker commits them one by one, so a request with many could time out."""
+"""The steps that share a request. Settings are excluded: a broker commits them one by one, so a
+request with many could time out.
+"""
 
 
 class ApplyError(OttlaError):
@@ -38,8 +40,11 @@ class ApplyError(OttlaError):
 
 
 class Applier:
-    """`registry` is only called for a file with schemas. `rate` throttles new replicas, in
-    bytes per second."""
+    """Plans, validates and executes the changes that a file declares.
+
+    `registry` is called only for a file with schemas. `rate` throttles new replicas, in bytes per
+    second.
+    """
 
     def __init__(
         self, admin: Admin, registry: Callable[[], RegistryClient], rate: int | None = None
@@ -49,7 +54,7 @@ class Applier:
         self._registry = functools.cache(registry)
 
     def plan(self, wanted: Declaration, options: Options) -> Plan:
-        """Needs only the rights to describe."""
+        """Return the plan that makes the cluster match `wanted`. Needs only rights to describe."""
         cluster_id = self._admin.describe_cluster().cluster_id
         # Checked first, so that the wrong cluster receives no login with the file's passwords.
         if refusal := file_refusal(wanted, cluster_id, options):
@@ -157,7 +162,8 @@ def _weight(step: Step) -> int:
     if isinstance(step, steps.CreateTopic):
         return step.topic.partitions or 1
     if isinstance(step, steps.ChangeFactor):
-        return 0  # one request, so that the cluster checks the space for all
+        # All share one request, so that the cluster checks the disk space for all together.
+        return 0
     return 1 if isinstance(step, _BATCHED) else BATCH_MAX
 
 

@@ -29,7 +29,10 @@ class Layers(NamedTuple):
 
 
 def loss(before: Layers, after: Layers, brokers: Iterable[BrokerDefaults]) -> str | None:
-    """How a topic can lose records on any broker, which it keeps with the settings `before`."""
+    """Return how the settings `after` can lose records that the settings `before` keep.
+
+    Returns None if no broker can lose any.
+    """
     if before == after:
         return None
     reasons: list[str] = []

@@ -1,4 +1,7 @@
-"""Leaves to mirror links what they copy, so one file fits a source and its copy. Pure."""
+"""Omits from a declaration what mirror links copy. Pure.
+
+One file therefore fits both a source cluster and its copy.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +14,7 @@ from ottla.tools.apply.model import Declaration, State, Topic
 
 
 def without_mirrored(wanted: Declaration, state: State, *, prunes: bool) -> Declaration:
-    """The part of `wanted` that no link owns, with a warning for each difference that stays."""
+    """Return the part of `wanted` that no link owns. Adds a warning for each difference left."""
     left = replace(wanted, topics=dict(wanted.topics), warnings=[*wanted.warnings])
     for status in state.mirrors:
         copies = {one.name for one in status.topics if one.state != PROMOTED}
@@ -41,7 +44,7 @@ def without_mirrored(wanted: Declaration, state: State, *, prunes: bool) -> Decl
 
 
 def _as_copied(wanted: Topic, copy: Topic) -> tuple[Topic, str]:
-    """Also returns the names of the file's values that the copy does not have."""
+    """Return `wanted` with the mirrored values of `copy`, and the names of those that differ."""
     settings = {key: value for key, value in wanted.settings.items() if not is_followed(key)}
     settings |= {key: value for key, value in copy.settings.items() if is_followed(key)}
     differing = [key for key, value in wanted.settings.items() if settings.get(key) != value]
@@ -51,7 +54,10 @@ def _as_copied(wanted: Topic, copy: Topic) -> tuple[Topic, str]:
 
 
 def _excluding(link: Link, name: str) -> str:
-    """The option replaces the stored patterns, so the command repeats them."""
+    """Return the command that excludes a topic from a link.
+
+    The option replaces the stored patterns, so the command repeats them.
+    """
     patterns = ",".join((*link.excluded_topics, name))
     return sentence_command("mirror", "update", link.name, "--exclude-topic", patterns)
 

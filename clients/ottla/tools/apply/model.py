@@ -24,7 +24,7 @@ STATE_SETTINGS: Final = frozenset(
         broker_configs.HEALING_PAUSED.name,
     }
 )
-"""Commands set these during an operation. Resetting one would, for example, unthrottle a move."""
+"""Settings that commands set during an operation. Resetting one could unthrottle a move."""
 INTERNAL_TOPICS: Final = frozenset(
     {"__consumer_offsets", "__transaction_state", "__share_group_state", "_schemas"}
 )
@@ -33,12 +33,14 @@ ENTITY_KEYS: Final = {USER: "user", CLIENT_ID: "client", IP: "ip"}
 
 Settings: TypeAlias = Mapping[str, str]
 Entity: TypeAlias = tuple[tuple[str, str | None], ...]
-"""Types and names in the order of ENTITY_KEYS. The name None is the default of its type."""
+"""A quota's entity, as pairs of type and name in the order of ENTITY_KEYS. The name None means the
+default of its type.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Topic:
-    """None leaves a number to the cluster."""
+    """A topic's sizes and settings. If a number is None, the cluster chooses it."""
 
     partitions: int | None = None
     replication_factor: int | None = None
@@ -49,14 +51,14 @@ class Topic:
 class User:
     groups: frozenset[str] = frozenset()
     password: str | None = field(default=None, repr=False)
-    """None leaves the password as it is."""
+    """The user's password, or None to leave it unchanged."""
 
 
 class Reference(NamedTuple):
     name: str
     subject: str
     version: int | None
-    """None is the schema that the file has for the subject, or else the latest version."""
+    """The referenced version. None means the file's schema for the subject, or else the latest."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,7 +75,7 @@ class Resources:
 
     cluster_id: str | None = None
     sections: set[str] = field(default_factory=set)
-    """Those that the file has, or that were read from the cluster."""
+    """The sections that the file has, or that were read from the cluster."""
     settings: dict[str, str] = field(default_factory=dict)
     topics: dict[str, Topic] = field(default_factory=dict)
     groups: dict[str, Settings] = field(default_factory=dict)
@@ -103,7 +105,7 @@ class SubjectState:
     """What the registry reports about the schema that a file has for a subject."""
 
     version: int | None = None
-    """None: the schema is not registered."""
+    """The schema's version, or None if the schema is not registered."""
     latest_version: int | None = None
     compatibility: str | None = None
     refusal: str | None = None
@@ -121,18 +123,22 @@ class State(Resources):
     forbidden_topics: set[str] = field(default_factory=set)
     """Topics that the user may not describe. They may or may not exist."""
     undeletable_topics: set[str] = field(default_factory=set)
-    """Deleted topics that can come back. The cluster does not show their settings."""
+    """Deleted topics that can be undeleted. The cluster does not show their settings."""
     factors: dict[str, frozenset[int]] = field(default_factory=dict)
     """For each topic, the replication factors of its partitions once their moves have ended."""
     topics_with_goals: set[str] | None = None
-    """Those whose factor is changing. None: the cluster has no goals, or the user may not ask."""
+    """The topics whose replication factor is changing. It is None if the cluster does not support
+    goals, or if the user may not list them.
+    """
     sees_all_topics: bool = True
     has_authorizer: bool = True
     super_users: frozenset[str] = frozenset()
     allow_if_no_acl: bool = False
     own_user: str | None = None
-    """None for a certificate or a token, whose principal only the broker knows."""
+    """The caller's user name. It is None for a certificate or a token, whose principal only the
+    broker knows.
+    """
     password_matches: dict[str, bool | None] = field(default_factory=dict)
-    """For each user with a password, whether it is the file's. None: that is unknown."""
+    """For each user with a password, whether it equals the file's, or None if that is unknown."""
     subjects: dict[str, SubjectState] = field(default_factory=dict)
     mirrors: list[LinkStatus] = field(default_factory=list)

@@ -50,7 +50,7 @@ _NAMES_PER_REQUEST: Final = 1_000
 
 
 def observe(admin: Admin, sections: Collection[str], wanted: Declaration | None = None) -> State:
-    """What a plan for `wanted` needs, or else everything in `sections`. Without the schemas."""
+    """Read what a plan for `wanted` needs, or else everything in `sections`. Reads no schemas."""
     cluster, security = admin.describe_cluster(include_fenced=True), admin.cluster.options.security
     live = [one.broker_id for one in cluster.brokers if not one.fenced]
     if not live:
@@ -116,7 +116,10 @@ def _section(state: State, name: str) -> Iterator[None]:
 
 
 def _managed(settings: dict[str, str], known: Collection[str]) -> dict[str, str]:
-    """A file cannot name the settings of a newer broker, so they must not be reset."""
+    """Return the settings that a file can manage.
+
+    A file cannot name the settings of a newer broker, so they must not be reset.
+    """
     return {key: settings[key] for key in settings if key in known and key not in STATE_SETTINGS}
 
 
@@ -175,7 +178,10 @@ def _forbidden(admin: Admin, names: list[str]) -> set[str]:
 
 
 def _read_defaults(admin: Admin, state: State, live: list[int]) -> None:
-    """The synonyms of any topic show a broker's defaults, without a right on the cluster."""
+    """Read each broker's defaults for topics.
+
+    The synonyms of any topic's settings show them, which needs no right on the cluster.
+    """
     topic = next(iter(state.topics), None)
     if topic is None and "settings" not in state.sections:
         return
@@ -200,7 +206,10 @@ def _read_defaults(admin: Admin, state: State, live: list[int]) -> None:
 
 
 def _sees_all_topics(admin: Admin, state: State) -> bool:
-    """False when in doubt: a broker omits the topics that a user may not describe."""
+    """Return whether the user certainly sees all topics.
+
+    A broker silently omits the topics that a user may not describe.
+    """
     if not state.has_authorizer or (state.own_user and is_super_user(state, state.own_user)):
         return True
     if (
@@ -250,9 +259,10 @@ def _read_users(admin: Admin, state: State, wanted: Declaration) -> None:
 
 
 def _is_password(admin: Admin, user: UserDescription, password: str) -> bool | None:
-    """Log in, because a cluster reveals no hashes. None: the listener has no such login.
+    """Check a password by logging in, because a cluster reveals no hashes.
 
-    Every mechanism is tried, since an interrupted run may have changed only one.
+    Returns None if the listener offers no such login. Every mechanism is tried, since an
+    interrupted run may have changed only one.
     """
     cluster = admin.cluster
 

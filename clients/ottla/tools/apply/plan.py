@@ -42,7 +42,7 @@ class AddPartitions:
 
 @dataclass(frozen=True, slots=True)
 class ChangeFactor:
-    """States a goal. The cluster then moves the replicas."""
+    """Sets a goal for a topic's replication factor. The cluster then moves the replicas."""
 
     name: str
     before: frozenset[int]
@@ -194,22 +194,22 @@ class Risk(NamedTuple):
 class Plan:
     cluster_id: str | None
     steps: list[Step] = field(default_factory=list)
-    """In the order of execution."""
+    """The steps, in the order of execution."""
     risks: list[Risk] = field(default_factory=list)
     refusals: list[str] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
     unnamed: dict[str, list[str]] = field(default_factory=dict)
     """By section, what stays in the cluster although the file does not name it."""
     versions: dict[str, int | None] = field(default_factory=dict)
-    """The version of each schema of the file. None: a step registers it."""
+    """The version of each schema of the file, or None if a step registers the schema."""
 
     @property
     def goals(self) -> list[Goal]:
-        """What the cluster has yet to reach after the execution."""
+        """The goals that the cluster has yet to reach after the plan is executed."""
         return [step.goal for step in self.steps if isinstance(step, ChangeFactor)]
 
     def obstacles(self, consents: Collection[Consent] = ()) -> list[str]:
-        """Why no step may be executed."""
+        """Return the refusals, and the risks without consent. Any of them blocks the whole plan."""
         return self.refusals + [
             f"{risk.reason}; this needs {risk.consent.value}"
             for risk in self.risks

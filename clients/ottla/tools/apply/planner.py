@@ -90,7 +90,11 @@ class _Planner:
                 )
 
     def settings(self) -> None:
-        """Each topic changes before or after the cluster's defaults, whichever keeps records."""
+        """Plan the settings of the cluster and of its topics.
+
+        Each topic changes before or after the cluster's defaults, whichever order keeps its
+        records.
+        """
         state, wanted = self._state, self._wanted
         old, new = state.settings, state.settings | wanted.settings
         # A cluster always reports min.insync.replicas (KIP-966).
@@ -146,7 +150,8 @@ class _Planner:
                 if self._options.development and (factor := topic.replication_factor):
                     topic = replace(topic, replication_factor=min(factor, state.broker_count))
                 self._add(steps.CreateTopic(name, topic))
-        for name, topic in self._wanted.topics.items():  # together, since they share the disks
+        # These steps are adjacent, since the moves share the disks.
+        for name, topic in self._wanted.topics.items():
             if name in state.topics:
                 self._change_factor(name, topic.replication_factor)
 
@@ -210,7 +215,10 @@ class _Planner:
                 self._add(steps.ChangeQuotas(entity, old.get(entity, {}), limits))
 
     def access(self) -> None:
-        """Additions precede removals, so a client whose right is replaced keeps working."""
+        """Plan the users and rights.
+
+        Additions precede removals, so a client whose right is replaced keeps working.
+        """
         state = self._state
         others = state.users.keys() - self._wanted.users.keys()
         kept = {name for name in others if name == state.own_user or is_super_user(state, name)}
@@ -266,7 +274,7 @@ class _Planner:
     def _pruned(
         self, section: str, unnamed: Iterable[_Item], text: Callable[[_Item], str] = str
     ) -> list[_Item]:
-        """Return what is removed, or record that it stays."""
+        """Return the items that pruning removes. Without pruning, record that they stay."""
         if self._options.prune and section in self._wanted.sections:
             return sorted(unnamed, key=text)
         self._keep(section, map(text, unnamed))
@@ -284,5 +292,8 @@ class _Planner:
 
 
 def _restricts(acl: Acl) -> bool:
-    """Such entries are added first and removed last, so that nobody has a right in between."""
+    """Return whether an entry denies access to a resource other than the cluster.
+
+    Such entries are added first and removed last, so that nobody gains a right in between.
+    """
     return acl.permission is AclPermission.DENY and acl.resource is not ResourceType.CLUSTER

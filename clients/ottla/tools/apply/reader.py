@@ -69,12 +69,12 @@ _Member = TypeVar("_Member", bound=Enum)
 
 
 def read_declaration(path: Path, *, needs_passwords: bool = True) -> Declaration:
-    """Without `needs_passwords`, a password that cannot be read is only a warning."""
+    """Read a file. Without `needs_passwords`, an unreadable password is only a warning."""
     return parse_declaration(read_text_file(path), path, needs_passwords=needs_passwords)
 
 
 def parse_declaration(text: str, path: Path, *, needs_passwords: bool = True) -> Declaration:
-    """The files of passwords and schemas are relative to the folder of `path`."""
+    """Parse a file's text. Paths of passwords and schemas are relative to the folder of `path`."""
     root, has_end_marker = parse_yaml(text, str(path))
     keys = {key: node for key, node in root.mapping().items() if not key.startswith("x-")}
     replace(root, value=keys).mapping(("cluster-id", *SECTIONS))

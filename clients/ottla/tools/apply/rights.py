@@ -20,7 +20,7 @@ from ottla.tools.apply.model import State, User
 
 
 def parse_right(line: str) -> list[Acl]:
-    """The entries that `ottla acl LINE` adds. ValueError."""
+    """Return the entries that `ottla acl LINE` adds. Raises ValueError if the line is invalid."""
     words, hosts, prefix = [], [], False
     remaining = iter(shlex.split(line))
     for word in remaining:
@@ -58,7 +58,7 @@ def is_super_user(state: State, name: str) -> bool:
 
 
 def locked_out(state: State, rights: Set[Acl], users: Mapping[str, User]) -> str | None:
-    """A principal that may be the caller, and that cannot manage rights after the change.
+    """Return a principal that may be the caller, and that loses the right to manage rights.
 
     A client does not know the address that brokers see, so every address in an entry is tried.
     """

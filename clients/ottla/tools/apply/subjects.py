@@ -14,7 +14,10 @@ from ottla.tools.apply.model import Reference, Subject, SubjectState
 
 
 def latest_schemas(registry: RegistryClient) -> dict[str, Subject]:
-    """A reference to a latest version gets no number, which would differ in another cluster."""
+    """Return the latest schema of each subject.
+
+    A reference to a latest version gets no number, because it would differ in another cluster.
+    """
     latest = {one.subject: one for one in registry.schemas(latestOnly=True, subjectPrefix=":*:")}
     found = {}
     for name, schema in latest.items():
@@ -45,7 +48,7 @@ def compare(registry: RegistryClient, wanted: Mapping[str, Subject]) -> dict[str
 def register(
     registry: RegistryClient, name: str, subject: Subject, versions: Mapping[str, int | None]
 ) -> int:
-    """Return the schema's version."""
+    """Register a schema, and return its version."""
     body = _body(subject, _references(registry, name, subject, versions))
     found = registry.object("POST", "subjects", name, "versions", body=body)
     if not found.get("version"):  # older registries return only the id
@@ -83,7 +86,7 @@ def _compare(
 def _references(
     registry: RegistryClient, name: str, subject: Subject, versions: Mapping[str, int | None]
 ) -> list[Reference]:
-    """The declared references, and then the Protobuf imports that name a subject.
+    """Return the declared references, and then the Protobuf imports that name a subject.
 
     A reference has no version if its schema is in the file and not yet registered.
     """

@@ -95,7 +95,10 @@ def _unquoted(text: str) -> object:
 
 
 def _right(acl: Acl) -> object:
-    """Other clients can store entries that `ottla acl` cannot spell."""
+    """Return an entry as an `ottla acl` line, or as a mapping if no line can express it.
+
+    Other clients can store such entries.
+    """
     with contextlib.suppress(ValueError):
         if parse_right(command(acl)) == [acl]:
             return command(acl)

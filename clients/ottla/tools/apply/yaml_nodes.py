@@ -20,24 +20,26 @@ from ottla.core.text.similar_names import did_you_mean
 DEPTH_MAX: Final = 20
 CHARACTERS_MAX: Final = 8_000_000
 VALUES_MAX: Final = 500_000
-"""Inclusive. An alias counts as all values of its anchor, since the reader visits them again."""
+"""The most values in a file, inclusive. An alias counts as all values of its anchor, since the
+reader visits them again.
+"""
 _SPLIT: Final = "split it into several files"
 _LOADER: Final = getattr(yaml, "CBaseLoader", yaml.BaseLoader)
 _NULLS: Final = ("", "~", "null", "Null", "NULL")
 PASTED_CHARACTERS: Final = tuple("\u00a0\u200b\ufeff“”‘’")
-"""They look like indentation or quotes, so a key that begins with one needs real quotes."""
+"""Characters that look like indentation or quotes. A key that begins with one needs real quotes."""
 _LIKELY_CAUSES: Final = {
     "^ *[\t\u00a0]": "indent with plain spaces, not with tabs or no-break spaces",
     "[:-]\u00a0": "replace the no-break space with a plain space",
     "^ *```": "remove the lines with ```",
     "^ *//": "begin a comment with #, not with //",
 }
-"""Patterns in or above a line that is not valid YAML."""
+"""The advice for each pattern that is found in or above a line of invalid YAML."""
 
 
 @dataclass(frozen=True, slots=True)
 class Node:
-    """The value of a key has the line of that key."""
+    """A YAML value with its file and line. The value of a key has the line of that key."""
 
     value: dict[str, Node] | list[Node] | str | None
     file: str
@@ -78,7 +80,7 @@ class Node:
         return int(text)
 
     def choice(self, choices: Collection[str]) -> str:
-        """The choice that equals the text, in upper or lower case."""
+        """Return the choice that equals the text, ignoring case."""
         for one in choices:
             if one.lower() == self.text().lower():
                 return one
@@ -143,7 +145,7 @@ class _Composer:
         self._events = events
         self._file = file
         self._anchors: dict[str | None, tuple[Node, int]] = {}
-        """Each node with the number of its values."""
+        """For each anchor, its node and the number of values in that node."""
         self._value_count = 0
 
     def document(self) -> Node:
