@@ -1,4 +1,4 @@
-"""Changes what the metadata says about mirrors (controller/decisions/mirror_commands.py)."""
+"""Changes the metadata of mirrors (controller/decisions/mirror_commands.py)."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from storage.process.slicing import Work, paced
 
 TIMEOUT_MS: Final = 15_000
 PART_TOPICS_MAX: Final = 200
-"""For commands that contain the settings of each topic."""
+"""The most topics in a command that contains the settings of each topic."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,14 +30,16 @@ class NewMirror:
     source_topic_id: Uuid
     partition_count: int
     replication_factor: int = -1
-    """-1: the cluster's default."""
+    """The replication factor, or -1 for the cluster's default."""
     configs: Mapping[str, str] = field(default_factory=dict)
     leader_epoch: int = 0
     notes: Mapping[str, str] = field(default_factory=dict)
     replaces: Uuid | None = None
-    """The stopped, promoted or ordinary topic that has this name."""
+    """The id of the stopped, promoted or ordinary topic that already has this name."""
     aside_name: str = ""
-    """The replaced topic stays under this name, without retention. If empty, it is deleted."""
+    """The replaced topic stays under this name, without retention. If the name is empty, the
+    replaced topic is deleted.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,15 +47,16 @@ class Followed:
     topic_id: Uuid
     partition_count: int = 0
     configs: Mapping[str, str] | None = None
-    """All settings that the link owns. None: they stay."""
+    """All settings that the link owns, or None to leave the settings unchanged."""
     leader_epoch: int = 0
-    """Of added partitions."""
+    """The leader epoch of added partitions."""
 
 
 class MirrorAdmin:
-    """When a call returns, all live brokers have the change, unless they are very slow.
+    """Sends the commands that change mirrors to the controller.
 
-    All raise ProtocolError, with REQUEST_TIMED_OUT if the outcome is unknown.
+    When a call returns, all live brokers have the change, unless they are very slow. All methods
+    raise ProtocolError, with REQUEST_TIMED_OUT if the outcome is unknown.
     """
 
     def __init__(self, commands: Commands, cache: MetadataCache) -> None:
@@ -62,7 +65,7 @@ class MirrorAdmin:
         self._rng = random.SystemRandom()
 
     async def put_link(self, link: MirrorLink) -> None:
-        """Create a link that has revision 0, or compare and set one."""
+        """Create the link if its revision is 0. Otherwise compare and set the stored link."""
         await self.change_topics((), link=link)
 
     async def delete_link(self, name: str) -> None:
@@ -77,9 +80,9 @@ class MirrorAdmin:
         link: MirrorLink | None = None,
         retained: Sequence[Uuid] = (),
     ) -> None:
-        """Compare and set all, or none: INVALID_UPDATE_VERSION. Revision 0 adopts a topic.
+        """Compare and set all topics, or change none and raise INVALID_UPDATE_VERSION.
 
-        The topics with the ids `retained` lose their retention by age.
+        Revision 0 adopts a topic. The topics with the ids `retained` lose their retention by age.
         """
         message = pb.ChangeMirror(
             link=None if link is None else mirror_link_message(link),
@@ -92,7 +95,7 @@ class MirrorAdmin:
     async def create_topics(
         self, link_name: str, topics: Sequence[NewMirror]
     ) -> dict[str, ProtocolError]:
-        """Return the errors of the refused topics, by name."""
+        """Create mirrored topics. Return the errors of the refused topics, by name."""
         errors: dict[str, ProtocolError] = {}
         for part in _parts(topics):
             message = pb.CreateMirroredTopics(
@@ -116,7 +119,7 @@ class MirrorAdmin:
         return errors
 
     async def follow(self, topics: Sequence[Followed]) -> dict[Uuid, ProtocolError]:
-        """Return the errors of the refused topics, by topic id."""
+        """Update the partitions and settings of copies. Return the errors, by topic id."""
         errors: dict[Uuid, ProtocolError] = {}
         for start in range(0, len(topics), PART_TOPICS_MAX):
             message = pb.FollowTopics()
@@ -148,7 +151,7 @@ def _refused(result: pb.Result) -> Iterator[tuple[pb.TopicResult, ProtocolError]
 
 
 def _parts(topics: Sequence[NewMirror]) -> Iterator[list[NewMirror]]:
-    """Each part is within the limits of one command."""
+    """Split the topics into parts that each stay within the limits of one command."""
     part: list[NewMirror] = []
     partition_count = 0
     for topic in topics:

@@ -20,21 +20,23 @@ T = TypeVar("T")
 
 class Arguments(Protocol):
     def __call__(self, kind: type[T], /) -> T:
-        """The call's arguments as this dataclass. INVALID_REQUEST."""
+        """Return the call's arguments as this dataclass, or raise INVALID_REQUEST."""
         ...
 
 
 @dataclass(frozen=True, slots=True, repr=False)
 class AdminCall:
-    """A call whose right on the cluster is checked. Its arguments may contain a secret."""
+    """An administrator's call, already authorized on the cluster. Its arguments may contain a
+    secret.
+    """
 
     arguments: Arguments
     is_trial: bool = False
-    """The call must change nothing, since the audit log leaves it out."""
+    """Whether this is a dry run, which must change nothing because the audit log omits it."""
     may_see: Callable[[str], bool] = lambda topic: True
     may_see_group: Callable[[str], bool] = lambda group: True
     shown: Callable[[str], str] = str
-    """A sentence without the topics that the user may not see (`VisibleTopics.text`)."""
+    """Removes from a sentence the topics that the user may not see (`VisibleTopics.text`)."""
 
 
 AdminHandler: TypeAlias = Callable[[AdminCall], Awaitable[object]]
@@ -51,7 +53,10 @@ def _as_json(value: object) -> object:
 
 
 async def together(*coroutines: Coroutine[Any, Any, Any]) -> list[Any]:
-    """Like `asyncio.gather`, but each may pause, and the first error cancels the others."""
+    """Run coroutines like `asyncio.gather`.
+
+    Each may pause, and the first error cancels the others.
+    """
     tasks = [asyncio.ensure_future(run_coroutine(one)) for one in coroutines]
     try:
         return await asyncio.gather(*tasks)

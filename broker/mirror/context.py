@@ -1,4 +1,4 @@
-"""What the parts of a broker's mirror share."""
+"""The context that the parts of a broker's mirror share."""
 
 from __future__ import annotations
 
@@ -31,13 +31,16 @@ CALL_MS_MAX: Final = 10_000
 
 
 def runner_id(state: ClusterState) -> int | None:
-    """The broker that runs the links. Two may do so for a moment, so each change compares first."""
+    """Return the id of the broker that runs the links, or None if no broker is active.
+
+    Two brokers may run them for a moment, so each change is a compare-and-set.
+    """
     return min((i for i, broker in state.brokers.items() if broker.active), default=None)
 
 
 @dataclass(slots=True, kw_only=True)
 class MirrorContext:
-    """The broker's components, and the tables in which each part enters the calls it serves."""
+    """The broker's components, and the tables in which each part registers its calls."""
 
     node_id: int
     cluster_id: str
@@ -46,7 +49,7 @@ class MirrorContext:
     controller: ControllerClient
     admin: MirrorAdmin
     transport: Transport
-    """Reaches `respond` of other brokers."""
+    """The transport that delivers calls to `respond` on other brokers."""
     replicas: ReplicaManager
     groups: GroupCoordinator
     share_groups: LazyShareGroups
@@ -56,7 +59,7 @@ class MirrorContext:
     check_group_settings: Callable[[Sequence[ConfigChange], Mapping[str, str]], None]
     """Raises INVALID_CONFIG if changes of these settings exceed this broker's bounds."""
     topic_defaults: Mapping[str, str]
-    """From the node's settings file."""
+    """The defaults of topic settings from the node's settings file."""
     default_replication_factor: int
     schemas_topic: str
     audit_topic: str | None
@@ -72,7 +75,7 @@ class MirrorContext:
         return runner_id(self.state) == self.node_id
 
     def link(self, name: str) -> MirrorLink:
-        """RESOURCE_NOT_FOUND."""
+        """Return the mirror link with this name. Raises RESOURCE_NOT_FOUND if there is none."""
         return link_named(self.state, name)
 
     async def changed(self, timeout_ms: int) -> None:
@@ -87,7 +90,10 @@ class MirrorContext:
             unsubscribe()
 
     def serve(self, name: str, handler: BrokerHandler) -> None:
-        """Serve a call of brokers. `handler` receives parsed JSON, and limits its own time."""
+        """Register a call between brokers.
+
+        `handler` receives parsed JSON and limits its own time.
+        """
         self._handlers[name] = handler
 
     async def call(

@@ -35,13 +35,16 @@ def described(link: MirrorLink) -> Link:
 
 
 def new_link(request: LinkRequest) -> MirrorLink:
-    """A link that does not know its source's cluster id yet. INVALID_REQUEST."""
+    """Return a link that does not know its source's cluster id yet. Raises INVALID_REQUEST."""
     empty = MirrorLink(request.name, (), "")
     return changed_link(empty, replace(request, bootstrap=request.bootstrap or ""))
 
 
 def changed_link(stored: MirrorLink, request: LinkRequest) -> MirrorLink:
-    """INVALID_REQUEST, whose message never quotes a credential."""
+    """Return the stored link with the request's changes.
+
+    Raises INVALID_REQUEST, whose message never quotes a credential.
+    """
     given = {name: value for name in _CHOICES if (value := getattr(request, name)) is not None}
     link = replace(stored, **given)
     if not 0 <= link.bytes_per_second < 1 << 63:
@@ -54,7 +57,8 @@ def changed_link(stored: MirrorLink, request: LinkRequest) -> MirrorLink:
     if request.login is not None:
         security = _with_login(security, request.login)
         if security.mechanism and request.secret is None:
-            # PLAIN, or another authority, could reveal it to whoever changes the link.
+            # PLAIN or another authority could reveal the stored password to whoever changes the
+            # link.
             raise _invalid(
                 "another login or encryption needs the password again: add --from-password-file"
             )
@@ -103,7 +107,7 @@ def _security(given: SourceSecurity) -> MirrorSecurity:
 
 
 def _with_login(stored: MirrorSecurity, change: LoginChange) -> MirrorSecurity:
-    """The result has no password or token."""
+    """Apply a change of the login or the encryption. The result has no password or token."""
     security = replace(stored, password="", token="")
     if change.tls is False:
         if change.tls_ca:
@@ -120,7 +124,9 @@ def _with_login(stored: MirrorSecurity, change: LoginChange) -> MirrorSecurity:
 
 
 def _certificates(text: str, what: str) -> str:
-    """Without any key that the text contains, since only `key_pem` counts as a secret."""
+    """Return the certificates in `text` without any key, since only `key_pem` counts as a
+    secret.
+    """
     found = _CERTIFICATE.findall(text)
     if text and not found:
         raise _invalid(f"the {what} must be text in PEM: brokers read no file for a mirror")

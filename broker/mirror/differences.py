@@ -16,14 +16,17 @@ SENTENCES_MAX: Final = 50
 
 
 class Differences:
-    """Those of one kind. Names with the same text share a sentence, in which they replace `{}`."""
+    """The differences of one kind.
+
+    Names with the same text share a sentence, and replace its `{}`.
+    """
 
     def __init__(self, kind: str) -> None:
         self._kind = kind
         self._names: dict[tuple[str, str, str], set[str]] = {}
 
     def add(self, text: str, *names: str, severity: str = NOTE, remedy: str = "") -> None:
-        """A text with `{}` and without names adds nothing."""
+        """Add a difference. If the text has `{}` and there are no names, nothing is added."""
         if "{}" in text and not names:
             return
         if len(self._names) >= SENTENCES_MAX and (text, severity, remedy) not in self._names:
@@ -50,7 +53,7 @@ def as_notes(kind: str, sentences: Iterable[str]) -> list[Difference]:
 
 
 def with_option(link: MirrorLink, *words: str) -> str:
-    """How to set an option of a link, which may not be created yet."""
+    """Return the command that sets an option, or only the option if the link is not created yet."""
     return (
         sentence_command("mirror", "update", link.name, *words)
         if link.revision or link.generation
@@ -67,7 +70,10 @@ def excluding_groups(link: MirrorLink, names: Sequence[str]) -> str:
 
 
 def _excluding(link: MirrorLink, option: str, stored: Sequence[str], names: Sequence[str]) -> str:
-    """The option replaces the stored patterns, so the command repeats them."""
+    """Return how to exclude `names`.
+
+    The option replaces the stored patterns, so they are repeated.
+    """
     added = [re.sub(r"[*?\[]", r"[\g<0>]", name) for name in names[:SHOWN_NAMES_MAX]]
     return with_option(link, *(word for one in (*stored, *added) for word in (option, one)))
 

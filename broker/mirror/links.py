@@ -44,7 +44,10 @@ CATCH_UP_MS: Final = 10_000
 
 
 class Links:
-    """Any broker serves these. Only a new link, address, credential or pattern needs the source."""
+    """Serves the actions on links, on any broker.
+
+    Only a new link, address, credential or pattern needs a call to the source.
+    """
 
     def __init__(self, context: MirrorContext, tails: Tails) -> None:
         self._context = context
@@ -68,7 +71,10 @@ class Links:
         return plan
 
     async def _first_generation(self, link: MirrorLink, topics: Sequence[str]) -> int:
-        """A rebuilt cluster that follows its former standby reverses that cluster's link."""
+        """Return the generation of a new link, which is usually 0.
+
+        If a rebuilt cluster follows its former standby, the new link reverses that cluster's link.
+        """
         with contextlib.suppress(SourceError), contextlib.closing(Source(link)) as source:
             if len(topics) > 0 and await source.call(is_ottla, topics):
                 other = await source.call(read_promotion, link.name)
@@ -138,7 +144,10 @@ class Links:
     async def _change(
         self, call: AdminCall, name: str, change: Callable[[MirrorLink], MirrorLink]
     ) -> Link:
-        """The runner stores notes in the link, so the revision may change at any time."""
+        """Apply `change` to the stored link, and retry after a concurrent change.
+
+        The runner stores notes in the link, so the revision may change at any time.
+        """
         for attempt in range(1, ATTEMPTS_MAX + 1):
             link = change(self._context.link(name))
             try:
@@ -156,7 +165,10 @@ class Links:
         return {state.topics[one.topic_id].name: one for one in state.topics_of_link(link_name)}
 
     def _stopped(self, link_name: str, names: Sequence[str]) -> Iterator[tuple[str, MirroredTopic]]:
-        """A topic that is mirrored already is no error, so that the call can be repeated."""
+        """Yield the stopped topics among `names`.
+
+        A topic that is already mirrored is no error, so that the call can be repeated.
+        """
         topics = self._topics(link_name)
         for name in dict.fromkeys(names):
             state = topics[name].state if name in topics else None
@@ -172,7 +184,10 @@ class Links:
     async def _copy_anew(
         self, link: MirrorLink, stopped: Mapping[str, MirroredTopic], is_trial: bool
     ) -> None:
-        """The stopped copies stay under other names, since they may be the only ones."""
+        """Replace stopped copies with new ones.
+
+        The stopped copies stay under other names, since no other copy of their records may exist.
+        """
         with _asking_source(), contextlib.closing(Source(link)) as source:
             planned = await new_mirrors(self._context, link, source, [*stopped])
         if is_trial:
@@ -216,7 +231,10 @@ class Links:
 
 @contextlib.contextmanager
 def _asking_source() -> Iterator[None]:
-    """A client would retry the source's error code, or take it for this cluster's."""
+    """Convert a SourceError to INVALID_CONFIG.
+
+    A client would retry on the source's error code, or mistake it for this cluster's.
+    """
     try:
         yield
     except SourceError as error:
@@ -224,7 +242,10 @@ def _asking_source() -> Iterator[None]:
 
 
 async def _check_no_cycle(link: MirrorLink, taken: set[str]) -> None:
-    """A cycle of any length selects a topic that this cluster has, and that the source mirrors."""
+    """Raise INVALID_REQUEST if the link would close a cycle of mirrors.
+
+    A cycle of any length selects a topic that this cluster has, and that the source mirrors.
+    """
     with contextlib.closing(Source(link)) as source:
         if taken and (returning := sorted(taken & await source.call(_copies))):
             raise ProtocolError(
@@ -236,7 +257,10 @@ async def _check_no_cycle(link: MirrorLink, taken: set[str]) -> None:
 
 
 def _copies(cluster: Cluster) -> set[str]:
-    """The source's read-only topics. None for a Kafka, or without Describe on its cluster."""
+    """Return the source's read-only topics.
+
+    The set is empty if the source is Kafka, or if the link's user lacks Describe on the cluster.
+    """
     try:
         statuses = [mirror.status(cluster, link.name, ()) for link in mirror.links(cluster)]
     except OttlaError:

@@ -1,7 +1,7 @@
-"""Lets an action outlast its request, since a slow line may need any time for it.
+"""Lets an action outlast its request, since a slow network may delay it for any length of time.
 
 After a while the caller receives CallPendingError, and repeats its call to wait for the same work.
-Work ends when its callers have left. A silent source ends it by the time-outs of `Source`.
+Work ends when its callers have left. If the source is silent, the time-outs of `Source` end it.
 """
 
 from __future__ import annotations
@@ -64,7 +64,10 @@ class LongCalls:
 
 
 def long_action(handler: AdminHandler, kind: type) -> AdminHandler:
-    """`kind` is the class of the action's arguments. Its result must not depend on the user."""
+    """Wrap an action so that it may outlast its request.
+
+    `kind` is the class of the action's arguments. The action's result must not depend on the user.
+    """
     calls = LongCalls()
 
     async def respond(call: AdminCall) -> object:

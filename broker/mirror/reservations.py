@@ -16,18 +16,21 @@ from controller.metadata.mirror_state import MirrorLink
 
 LISTING_MS_MAX: Final = 3_000
 FRESH_MS: Final = 1_000
-"""Clients retry often. A listing serves them for this long."""
+"""How long a listing is reused, since clients retry often."""
 
 
 class Reservations:
-    """If a source does not respond, its last listing counts: its outage must not stop the creation
-    of all topics."""
+    """Finds the topic names that links are about to create.
+
+    If a source does not respond, its last listing applies. Its outage must not stop the creation of
+    all topics.
+    """
 
     def __init__(self, context: MirrorContext) -> None:
         self._context = context
         self._lock = asyncio.Lock()
         self._listings: dict[str, tuple[int, frozenset[str]]] = {}
-        """By the link's name: when its source was asked, and the source's topics."""
+        """When each link's source was last listed, and the source's topics, by link name."""
 
     async def names_among(self, names: Collection[str]) -> set[str]:
         asked_ms, reserved = self._context.clock.now_ms(), set[str]()

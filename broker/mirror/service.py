@@ -26,15 +26,18 @@ RESTART_MS: Final = 5_000
 
 
 class MirrorService:
-    """Creates the parts and runs their tasks. A task that fails begins again: another cluster's
-    response must not stop this broker."""
+    """Creates the parts of the mirror and runs their tasks.
+
+    A task that fails is restarted, because another cluster's response must not stop this broker.
+    """
 
     def __init__(self, context: MirrorContext) -> None:
         self.context = context
         self.copier = Copier(context)
         self._broker_tasks: list[Callable[[], Awaitable[None]]] = [self.copier.run]
         self._link_tasks: list[Callable[[str], Awaitable[None]]] = []
-        """Each runs once for each link, with its name, while this broker is the runner."""
+        """The tasks that run for each link while this broker is the runner. They receive its name.
+        """
         self._problems: list[Callable[[], Iterable[Problem]]] = []
         Links(context, Tails(context, self.copier))
         self.reservations = Reservations(context)
@@ -54,7 +57,7 @@ class MirrorService:
             yield from problems()
 
     async def run(self) -> None:
-        """Runs until cancelled."""
+        """Run the tasks of the broker and of its links until cancelled."""
         running: dict[tuple[str, str], asyncio.Task[None]] = {}
         async with asyncio.TaskGroup() as group:
             group.create_task(_run_all(self._broker_tasks))
@@ -83,7 +86,7 @@ async def _keep_running(task: Callable[[], Awaitable[None]]) -> None:
     assert own is not None
     while True:
         try:
-            # In a task of its own, so that `cancelling` counts only what comes from outside.
+            # A separate task makes `cancelling` count only cancellations from outside.
             await asyncio.ensure_future(task())
         except Exception:
             logger.exception("a task of the mirror failed, and begins again")

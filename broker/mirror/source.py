@@ -52,7 +52,7 @@ Response = TypeVar("Response", bound=Message)
 
 RETRIES_MS_MAX: Final = 5_000
 _FETCH_VERSION_MIN: Final = 10
-"""That of Kafka 2.1, which has leader epochs (KIP-320) and zstd."""
+"""The Fetch version of Kafka 2.1, which has leader epochs (KIP-320) and zstd."""
 _BROKERS_AT_ONCE_MAX: Final = 64
 
 
@@ -64,15 +64,15 @@ def lacks_right(operation: str, resource: str) -> str:
 class SourceTopics:
     cluster_id: str
     found: dict[str, TopicDescription] = field(default_factory=dict)
-    """Before Kafka 2.8, their ids are nil."""
+    """The topics, by name. Before Kafka 2.8, their ids are nil."""
     errors: dict[str, ErrorCode] = field(default_factory=dict)
 
 
 class Source:
-    """One thread with its own connections. Calls run in order, and raise SourceError.
+    """A client of the source, with one thread and its own connections.
 
-    `timeout_ms` limits the retries of one function of the client. If the link has a cluster id,
-    every new connection must lead to that cluster.
+    Calls run in order, and raise SourceError. `timeout_ms` limits the retries of one function of
+    the client. If the link has a cluster id, every new connection must lead to that cluster.
     """
 
     def __init__(self, link: MirrorLink, timeout_ms: int = RETRIES_MS_MAX) -> None:
@@ -88,7 +88,7 @@ class Source:
         return self._sockets.response_bytes
 
     def fits(self, link: MirrorLink) -> bool:
-        """Whether `link` still has this source's address and credentials."""
+        """Return whether `link` still has this source's address and credentials."""
         mine = self._link
         return (mine.bootstrap, mine.security, mine.source_cluster_id) == (
             link.bootstrap,
@@ -120,7 +120,7 @@ class Source:
         response_type: type[Response],
         timeout_ms: int | None = None,
     ) -> Response:
-        """Send a request once. None means any broker."""
+        """Send a request once, to any broker if `broker_id` is None."""
 
         def send(cluster: Cluster) -> Response:
             connection = cluster.control() if broker_id is None else cluster.connection(broker_id)
@@ -131,7 +131,7 @@ class Source:
     async def confirmed_topics(
         self, names: Iterable[str] | None = None, *, retries: bool = True
     ) -> SourceTopics:
-        """Like `topics`, but asks all brokers, and most of them must respond.
+        """Describe topics like `topics`, but ask all brokers. Most of them must respond.
 
         A broker that is cut off reports old ends and offsets without an error. Call this before
         reading the facts for a switch or a verdict. Later calls use the broker with this view.
@@ -146,7 +146,7 @@ class Source:
         return await self.call(read)
 
     async def topics(self, names: Iterable[str] | None = None) -> SourceTopics:
-        """None means all topics that the link's user may describe."""
+        """Describe these topics, or all that the link's user may describe if `names` is None."""
         return await self.call(read_topics, None if names is None else [*names])
 
     async def offsets(
@@ -155,7 +155,7 @@ class Source:
         spec: OffsetSpec = OffsetSpec.LATEST,
         isolation: IsolationLevel = IsolationLevel.READ_UNCOMMITTED,
     ) -> dict[TopicPartition, int]:
-        """The starts or the ends of all `partitions`."""
+        """Return the start or end offsets of all `partitions`."""
         wanted = dict.fromkeys(partitions, spec)
 
         def read(cluster: Cluster) -> dict[TopicPartition, int]:
@@ -203,7 +203,7 @@ class Source:
 
 
 def read_topics(cluster: Cluster, names: Collection[str] | None) -> SourceTopics:
-    """The newest view of a few brokers. Also updates the leaders that `cluster` knows."""
+    """Return the newest view of the topics among a few brokers, and update `cluster`'s leaders."""
     response = cluster.retry("listing the topics", lambda: cluster.metadata(names, compare=True))
     return _topics_of(cluster, response, is_complete=names is None)
 
@@ -254,14 +254,17 @@ def _tls_context(security: MirrorSecurity) -> ssl.SSLContext | None:
 
 
 class _SourceCluster(Cluster):
-    """An address may pass to another cluster, whose topics have the same names."""
+    """A client that checks the cluster id on each new connection.
+
+    An address may pass to another cluster whose topics have the same names.
+    """
 
     def __init__(self, link: MirrorLink, options: ClientOptions) -> None:
         super().__init__(",".join(link.bootstrap), options)
         self._cluster_id = link.source_cluster_id
         self._is_tls = link.security.is_tls
         self._has_threads = False
-        """While it is set, nothing may use the control connection."""
+        """Whether `_each` is running threads. Meanwhile, nothing may use the control connection."""
 
     def connection(self, node_id: int) -> Connection:
         if not self._has_threads:
@@ -278,7 +281,8 @@ class _SourceCluster(Cluster):
         idle = [one for one in known if one is not None and not one.closed]
         if not idle:
             return
-        with contextlib.suppress(OSError):  # without a descriptor for the check, try them
+        # If no descriptor is free for the check, keep the connections.
+        with contextlib.suppress(OSError):
             for connection in self.wait_responses(idle, 0):
                 connection.close()
 
@@ -290,7 +294,9 @@ class _SourceCluster(Cluster):
         return super().for_brokers(node_ids, function)
 
     def _each(self, items: Sequence[Item], function: Callable[[Item], T]) -> list[T]:
-        """Each broker has a thread, so neither round trips nor time-outs add up."""
+        """Call `function` in a thread for each item, so neither round trips nor time-outs
+        add up.
+        """
         if len(items) < 2:
             return super()._each(items, function)
         self._has_threads = True
@@ -302,7 +308,7 @@ class _SourceCluster(Cluster):
         return [one.result() for one in futures]
 
     def _find_addresses(self, node_ids: Iterable[int]) -> None:
-        """A broker without a connection may have restarted with another address."""
+        """Refresh the metadata if a broker has no connection: its address may have changed."""
         if any(one is None or one.closed for one in map(self._connections.get, node_ids)):
             self.metadata([])
 

@@ -38,15 +38,18 @@ from ottla.protocol.messages.ottla_call_request import OttlaCallRequest
 T = TypeVar("T")
 
 SLOW_SECONDS: Final = 1.0
-"""A response is slow if its bytes arrive for longer."""
+"""A response is slow if its bytes take longer than this to arrive."""
 QUEUED_MS_MAX: Final = 60_000
-"""How long a silent connection waits behind slow responses. It may be broken by itself."""
+"""The longest that a silent connection waits behind slow responses, since it may be broken."""
 FIRST_RESPONSE_BYTES: Final = 512 << 10
 RESPONSE_BYTES_MIN: Final = 32 << 10
 _GROWTH_MAX: Final = 4
-"""A traffic shaper lets a small burst pass at full speed, so a fast response proves little."""
+"""The largest factor by which one response raises the fetch size.
+
+A traffic shaper lets a small burst pass at full speed, so a fast response proves little.
+"""
 _SENT_BYTES_MAX: Final = 16 << 10
-"""For one write, because TLS applies a time-out to the whole write."""
+"""The most bytes in one write, because TLS applies a time-out to the whole write."""
 _KEY_AND_VERSION: Final = Struct(">4xhh")
 _READING: Final = frozenset(
     {
@@ -78,7 +81,7 @@ _lines: weakref.WeakValueDictionary[str, _Line] = weakref.WeakValueDictionary()
 
 
 def slow_bytes(link_name: str) -> int:
-    """A count that grows while this process receives a slow response for the link."""
+    """Return a count that grows while this process receives a slow response for the link."""
     return _lines.get(link_name, _Line()).slow_bytes
 
 
@@ -94,7 +97,10 @@ class Sockets:
         self._open: weakref.WeakSet[socket.socket] = weakref.WeakSet()
 
     def note_response(self, size: int, seconds: float) -> None:
-        """`seconds` counts from the first byte, so a round trip or a long poll does not matter."""
+        """Adapt `response_bytes` to the speed of a response.
+
+        `seconds` counts from the first byte, so a round trip or a long poll does not matter.
+        """
         fitting = int(size / max(seconds / SLOW_SECONDS, 1 / _GROWTH_MAX))
         if seconds > SLOW_SECONDS or fitting > self.response_bytes:
             self.response_bytes = max(fitting, RESPONSE_BYTES_MIN)
@@ -110,7 +116,8 @@ class Sockets:
             self._open.add(connected)
 
     def remove(self, connected: socket.socket) -> None:
-        with self._lock:  # or `close` could hit another socket that reuses the descriptor
+        # Without the lock, `close` could hit another socket that reuses the descriptor.
+        with self._lock:
             connected.close()
 
     def close(self) -> None:
@@ -167,7 +174,10 @@ class _ReadingTransport(SocketTransport):
             self._timeout_ms = timeout_ms
 
     def _read(self, size: int, deadline: float) -> bytearray:
-        """Ignores the deadline. A slow line would otherwise never deliver a large response."""
+        """Read `size` bytes, ignoring the deadline.
+
+        A slow network would otherwise never deliver a large response.
+        """
         sockets, line = self._sockets, self._sockets.line
         data = bytearray(size)
         view, first_seconds, seconds = memoryview(data), math.inf, 0.0

@@ -40,7 +40,10 @@ _CLOCK_SLACK_MS: Final = 100
 
 
 def of_partition(report: CopyReport, since_timestamp_ms: int) -> TopicStatus:
-    """Only committed records have arrived. The topic is mirrored since `since_timestamp_ms`."""
+    """Return the status of one partition. Only committed records count as copied.
+
+    `since_timestamp_ms` is when the mirroring of the topic began.
+    """
     lag = _lag_records(report)
     was_complete = report.complete_timestamp_ms > since_timestamp_ms + _CLOCK_SLACK_MS
     total = (report.source_end or 0) - (report.source_start or 0)
@@ -68,14 +71,14 @@ def _lag_records(report: CopyReport) -> int | None:
 
 
 def in_doubt(part: TopicStatus, reason: str) -> TopicStatus:
-    """The lag is unknown, because the source's leader may have been replaced."""
+    """Mark the lag as unknown, because the source's leader may have been replaced."""
     return replace(
         part, lag_records=None, lag_ms=None, total_records=None, reason=part.reason or reason
     )
 
 
 def summed(parts: Sequence[TopicStatus]) -> TopicStatus:
-    """Of one or more parts of a topic. What one part does not know is unknown."""
+    """Sum one or more parts of a topic. A value is unknown if it is unknown in any part."""
     lags, times = [one.lag_records for one in parts], [one.lag_ms for one in parts]
     return replace(
         parts[0],
@@ -91,7 +94,7 @@ def summed(parts: Sequence[TopicStatus]) -> TopicStatus:
 def of_topic(
     stored: TopicStatus, parts: Sequence[TopicStatus], link: str, *, is_paused: bool
 ) -> TopicStatus:
-    """`stored` is what the metadata knows, and `parts` is what the leaders have reported."""
+    """Return a topic's status from the metadata (`stored`) and the leaders' reports (`parts`)."""
     if stored.state == STOPPED:
         choice = f"{link} --topic {stored.name}"
         reason = stored.reason.replace("NAME --topic TOPIC", choice)
@@ -117,7 +120,7 @@ def of_topic(
 def with_differences(
     status: LinkStatus, of_link: Sequence[Difference], schemas_topic: str
 ) -> LinkStatus:
-    """Build the one list from the link's own differences and those of its topics."""
+    """Return the status with one list of the link's own differences and those of its topics."""
     problems = tuple(str(one) for one in of_link if one.severity == PROBLEM)
     differences = [*of_link, *_of_copies(status.copies, problems, schemas_topic)]
     differences.sort(key=lambda one: (PROBLEM, WARNING, NOTE).index(one.severity))
@@ -145,14 +148,17 @@ def _of_copies(
 
 
 def concerns(difference: Difference, topics: Collection[str]) -> bool:
-    """Whether it matters for these topics. No topics means all."""
+    """Return whether the difference matters for these topics. Empty `topics` means all topics."""
     if not topics or difference.kind not in (RECORDS, SCHEMAS):
         return True
     return len(difference.names) == NAMES_MAX or not {*topics}.isdisjoint(difference.names)
 
 
 def shown_to(call: AdminCall, status: LinkStatus) -> LinkStatus:
-    """Sentences and clients can name any topic or group, so they need the right to see all."""
+    """Return the part of the status that the caller may see.
+
+    Sentences and clients can name any topic or group, so they need the right to see all.
+    """
     topics = tuple(one for one in status.topics if call.may_see(one.name))
     groups = [one.name for one in status.clients or () if one.kind == "group"]
     groups += _names(status, OFFSETS)
@@ -178,7 +184,10 @@ def _names(status: LinkStatus, kind: str) -> list[str]:
 def problems_of(
     status: LinkStatus, source_error: str | None, is_lasting: bool
 ) -> Iterator[Problem]:
-    """An unknown lag or a failed round is a problem only if `is_lasting`: elections cause both."""
+    """Yield the problems of a link.
+
+    An unknown lag or a failed round counts only if `is_lasting`, because elections cause both.
+    """
     name = status.link.name
     remedy = f"'ottla mirror status {name}' shows more"
     if stopped := [one for one in status.topics if one.state == STOPPED]:
@@ -201,7 +210,7 @@ def problems_of(
     elif kinds := {one.kind for one in status.differences if one.severity in severities} - {
         RECORDS
     }:
-        # Without the names: more users may read a node's problems than its groups and rights.
+        # Omit the names: more users may read a node's problems than its groups and rights.
         cause = f"differs from its source in {', '.join(sorted(kinds))}"
     else:
         return

@@ -1,8 +1,8 @@
 """Turns a source's batches into those of the copy, without decompressing them. Pure.
 
 - Each batch gets the local leader epoch.
-- Each producer id is renumbered. Otherwise the log would take the first batches of a local producer
-  with the same id for retries, and acknowledge them without an append.
+- Each producer id is renumbered. Otherwise the log would mistake the first batches of a local
+  producer with the same id for retries, and acknowledge them without an append.
 - An empty batch fills each gap. Storage expects gaps only in compacted topics, but a source also
   has them if it was compacted in the past.
 """
@@ -37,12 +37,13 @@ from storage.segments.indexes import RELATIVE_OFFSET_MAX
 
 PIECE_BYTES: Final = 1 << 20
 PIECE_BATCHES_MAX: Final = 512
-"""With PIECE_BYTES, this bounds the work in one turn of the event loop. A batch that is not
-ordinary counts twice."""
+"""This limit and PIECE_BYTES bound the work in one turn of the event loop. A batch that
+`_add_ordinary` does not handle counts twice.
+"""
 BATCH_BYTES_MAX: Final = 100 << 20
-"""Followers accept no larger batch. `max.message.bytes` does not apply to a copy."""
+"""The largest batch that followers accept. `max.message.bytes` does not apply to a copy."""
 GAP_MAX: Final = 1 << 40
-"""A gap needs a segment for each 2**31 offsets."""
+"""The largest gap that is filled, in offsets. A gap needs a segment for each 2**31 offsets."""
 _PRODUCER_ID_POSITION: Final = 43
 _MIRRORED_BIT_POSITION: Final = _PRODUCER_ID_POSITION + 1
 """`renumber` changes an id below MIRRORED_ID_MIN only in this byte, from 0 to 1."""
@@ -53,7 +54,7 @@ _EPOCH_TO_CRC: Final = Struct(">ibI")
 
 
 class CannotCopy(Exception):
-    """No retry helps, so the topic stops. The message is the reason for the operator."""
+    """The topic must stop, because no retry helps. The message is the reason for the operator."""
 
 
 @dataclass(slots=True)
@@ -65,15 +66,15 @@ class Piece:
     source_bytes: int = 0
     """How much of the source's data this piece has consumed."""
     source_leader_epoch: int = -1
-    """That of the last batch."""
+    """The leader epoch of the last batch at the source."""
     record_count: int = 0
 
 
 def renumber(producer_id: int) -> int:
-    """The id of a source's producer in the copy. No two ids have the same result.
+    """Return the id that a source's producer has in the copy. No two ids have the same result.
 
-    Each link of a chain adds MIRRORED_ID_MIN. The ids of restores and of HTTP idempotency keys
-    stay, since no controller allocates them.
+    Each link of a chain adds MIRRORED_ID_MIN. The ids of restores and of HTTP idempotency keys stay
+    unchanged, since no controller allocates them.
     """
     if 0 <= producer_id < DERIVED_ID_MIN:
         return (producer_id + MIRRORED_ID_MIN) % DERIVED_ID_MIN
@@ -81,7 +82,10 @@ def renumber(producer_id: int) -> int:
 
 
 def first_offset(data: Buffer) -> int | None:
-    """The base offset of the first whole batch. Raises CannotCopy and DecodeError."""
+    """Return the base offset of the first whole batch, or None if there is no whole batch.
+
+    Raises CannotCopy or DecodeError.
+    """
     if len(data) > MAGIC_POSITION and data[MAGIC_POSITION] < 2:
         raise CannotCopy(
             f"offset {int.from_bytes(data[:8])} has a message format from before Kafka 0.11, which "
@@ -92,7 +96,7 @@ def first_offset(data: Buffer) -> int | None:
 
 
 def fill_gap(base_offset: int, end_offset: int, leader_epoch: int) -> bytearray:
-    """Empty batches for [base_offset, end_offset). Raises CannotCopy."""
+    """Return empty batches for [base_offset, end_offset). Raises CannotCopy beyond GAP_MAX."""
     if end_offset - base_offset > GAP_MAX:
         raise CannotCopy(
             f"the source skips from offset {base_offset} to {end_offset}. Check its log for damage"
@@ -194,12 +198,16 @@ def _add(
 
 
 def _local_id(header: BatchHeader, open_ids: Container[int]) -> int:
-    """A transaction that is open in the copy keeps its id, even if the source has changed it."""
+    """Return the producer id that this batch gets in the copy.
+
+    A transaction that is open in the copy keeps its id, even if the source has changed the id.
+    """
     producer_id = header.producer_id
     if producer_id >= MIRRORED_ID_MIN and header.is_transactional:
         if producer_id >= DERIVED_ID_MIN:  # the source was restored from its backup
             if (earlier_id := renumber(producer_id - DERIVED_ID_MIN)) in open_ids:
                 return earlier_id
         elif (own_id := producer_id - MIRRORED_ID_MIN) < MIRRORED_ID_MIN and own_id in open_ids:
-            return own_id  # the link is reversed, and the other side's failover has aborted it
+            # The link is reversed, and the other side's failover has aborted the transaction.
+            return own_id
     return renumber(producer_id)

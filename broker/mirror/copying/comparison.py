@@ -27,7 +27,7 @@ class Comparison:
     end_offset: int
     """The comparison covers the offsets below this one."""
     equal_records: int
-    """Transaction markers count as records."""
+    """The number of equal records. Transaction markers count as records."""
     difference: int | None = None
     """The first offset at which the two sides differ."""
 
@@ -39,7 +39,7 @@ class _Batch:
 
     @property
     def identity(self) -> tuple[int, ...]:
-        """What neither a mirror nor compaction changes."""
+        """The header fields that neither a mirror nor compaction changes."""
         header = self.header
         producer = header.producer_id % MIRRORED_ID_MIN, header.producer_epoch, header.base_sequence
         kind = header.is_control, header.is_transactional
@@ -84,7 +84,7 @@ def compare(
 def _with_records(
     data: Buffer, start_offset: int, end_offset_max: int
 ) -> tuple[deque[_Batch], int]:
-    """The batches that have records, and the end offset of all batches."""
+    """Return the batches that have records, and the end offset of all batches."""
     batches: deque[_Batch] = deque()
     view, end_offset = memoryview(data), start_offset
     for position, header in whole_batches(view):
@@ -101,7 +101,7 @@ def _with_records(
 def _compare_pair(
     first: _Batch, second: _Batch, offsets: range, is_compacted: bool
 ) -> tuple[int, int | None]:
-    """The number of equal records in two overlapping batches, and their first difference."""
+    """Return the number of equal records in two overlapping batches, and their first difference."""
     header = first.header
     if first.identity != second.identity:
         return 0, max(header.base_offset, offsets.start)

@@ -35,8 +35,10 @@ _COMMAND_MS_MAX: Final = 5_000
 
 
 class Copier:
-    """Follows the metadata and the leaderships. It stores why a topic stops, and lets the start of
-    each copy follow the source's."""
+    """Starts and stops copies as the metadata and the leaderships change.
+
+    The copier also stores why a topic stops, and moves the start of each copy to the source's.
+    """
 
     def __init__(
         self, context: MirrorContext, open_source: Callable[[MirrorLink], Source] = Source
@@ -45,27 +47,29 @@ class Copier:
         self._open_source = open_source
         self._copies: dict[Partition, tuple[PartitionCopy, MirroredTopic]] = {}
         self._due: set[Partition] = set()
-        """Those whose start must move, or whose stop must be stored."""
+        """The partitions whose start must move, or whose stop must be stored."""
         self._routers: dict[str, tuple[Router, asyncio.Task[None]]] = {}
         self._earlier_bytes: Counter[str] = Counter()
         self._has_changed = asyncio.Event()
         context.replicas.add_leadership_listener(lambda _: self._has_changed.set())
 
     def reports(self, link: str) -> list[CopyReport]:
-        """One for each partition that this broker leads, unless its topic is promoted."""
+        """Return a report for each partition that this broker leads, unless its topic is
+        promoted.
+        """
         arriving = slow_bytes(link)
         return [copy.report(arriving) for copy in self._of_link(link) if copy.partition.is_leader]
 
     async def confirm(self, link: str) -> str:
-        """See `Router.confirm`."""
+        """Ask the link's source to confirm its leaders. Return why they are in doubt, or ""."""
         return await self._routers[link][0].confirm() if link in self._routers else ""
 
     def copied_bytes(self, link: str) -> int:
-        """What this process has appended as a leader."""
+        """Return how many bytes this process has appended for the link as a leader."""
         return self._earlier_bytes[link] + sum(copy.copied_bytes for copy in self._of_link(link))
 
     async def run(self) -> None:
-        """Runs until cancelled."""
+        """Copy until cancelled."""
         unsubscribe = self._context.metadata.subscribe(lambda _: self._has_changed.set())
         try:
             async with asyncio.TaskGroup() as group:
@@ -103,7 +107,8 @@ class Copier:
             copy, before = self._copies.pop(partition)
             if topic is not None and _origin(topic) == _origin(before):
                 if topic.revision != before.revision:
-                    copy.stop_reason = ""  # if it still applies, the next response shows it
+                    # If the reason still applies, the next response sets it again.
+                    copy.stop_reason = ""
                     if MISSED_DELETIONS in before.reason and topic.state is MirrorState.MIRRORING:
                         copy.lag.begin_first_pass(self._context.clock.now_ms())
                 self._copies[partition] = copy, topic
@@ -138,7 +143,10 @@ class Copier:
             router.limits.throttle.set_rate(self._rate(link, len(copies)))
 
     def _rate(self, link: MirrorLink, partition_count: int) -> int:
-        """Brokers share the link's rate by the number of its partitions that they lead."""
+        """Return this broker's share of the link's rate, in bytes per second.
+
+        The share is proportional to the number of the link's partitions that the broker leads.
+        """
         if not link.bytes_per_second:
             return UNLIMITED
         state = self._context.state
@@ -156,7 +164,7 @@ class Copier:
             if not self._due:
                 continue
             for step in (self._follow_starts, self._store_stops):
-                with contextlib.suppress(ProtocolError):  # the next tick repeats it
+                with contextlib.suppress(ProtocolError):  # the next tick repeats the step
                     await step()
 
     def _forget_if_done(self, partition: Partition) -> None:

@@ -19,7 +19,7 @@ from broker.mirror.copying.batches import CannotCopy
 from broker.mirror.copying.comparison import Comparison
 
 TRUNCATED_AFTER_MS: Final = 3_000
-"""For so long the source may refuse the copy's end offset. A replaced leader does so briefly."""
+"""How long the source may refuse the copy's end offset. A replaced leader refuses it briefly."""
 GAP_AFTER_MS: Final = 10_000
 """Empty responses prove a gap only after this time. Ottla sends them for 5 s during a repair."""
 BEGIN_MS_MAX: Final = 10_000
@@ -59,24 +59,28 @@ class Wait:
 
 
 Action: TypeAlias = Compare | Append | FillGap | Wait | None
-"""None: fetch again."""
+"""What to do with a response. None means to fetch again."""
 
 
 class _Phase(Enum):
     COMPARING = auto()
     PROBING_END = auto()
-    """The source's high watermark is below the copy's end. Is its log end too?"""
+    """The source's high watermark is below the copy's end, so the cursor probes its log end."""
     COPYING = auto()
     PROBING_GAP = auto()
-    """The source returns nothing at the copy's end. Does it at its own last offset?"""
+    """The source returns nothing at the copy's end, so the cursor probes its last offset."""
 
 
 class Cursor:
-    """`copy` is the local log, and `offset` what was fetched. The inputs raise CannotCopy."""
+    """The position of one partition's copy in the source.
+
+    In each method, `copy` is the span of the local log and `offset` is the fetched offset. The
+    `on_…` methods raise CannotCopy.
+    """
 
     def __init__(self) -> None:
         self.source: Span | None = None
-        """As in the last response."""
+        """The source's offsets in the last response."""
         self._source_start = 0
         self._last_batch = (-1, -1)  # its end offset, and its leader epoch at the source
         self._refused_since_ms: int | None = None
@@ -84,10 +88,10 @@ class Cursor:
         self.on_interrupted()
 
     def on_interrupted(self) -> None:
-        """The next response may come from another history."""
+        """Compare again before copying, because the next response may have another history."""
         self.is_verified = False
         self._phase = _Phase.COMPARING
-        self._range: Span | None = None  # what is being compared; None: the last offset
+        self._range: Span | None = None  # the compared range, or None for the last offset
         self._compared_end = 0
         self._has_match = False
         self._empty_since_ms: int | None = None
@@ -110,7 +114,7 @@ class Cursor:
         self._last_batch = end_offset, source_leader_epoch
 
     def on_unchanged(self, now_ms: int) -> None:
-        """At this time, the source was still as in the last response."""
+        """Note that at `now_ms` the source was unchanged since its last response."""
         if self.source is not None and not self.source.end:
             self._unwritten_ms = now_ms
 
@@ -148,8 +152,11 @@ class Cursor:
         is_compacted: bool,
         now_ms: int,
     ) -> Action:
-        """`first_offset` is the base offset of the first batch, if there is one. Without
-        `had_room`, a limit on the response's size may explain that there is none."""
+        """Decide what to do with a response that has no error.
+
+        `first_offset` is the base offset of the first batch, or None without a batch. If `had_room`
+        is false, a limit on the response's size may explain a missing batch.
+        """
         before, self.source, self._source_start = self.source, source, source.start
         if not source.end:
             self._unwritten_ms = now_ms
@@ -205,7 +212,7 @@ class Cursor:
         return Append(offset)
 
     def _on_empty(self, copy: Span, offset: int, is_compacted: bool, now_ms: int) -> Action:
-        """The source has returned nothing below its high watermark."""
+        """Handle an empty response for an offset below the source's high watermark."""
         if self._empty_since_ms is None:
             self._empty_since_ms = now_ms
         if now_ms - self._empty_since_ms < GAP_AFTER_MS:

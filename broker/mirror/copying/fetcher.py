@@ -45,17 +45,22 @@ LINK_BYTES_MAX: Final = 24 << 20
 """Bounds the responses of all fetchers of a link on one broker, and also its recent appends that
 are not committed."""
 RECENT_MS: Final = 2_000
-"""An append that waits longer for its commit delays only its own partition."""
+"""How long an append counts as recent. An older uncommitted one delays only its own partition."""
 WAIT_MS_MAX: Final = 500
 TIERED_WAIT_MS: Final = 8_000
 """Kafka 3.6 and 3.7 cancel a read from tiered storage when the request's wait ends (KAFKA-15776).
 A request that must not wait for new records therefore has this wait, and a `min_bytes` of 0."""
 STEADY_INTERVAL_MS: Final = 50
-"""Between the starts of requests while the copies keep up. Fewer and larger appends cost less."""
+"""The time between the starts of requests while the copies keep up. Fewer and larger appends cost
+less.
+"""
 BACKLOG_PARTITIONS_MAX: Final = 64
-"""Few partitions with a backlog fill a response. The others are then fetched each WAIT_MS_MAX."""
+"""The most partitions with a backlog in one request, since a few of them fill a response.
+
+The other partitions are then fetched every WAIT_MS_MAX.
+"""
 IDLE_PERIOD_MS_MAX: Final = 60_000
-"""Then a full request follows, even if the session has reported nothing."""
+"""After this time a full request follows, even if the session has reported nothing."""
 _IDLE_MS: Final = 100
 _OPEN_SESSION: Final = 0
 _NO_SESSION: Final = -1
@@ -66,7 +71,7 @@ _PARTITIONS_PER_TURN: Final = 100
 
 
 class Route(NamedTuple):
-    """What the source's metadata says of a partition. Before Kafka 2.8, `topic_id` is nil."""
+    """A partition's leader and topic id at the source. Before Kafka 2.8, `topic_id` is nil."""
 
     leader_id: int
     leader_epoch: int
@@ -75,7 +80,7 @@ class Route(NamedTuple):
 
 @dataclass(slots=True)
 class LinkLimits:
-    """What the fetchers of one link share on one broker."""
+    """The limits that the fetchers of one link share on one broker."""
 
     throttle: Throttle = field(default_factory=lambda: Throttle(UNLIMITED))
     fetcher_count: int = 1
@@ -97,7 +102,11 @@ class _Asked(NamedTuple):
 
     @property
     def cannot_wait(self) -> bool:
-        """Kafka Streams deletes the records of a repartition topic as soon as it has read them."""
+        """Whether the partition must be fetched again soon: it has a backlog or short-lived
+        records.
+
+        Kafka Streams deletes the records of a repartition topic as soon as it has read them.
+        """
         return self.copy.has_backlog or self.topic[0].endswith("-repartition")
 
 
@@ -108,7 +117,10 @@ def source_problem(code: int, topic: str) -> str:
 
 
 class Fetcher:
-    """A partition leaves `routes` after an error of the source, and `on_failure` is called."""
+    """Fetches the partitions in `routes` from one broker of the source.
+
+    After an error of the source, the partition leaves `routes` and `on_failure` is called.
+    """
 
     def __init__(
         self,
@@ -119,7 +131,10 @@ class Fetcher:
         on_failure: Callable[[], None],
     ) -> None:
         self.routes: dict[PartitionCopy, Route] = {}
-        """In the order of the next request. Only its first batch may exceed the limits (KIP-74)."""
+        """The partitions, in the order of the next request.
+
+        Only the first batch of a response may exceed the size limits (KIP-74).
+        """
         self._source = source
         self._broker_id = broker_id
         self._limits = limits
@@ -137,7 +152,7 @@ class Fetcher:
         self._idle.is_over = True
 
     async def run(self) -> None:
-        """Runs until cancelled."""
+        """Fetch until cancelled."""
         try:
             while True:
                 try:
@@ -145,7 +160,7 @@ class Fetcher:
                 except SourceError as error:
                     self._fail_all(error.message)
                     wait_ms = _IDLE_MS
-                except Exception as error:  # it must not stop other fetchers and links
+                except Exception as error:  # the error must not stop other fetchers and links
                     self._fail_all(unexpected_problem(error))
                     wait_ms = UNEXPECTED_RETRY_MS
                 await asyncio.sleep(wait_ms / 1000)
@@ -193,7 +208,10 @@ class Fetcher:
         return max(0, left_ms, min(quota_ms, _QUOTA_MS_MAX))
 
     async def _wait_for_change(self, poll_ms: int) -> int:
-        """Returns the delay that the source's quota demands."""
+        """Poll the session until something changes.
+
+        Return the delay that a quota demands, in ms.
+        """
         period, session_epoch = self._idle, 0
         until_ms = period.confirmed_ms + IDLE_PERIOD_MS_MAX
         for copy in self.routes:
@@ -209,7 +227,7 @@ class Fetcher:
         return 0
 
     async def _ask(self, now_ms: int) -> tuple[list[_Asked], bool]:
-        """The partitions to fetch, and whether one of them needs another request soon."""
+        """Return the partitions to fetch, and whether one of them needs another request soon."""
         asked: list[_Asked] = []
         is_urgent = False
 
@@ -274,15 +292,18 @@ class Fetcher:
             self._on_failure()
 
     def _take_connection(self, cluster: Cluster) -> Connection:
-        """The caller stores it again after a successful exchange."""
+        """Return the connection and forget it. The caller stores it again after a successful
+        exchange.
+        """
         before, self._connection = self._connection, None
         connection = cluster.connection(self._broker_id)
-        if before is not None and before is not connection:  # every partition must learn of that
+        # Every partition must learn that the connection was replaced.
+        if before is not None and before is not connection:
             raise ConnectionLostError(f"the connection to {connection.address} was lost")
         return connection
 
     def _poll_session(self, cluster: Cluster, session_epoch: int, wait_ms: int) -> FetchResponse:
-        """Runs in the source's thread. The response has at most one batch."""
+        """Poll the fetch session, in the source's thread. The response has at most one batch."""
         connection = self._take_connection(cluster)
         request = FetchRequest(max_wait_ms=wait_ms, min_bytes=1, max_bytes=1)
         request.session_id, request.session_epoch = self._session_id, session_epoch
@@ -294,7 +315,10 @@ class Fetcher:
     def _exchange(
         self, cluster: Cluster, asked: Sequence[_Asked], request: FetchRequest
     ) -> tuple[dict[TopicPartition, PartitionData], int]:
-        """Runs in the source's thread. Also returns the delay that the source's quota demands."""
+        """Send a full request, in the source's thread.
+
+        Returns the data of each partition, and the delay in ms that the source's quota demands.
+        """
         connection = self._take_connection(cluster)
         topics = [
             FetchTopic(name, topic_id, [one.request for one in run])

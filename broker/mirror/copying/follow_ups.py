@@ -32,7 +32,7 @@ Found: TypeAlias = Mapping[TopicPartition, PartitionData]
 
 
 def add_starts(connection: Connection, asked: Sequence[FetchTopic], found: Found) -> None:
-    """A response with OFFSET_OUT_OF_RANGE does not say where the log starts."""
+    """Add the log start offset, which a response with OFFSET_OUT_OF_RANGE does not report."""
     topics: dict[str, ListOffsetsTopic] = {}
     refused: dict[TopicPartition, PartitionData] = {}
     for name, one in _with_code(ErrorCode.OFFSET_OUT_OF_RANGE, asked, found):
@@ -53,9 +53,10 @@ def add_starts(connection: Connection, asked: Sequence[FetchTopic], found: Found
 
 
 def add_divergences(connection: Connection, asked: Sequence[FetchTopic], found: Found) -> None:
-    """Before Kafka 2.7, Fetch does not check the last fetched epoch, but another request does.
+    """Add the diverging epochs, which Fetch does not report before Kafka 2.7.
 
-    Before 2.3, that request needs the right ClusterAction. Without it, only records are compared.
+    This uses OffsetForLeaderEpoch. Before Kafka 2.3, that request needs the right ClusterAction.
+    Without the right, only records are compared.
     """
     key = ApiKey.OFFSET_FOR_LEADER_EPOCH
     topics: dict[str, OffsetForLeaderTopic] = {}

@@ -10,23 +10,26 @@ from __future__ import annotations
 from typing import Final
 
 FIRST_PASS_MS: Final = 60_000
-"""A new copy may always take so long. Otherwise `delete.retention.ms=0` would allow no copy."""
+"""A new copy may always take this long. Otherwise `delete.retention.ms=0` would allow no copy."""
 _SAMPLES_MAX: Final = 32
 
 
 class Lag:
-    """All times are monotonic, so that no record's timestamp and no other clock matters."""
+    """Measures how far a copy is behind in time.
+
+    All times are monotonic, so neither the timestamps of records nor other clocks matter.
+    """
 
     __slots__ = ("_first_pass_ms", "_samples", "complete_ms")
 
     def __init__(self, complete_ms: int) -> None:
         self.complete_ms = complete_ms
-        """The copy has all that the source had at this time, or it began then."""
+        """The copy has all records that the source had at this time, or the copy began then."""
         self._first_pass_ms: int | None = None
         self._samples: list[tuple[int, int]] = []  # (source's end, time), both ascending
 
     def begin_first_pass(self, now_ms: int) -> None:
-        """The copy is empty, or an operator accepts what it may have missed."""
+        """Begin a first pass, because the copy is empty or an operator accepts missed deletions."""
         self._first_pass_ms = now_ms
 
     def note(self, *, position: int, source_end: int, now_ms: int) -> None:

@@ -34,9 +34,11 @@ if TYPE_CHECKING:
 logger = logging.getLogger(__name__)
 
 PARTITION_BYTES: Final = 2 << 20
-"""The most that one response has for a partition, unless its first batch is larger."""
+"""The most bytes that a response has for one partition, unless its first batch is larger."""
 UNCOMMITTED_BYTES_MAX: Final = 4 << 20
-"""A partition with so much is not fetched. Followers read that much from the leader's memory."""
+"""A partition with this many uncommitted bytes is not fetched. Followers read that much from the
+leader's memory.
+"""
 COMPARED_BYTES: Final = 256 << 10
 LAST_BATCH_BYTES_MIN: Final = 4 << 10
 """The first guess at the size of a copy's last batch. With small parts, one response has the last
@@ -57,7 +59,7 @@ class CopyReport:
     leader_epoch: int
     source_start: int | None
     source_end: int | None
-    """The source's high watermark. None before its first response to this leader."""
+    """The source's high watermark, or None before its first response to this leader."""
     start_offset: int
     position: int
     high_watermark: int
@@ -73,7 +75,7 @@ class CopyReport:
     copied_bytes: int
     problem: str
     arriving_bytes: int = 0
-    """Changes while a response for the link has been arriving at this broker for over a second."""
+    """A count that changes while this broker receives a response for the link for over a second."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,7 +87,7 @@ class Fetched:
     had_room: bool = True
     """False if a limit on the response's size may explain that it has no batch."""
     is_out_of_range: bool = False
-    """Then only the source's start is known."""
+    """Whether the source refused the fetch offset. If so, only the source's start is known."""
     diverging_offset: int | None = None
     is_crowded_out: bool = False
     """Whether other partitions have left less of the response than this one requested."""
@@ -93,10 +95,10 @@ class Fetched:
 
 @dataclass(slots=True)
 class IdlePeriod:
-    """Shared by all copies of a fetcher while the source reports no change for any of them."""
+    """A period in which the source reports no change. All copies of a fetcher share it."""
 
     confirmed_ms: int
-    """When the source last did so."""
+    """When the source last confirmed that nothing has changed."""
     is_over: bool = False
 
 
@@ -121,7 +123,7 @@ class PartitionCopy:
         self.may_copy = may_copy
         self.cursor = Cursor()
         self.problem = ""
-        """Why the partition does not advance at present. It is retried."""
+        """Why the partition does not advance at present. The copy retries."""
         self.stop_reason = ""
         """Why the topic must stop. Nothing is copied while this is set."""
         self.copied_bytes = 0
@@ -165,7 +167,7 @@ class PartitionCopy:
         return source.start > partition.consumer_view.start_offset and self.may_copy()
 
     def begin_idle(self, period: IdlePeriod) -> None:
-        """The next request or interruption ends the period."""
+        """Join an idle period. The next request or interruption ends the period."""
         self._idle = period
 
     def _note_idle(self, *, is_over: bool) -> None:
@@ -194,7 +196,7 @@ class PartitionCopy:
         self._on_due(self.partition)
 
     def uncommitted_bytes(self, since_ms: int | None = None) -> int:
-        """The size of the appends that wait for the disk or the followers."""
+        """Return the size of the appends that wait for the disk or the followers."""
         if not self._appends or not self.partition.is_leader:
             return 0
         first, last = self.partition.high_watermark, self.partition.log_end_offset
@@ -209,7 +211,10 @@ class PartitionCopy:
         return is_behind or self.uncommitted_bytes() >= UNCOMMITTED_BYTES_MAX
 
     def is_due(self, now_ms: int) -> bool:
-        """Whether the partition can use a response. A fault that prevents it interrupts."""
+        """Return whether the partition can use a response.
+
+        A full disk or too few in-sync replicas also interrupt the copy.
+        """
         partition = self.partition
         if now_ms < self._retry_at_ms or self.stop_reason or not partition.is_leader:
             return False
@@ -222,7 +227,7 @@ class PartitionCopy:
         return False
 
     def request(self, source_leader_epoch: int) -> FetchPartition:
-        """The partition's part of the next Fetch. `is_due` must be true."""
+        """Return the partition's part of the next Fetch request. `is_due` must be true."""
         self._note_idle(is_over=True)
         if self._leader_epoch != self.partition.leader_epoch:
             self._leader_epoch = self.partition.leader_epoch
@@ -245,7 +250,7 @@ class PartitionCopy:
         return self._request
 
     def expects(self, request: FetchPartition) -> bool:
-        """Whether the response to `request` still applies. Ask again after each await."""
+        """Return whether the response to `request` still applies. Check again after each await."""
         partition = self.partition
         return (
             request is self._request
@@ -295,7 +300,7 @@ class PartitionCopy:
                 self._on_due(self.partition)
 
     def due_start_offset(self) -> int | None:
-        """Where the copy must start in order to follow the source, if it starts lower."""
+        """Return the offset to which the copy's start must rise to follow the source, or None."""
         source, partition = self.cursor.source, self.partition
         if source is None or not self.starts_too_low:
             return None
@@ -303,7 +308,7 @@ class PartitionCopy:
         return offset if offset > partition.consumer_view.start_offset else None
 
     def report(self, arriving_bytes: int) -> CopyReport:
-        """Raises KAFKA_STORAGE_ERROR if the replica is offline."""
+        """Report the state of the copy. Raises KAFKA_STORAGE_ERROR if the replica is offline."""
         self._note_idle(is_over=False)
         partition, source, now_ms = self.partition, self.cursor.source, self._clock.now_ms()
         contact_age_ms = None if self._contact_ms is None else now_ms - self._contact_ms
@@ -334,7 +339,10 @@ class PartitionCopy:
         self.problem, self._retry_at_ms = problem, self._clock.now_ms() + delay_ms
 
     def _clear_problem(self, *, has_advanced: bool) -> None:
-        """A problem that returns stays until the copy advances, although comparisons succeed."""
+        """Clear the problem after a successful response.
+
+        A problem that recurs stays until the copy advances, even if comparisons succeed.
+        """
         if has_advanced or (self.problem and not self._has_cleared_problem):
             self.problem, self._has_cleared_problem = "", not has_advanced
 
@@ -418,7 +426,7 @@ class PartitionCopy:
 
 
 def unexpected_problem(error: Exception) -> str:
-    """Log an error that no rule expects, and return its sentence for the status."""
+    """Log an unexpected error, and return a sentence about it for the status."""
     logger.error("a mirror failed to copy, and retries", exc_info=error)
     return f"copying fails with {type(error).__name__}; the log of its leader here has the details"
 
@@ -426,7 +434,10 @@ def unexpected_problem(error: Exception) -> str:
 async def read_local(
     partition: Partition, offset: int, bytes_max: int, *, wait_ms_max: int | None = None
 ) -> bytes:
-    """Checked batches of a leader's log, also uncommitted ones. Raises like `Partition.read`."""
+    """Return checked batches of a leader's log, including uncommitted ones.
+
+    Raises the same errors as `Partition.read`.
+    """
     found = await when_cached(
         lambda: partition.read(
             offset, bytes_max, committed_only=False, at_least_one=True, to_log_end=True
@@ -442,7 +453,7 @@ async def read_local(
 
 
 def _newest_timestamp_ms(partition: Partition) -> int:
-    """When the source wrote the last copied record, as far as the log shows it, or 0."""
+    """Return when the source wrote the last copied record, or 0 if the log does not show it."""
     log = partition.usable_log
     for segment in reversed(log.segments):
         if segment.size and (newest_ms := time_of(log, segment, segment.max_timestamp)):

@@ -20,7 +20,9 @@ if TYPE_CHECKING:
 
 REFRESH_MS_MIN: Final = 250
 REFRESH_MS_MAX: Final = 5_000
-"""Without an error, the metadata is read so often: a replaced leader may not know that it is."""
+"""The metadata is read this often even without an error, because a leader may not know that it was
+replaced.
+"""
 CONFIRMATION_MS_MAX: Final = 2_500
 
 
@@ -39,7 +41,7 @@ class Router:
         self._doubt = ""
 
     def assign(self, copies: dict[PartitionCopy, bytes]) -> None:
-        """Replace the partitions. Each has its topic's id at the source, if that is known."""
+        """Replace the partitions. `copies` maps each to its topic's id at the source, if known."""
         for copy in self._copies.keys() - copies.keys():
             self._remove(copy)
         for copy in copies.keys() - self._copies.keys():
@@ -50,7 +52,7 @@ class Router:
             fetcher.wake()
 
     async def run(self) -> None:
-        """Runs until cancelled."""
+        """Refresh the routes and run the fetchers until cancelled."""
         tasks: dict[int, asyncio.Task[None]] = {}
         with contextlib.closing(self.source):
             async with asyncio.TaskGroup() as group:

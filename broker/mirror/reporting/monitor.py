@@ -39,7 +39,7 @@ if TYPE_CHECKING:
 INTERVAL_MS: Final = 3_000
 IDLE_MS_PER_PARTITION: Final = 15
 IDLE_MS_MAX: Final = 15_000
-"""A large link without lag is looked at less often. `status` always collects anew."""
+"""The longest interval for a large link without lag. `status` always collects fresh data."""
 LEADER_MS_MAX: Final = 3_000
 DOUBT_MS_MAX: Final = 15_000
 _OF_LINK: Final = "status.link"
@@ -60,7 +60,7 @@ class Monitor:
         self._runners = runners
         self._late_writes = late_writes
         self.latest: dict[str, LinkStatus] = {}
-        """Of the links that this broker runs, without clients."""
+        """The latest status of each link that this broker runs, without its clients."""
         self._problems: dict[str, list[Problem]] = {}
         context.actions[Action.STATUS] = lambda call: run_coroutine(self._respond(call))
         context.serve(_OF_LINK, lambda name: run_coroutine(self._with_clients(name)))
@@ -73,7 +73,7 @@ class Monitor:
             yield from self._late_writes.problems(name)
 
     async def run(self, name: str) -> None:
-        """Runs until cancelled."""
+        """Collect the link's status and problems until cancelled."""
         clock = self._context.clock
         sound_ms = run_ms = clock.now_ms()
         try:
@@ -128,14 +128,20 @@ class Monitor:
         return replace(await self._collect(name, late, confirms=True), clients=clients)
 
     async def differences(self, name: str, topics: Sequence[str]) -> list[Difference]:
-        """Those that concern these topics, or all. Raises ProtocolError."""
+        """Return the differences that concern these topics, or all if `topics` is empty.
+
+        Raises ProtocolError.
+        """
         found = await self._collect(name)
         return [one for one in found.differences if status.concerns(one, topics)]
 
     async def _collect(
         self, name: str, after_switch: Sequence[Difference] = (), *, confirms: bool = False
     ) -> LinkStatus:
-        """With `confirms`, a lag counts only if most brokers of the source confirm its leader."""
+        """Collect the link's status from all live brokers.
+
+        With `confirms`, a lag counts only if most brokers of the source confirm the leader.
+        """
         context = self._context
 
         async def ask(broker_id: int) -> Sequence[TopicStatus]:
@@ -178,7 +184,7 @@ class Monitor:
     async def _confirm(self, name: str) -> str:
         parts = await self._of_leader(name)
         if all(one.lag_records is None or one.is_first_copy for one in parts):
-            return ""  # nobody could take these copies for complete
+            return ""  # nobody could mistake these copies for complete
         return await self._copier.confirm(name)
 
     async def _of_leader(self, name: str) -> list[TopicStatus]:

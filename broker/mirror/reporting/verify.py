@@ -41,7 +41,7 @@ if TYPE_CHECKING:
     from broker.mirror.context import MirrorContext
 
 Offsets: TypeAlias = dict[tuple[str, str, int], int]
-"""By group, topic and partition."""
+"""Committed offsets, by group, topic and partition."""
 
 CALLS_MAX: Final = 2
 GROUPS_AT_ONCE: Final = 50
@@ -186,7 +186,10 @@ class Verifier:
     async def _compare_groups(
         self, link: MirrorLink, source: Source, keys: list[TopicPartition]
     ) -> Comparison:
-        """An offset that differs gets a second look, which shows whether it still moves."""
+        """Compare the offsets of groups.
+
+        One that differs is read again, to see if it still moves.
+        """
         names = {name for name, _ in keys}
         promoted = {one for one in names if self._copy(link, one).state is MirrorState.PROMOTED}
         first, ours, forbidden = await self._both_sides(link, source, keys)
@@ -239,7 +242,10 @@ class Verifier:
     async def _both_sides(
         self, link: MirrorLink, source: Source, keys: list[TopicPartition]
     ) -> tuple[Offsets, Offsets, set[str]]:
-        """The source's offsets, capped at its ends; this cluster's; and the forbidden groups."""
+        """Return the source's offsets, this cluster's offsets, and the forbidden groups.
+
+        The source's offsets are capped at the ends of its logs.
+        """
         context, names = self._context, {name for name, _ in keys}
         found = await source.call(read_groups, link.selects_group, names.__contains__)
         if failures := {*found.faults}.difference(map(why_forbidden, found.forbidden)):
@@ -269,12 +275,15 @@ class Verifier:
         return theirs, ours, found.forbidden
 
     async def _groups(self, _: Any) -> dict[str, bool]:
-        """Whether each group of this coordinator is a share group."""
+        """Return for each group of this coordinator whether it is a share group."""
         groups = await self._context.groups.list_groups()
         return {one.group_id: one.protocol_type == "share" for one in groups}
 
     async def _of_group(self, arguments: Any) -> list[tuple[str, int, int]]:
-        """On the group's coordinator."""
+        """Return a group's offsets as (topic, partition, offset).
+
+        Runs on the group's coordinator.
+        """
         (group_id, is_share), context = arguments, self._context
         try:
             if is_share:

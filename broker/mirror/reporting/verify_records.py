@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 
 STEP_MS: Final = 3_000
 READ_BYTES: Final = 1 << 20
-"""From each broker of the source, in one round trip."""
+"""The most bytes that one round trip reads from each broker of the source."""
 THROTTLE_SECONDS_MAX: Final = 10.0
 
 
@@ -69,7 +69,10 @@ class Range:
         self.result = RecordComparison(next_offset=offset, difference=difference)
 
     async def advance(self, theirs: bytes | None, size: int) -> None:
-        """`theirs` is None if the source's start has moved. The next call finds the new one."""
+        """Compare the source's batches `theirs` with the local log, and advance the result.
+
+        `theirs` is None if the source's start has moved. The next call finds the new start.
+        """
         before, offset = self.result, self.result.next_offset
         if theirs is not None and (ours := await self._read(offset, size)) is not None:
             is_compacted = self._partition.usable_log.config.compacts
@@ -94,7 +97,7 @@ class Range:
 async def compare_records(
     source: Source, ranges: Sequence[Range], bytes_per_second: int, clock: Clock
 ) -> list[RecordComparison]:
-    """Raises ProtocolError."""
+    """Compare the ranges with the source for about STEP_MS. Raises ProtocolError."""
     by_key = {one.key: one for one in ranges}
     starts = await source.offsets(by_key, OffsetSpec.EARLIEST)
     ends = await source.offsets(by_key)
@@ -116,7 +119,11 @@ async def compare_records(
 def _compared(
     theirs: bytes, ours: bytes, offset: int, end: int, is_compacted: bool
 ) -> RecordComparison:
-    """Compaction can leave no batch before a log's end. A slow source sends none either."""
+    """Compare one read of each side.
+
+    An empty read counts as a gap, since compaction can leave no batch before a log's end. It proves
+    no difference at the source, since a slow source sends no batch either.
+    """
     source, copy = (data or fill_gap(offset, end, 0) for data in (theirs, ours))
     try:
         found = compare(source, copy, offset, end, is_compacted=is_compacted)
@@ -143,7 +150,10 @@ def _compared(
 def _fetch(
     cluster: Cluster, offsets: Mapping[TopicPartition, int], bytes_max: int
 ) -> dict[TopicPartition, bytes | None]:
-    """None for an offset out of range. Omits the partitions for which a response had no room."""
+    """Return the source's batches for each partition, or None if its offset is out of range.
+
+    The result omits the partitions that did not fit into a response.
+    """
     found: dict[TopicPartition, bytes | None] = {}
 
     def ask(leader_id: int, topics: ByTopic) -> None:

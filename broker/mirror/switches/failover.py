@@ -40,14 +40,18 @@ if TYPE_CHECKING:
     from broker.mirror.context import MirrorContext
 
 SOURCE_MS_MAX: Final = 3_000
-"""Enough to log in at a distant source. A failover must not wait long for a lost one."""
+"""The wait for the source. It allows a distant login, but a lost source must not delay a failover
+for long.
+"""
 LEADERS_MS_MAX: Final = 10_000
 MARKERS_MS: Final = 60_000
 """A source may write the markers of one transaction this far apart, as during an election."""
 
 
 class Failover:
-    """Methods raise ProtocolError, and may be repeated."""
+    """One failover of a link or some of its topics. Methods raise ProtocolError and may be
+    repeated.
+    """
 
     def __init__(self, context: MirrorContext, tails: Tails, request: SwitchRequest) -> None:
         self._context = context
@@ -101,7 +105,7 @@ class Failover:
         }
 
     def _begun(self) -> dict[str, MirroredTopic]:
-        """The first state to store for each topic whose failover has not begun."""
+        """Return the first state to store for each topic whose failover has not begun."""
         begun = {}
         for name, one in paced(self._topics(MirrorState.MIRRORING, MirrorState.STOPPED).items()):
             note = PromotedTopic(
@@ -114,7 +118,7 @@ class Failover:
         return begun
 
     async def _ask_source(self, source: Source) -> tuple[str, ...]:
-        """A source that responds makes the report more exact. Returns notes."""
+        """Read the source's end offsets for a more exact report, if it responds. Returns notes."""
         with contextlib.suppress(SourceError, TimeoutError):
             async with asyncio.timeout(SOURCE_MS_MAX / 1000):
                 _, logs = await source.call(read_logs, [*self._topics(*MirrorState)])
@@ -126,7 +130,7 @@ class Failover:
     async def _measured(
         self, topics: Mapping[str, MirroredTopic], wait_ms: int, *, is_final: bool
     ) -> tuple[dict[str, MirroredTopic], Faults]:
-        """Those of `topics` whose ends are known, with the ends in their notes."""
+        """Return the topics whose ends are known, with the ends in their notes, and the faults."""
         measured = {name: one for name, one in paced(topics.items()) if note_of(one).end_offsets}
         names = topics.keys() - measured.keys()
         fault_of = uncommitted if is_final else lambda tail: ""
@@ -150,7 +154,10 @@ class Failover:
 
 
 def with_tails(note: PromotedTopic, tails: Sequence[Tail], doubtful_ms: int) -> PromotedTopic:
-    """A transaction that ended after `doubtful_ms` may have parts that never arrived."""
+    """Return the note with the ends and the transactions of the topic's partitions.
+
+    A transaction that ended after `doubtful_ms` may have parts that never arrived.
+    """
     ended = sorted((one for tail in tails for one in tail.ended), reverse=True)
     doubtful = {producer_id: None for seen_ms, producer_id in ended if seen_ms >= doubtful_ms}
     return replace(
@@ -171,7 +178,7 @@ def unaborted(tail: Tail) -> str:
 def _is_outdated(
     note: PromotedTopic, tails: Sequence[Tail], config: LogConfig, timestamp_ms: int
 ) -> bool:
-    """Whether the copy has stopped, or has been behind for half of its retention.
+    """Return whether the copy has stopped, or has been behind for half of its retention.
 
     Retention resumes when the topic opens. It could delete most records of what may be the only
     copy, before a consumer can read them.

@@ -1,7 +1,7 @@
 """Watches the source of promoted topics for records that this cluster lacks.
 
-The comparison is with the stored ends, so a new runner finds the same. A source that does not
-respond is no problem after a switch, and the last finding stays.
+The source is compared with the stored ends, so a new runner gets the same result. A source that
+does not respond is no problem after a switch, and the last finding stays.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ INTERVAL_MS: Final = 3_000
 @dataclass(frozen=True, slots=True)
 class Finding:
     late_records: Mapping[str, int] = field(default_factory=dict)
-    """The source's offsets beyond the promotion, by topic."""
+    """How many offsets the source has beyond the promotion, by topic."""
     is_split: bool = False
     """Whether the source of a link that has failed over responds, and does not follow."""
     is_reversed: bool = False
@@ -59,7 +59,7 @@ class LateWrites:
         return self._findings.get(name, Finding()).is_reversed
 
     def problems(self, name: str) -> Iterator[Problem]:
-        """Only the runner of the link knows them."""
+        """Yield the link's problems after a switch. Only the runner of the link knows them."""
         found = self._findings.get(name, Finding())
         if found.is_circular:
             yield Problem(
@@ -92,7 +92,7 @@ class LateWrites:
         )
 
     async def watch(self, name: str) -> None:
-        """Runs until cancelled."""
+        """Watch the link's source until cancelled."""
         context = self._context
         try:
             while (link := context.state.mirror_links.get(name)) is not None:
@@ -146,7 +146,7 @@ class LateWrites:
 def read_logs(
     cluster: Cluster, names: Collection[str]
 ) -> tuple[SourceTopics, dict[TopicPartition, range]]:
-    """The offsets of the partitions whose leaders respond."""
+    """Return the topics, and the offset ranges of the partitions whose leaders respond."""
     topics = read_topics(cluster, names)
     partitions = [(t.name, one.index) for t in topics.found.values() for one in t.partitions]
     return topics, bounds_of(cluster, partitions)[0]
@@ -159,7 +159,10 @@ def read_promotion(cluster: Cluster, link_name: str) -> LinkPromotion:
 def late_records(
     topics: Sequence[PromotedTopic], ids: Mapping[str, str], logs: Mapping[TopicPartition, range]
 ) -> dict[str, int]:
-    """`ids` are those of the source's topics. All records of a recreated topic are late."""
+    """Count the source's records beyond the promotion, by topic.
+
+    `ids` are the topic ids at the source. All records of a recreated topic are late.
+    """
     common = {
         (one.name, index): end if source_end is None else min(end, source_end)
         for one in topics
@@ -175,7 +178,7 @@ def late_records(
 
 
 def _is_rolled_back(other: LinkPromotion, link: MirrorLink, cluster_id: str) -> bool:
-    """Whether the source follows this cluster by a link from before the last reversal."""
+    """Return whether the source follows this cluster by a link from before the last reversal."""
     return (
         other.link.source_cluster_id == cluster_id
         and other.generation < link.generation
@@ -189,7 +192,8 @@ def _find(
     listed, logs = read_logs(cluster, [one.name for one in topics])
     if not listed.found:
         return Finding()
-    # Afterwards, because the logs of a source that follows grow too. A Kafka gets no Ottla call.
+    # Check this after reading the logs, because the logs of a source that follows grow too. Kafka
+    # receives no call that only Ottla serves.
     copy = mirror.of_topic(cluster, min(listed.found))
     if link.is_promoted and copy is not None and copy.link == link.name:
         with contextlib.suppress(ProtocolError):  # without the right to ask, the warning stays

@@ -1,4 +1,4 @@
-"""The planned switch: opens copies for writes only if they equal a source that stands still.
+"""The planned switch: opens copies for writes only if they equal an idle source.
 
 1. Sample the source twice, QUIET_MS apart.
 2. Wait until each copy has committed exactly the source's records.
@@ -53,16 +53,18 @@ if TYPE_CHECKING:
     from broker.mirror.syncing.runner import LinkRunner
 
 QUIET_MS: Final = 1_500
-"""Longer than the pause of a client that writes or commits once a second."""
+"""The time between two samples. It exceeds the pause of a client that writes or commits once a
+second.
+"""
 DRAIN_MS_MAX: Final = 15_000
-"""Without arriving records. A dry run waits only this long."""
+"""How long to wait for the copies while no records arrive. A dry run waits only this long."""
 SYNC_MS_MAX: Final = 5_000
-"""For retries, as while a coordinator loads."""
+"""How long the final sync is retried, for example while a coordinator loads."""
 _RETRY_MS: Final = 200
 
 
 class Promotion:
-    """One attempt. `run` raises Refused or ProtocolError, and `undo` must follow then."""
+    """One attempt at a promotion. If `run` raises Refused or ProtocolError, `undo` must follow."""
 
     def __init__(
         self,
@@ -93,7 +95,7 @@ class Promotion:
             partial(_undrained, self._link.name, first), while_copying=not is_trial
         )
         topics = tuple(_promoted(name, one, first) for name, one in self._copies.items())
-        # Also in a dry run, since the link's next rounds would copy the same.
+        # A dry run syncs too, since the link's next rounds would copy the same.
         kept = await self._sync({*self._copies}, first.groups.offsets)
         differences = tuple(self._runner.differences(is_final=True))
         if not self._request.topics:
@@ -117,7 +119,7 @@ class Promotion:
         return await sample(self._link, self._source, self._group_source, self._copies)
 
     def _unpaired(self, found: Sample) -> Iterator[str]:
-        """The topics and partitions that only one side has."""
+        """Yield an obstacle for the topics and partitions that only one side has."""
         state, link = self._context.state, self._link
         for name, copy in self._copies.items():
             original, local = found.topics.found.get(name), state.topics.get(copy.topic_id)
@@ -159,7 +161,10 @@ class Promotion:
         return await self._group_source.call(find_groups, {*self._copies})
 
     def _check_members(self, first: Sample, groups: list[SourceClient]) -> list[str]:
-        """A consumer may commit less often than the source is sampled. Returns notes."""
+        """Refuse the promotion if members at the source may still commit. Returns notes.
+
+        A consumer may commit less often than the source is sampled.
+        """
         if not self._request.allows_members:
             refuse(
                 f"group '{one.name}' has members at the source that may still commit; stop "
@@ -171,7 +176,11 @@ class Promotion:
         return [f"The source still has members of {named('group', names)}."] if names else []
 
     def _check_kept(self, groups: list[str]) -> list[str]:
-        """After a trial read here, the group's real consumers would skip records. Returns notes."""
+        """Refuse the promotion if groups have consumed here, unless the request keeps their
+        offsets.
+
+        After a trial read here, the group's real consumers would skip records. Returns notes.
+        """
         if not self._request.keeps_offsets:
             refuse(
                 f"group '{name}' has consumed here, and its offsets differ from the source's; "

@@ -56,7 +56,9 @@ if TYPE_CHECKING:
 
 UNFINISHED: Final = "its reversal has not ended; repeat 'ottla mirror reverse'"
 ASIDE_PREFIX: Final = "diverged-"
-"""A prefix, so that a consumer of a pattern such as `orders.*` does not read the records again."""
+"""Marks a topic that is set aside. It is a prefix so that a consumer of a pattern such as
+`orders.*` does not read the records again.
+"""
 _ASIDE: Final = "reversal.aside"
 _NAME_LENGTH_MAX: Final = 249
 _INHERITED: Final = (
@@ -66,7 +68,7 @@ _INHERITED: Final = (
 
 
 def requested_link(state: ClusterState, request: ReverseRequest) -> MirrorLink:
-    """A link that reaches the promoted cluster. Raises Refused or INVALID_REQUEST."""
+    """Return a link that reaches the promoted cluster. Raises Refused or INVALID_REQUEST."""
     wanted = LinkRequest(name=request.name, bootstrap=request.bootstrap, security=request.security)
     if (stored := state.mirror_links.get(request.name)) is not None:
         return changed_link(stored, wanted)
@@ -76,7 +78,7 @@ def requested_link(state: ClusterState, request: ReverseRequest) -> MirrorLink:
 
 
 def reversed_link(link: MirrorLink, other: LinkPromotion, cluster_id: str) -> MirrorLink:
-    """The link to store in the cluster `cluster_id`. Raises Refused."""
+    """Return the link to store in the cluster `cluster_id`. Raises Refused."""
     if other.link.source_cluster_id != cluster_id:
         raise Refused(
             f"the other cluster's mirror '{link.name}' followed cluster "
@@ -101,7 +103,7 @@ def reversed_link(link: MirrorLink, other: LinkPromotion, cluster_id: str) -> Mi
 
 
 def divergence(copy: PromotedTopic | None, topic_id: str, end_offsets: Sequence[int]) -> str:
-    """Why a topic of this cluster cannot continue with the other cluster's records, or ""."""
+    """Return why a local topic cannot continue with the other cluster's records, or ""."""
     if copy is None or copy.source_topic_id != topic_id:
         return "the other cluster's topic is not a copy of this one"
     if len(end_offsets) > len(copy.end_offsets):
@@ -117,7 +119,10 @@ def divergence(copy: PromotedTopic | None, topic_id: str, end_offsets: Sequence[
 
 
 class Reversal:
-    """One attempt, which continues an interrupted one. Raises Refused or ProtocolError."""
+    """One attempt at a reversal, which continues any interrupted attempt.
+
+    `run` raises Refused or ProtocolError.
+    """
 
     def __init__(
         self,
@@ -137,9 +142,9 @@ class Reversal:
         self._originals: dict[str, TopicDescription] = {}
         """The topics to follow, as the other cluster has them."""
         self._starts: dict[TopicPartition, int] = {}
-        """In the other cluster."""
+        """The log start offsets in the other cluster."""
         self._trimmed: dict[str, int] = {}
-        """How many offsets of each topic lie below those starts."""
+        """How many local offsets of each topic lie below the other cluster's start offsets."""
 
     async def run(self, *, sets_aside: bool, is_trial: bool) -> ReverseReport:
         await self._read_other()
@@ -213,7 +218,7 @@ class Reversal:
         return {name: one for name, one in topics.items() if name in self._originals}
 
     def _adopted(self) -> dict[str, MirroredTopic]:
-        """The first state to store for each topic that both clusters have."""
+        """Return the first state to store for each topic that both clusters have."""
         state, link, adopted = self._context.state, self._link, {}
         earlier = state.mirror_links.get(link.name)
         is_repeated = earlier is not None and earlier.generation == link.generation
@@ -237,7 +242,9 @@ class Reversal:
         return adopted
 
     def _left_behind(self) -> list[MirroredTopic]:
-        """Topics of an earlier promotion here that the other cluster has deleted since."""
+        """Return the topics of an earlier promotion here that the other cluster has
+        deleted since.
+        """
         opened = in_state(chosen(self._context.state, self._link.name), MirrorState.PROMOTED)
         lacking = (one for name, one in opened.items() if name not in self._originals)
         return [replace(one, notes={**one.notes, LEFT_BEHIND: ""}) for one in lacking]
@@ -371,9 +378,9 @@ class Reversal:
 def _kept_below(
     cluster: Cluster, starts: Mapping[TopicPartition, int], timestamp_ms: int
 ) -> set[str]:
-    """The topics with records below `starts` that have not expired.
+    """Return the topics that have unexpired records below `starts`.
 
-    Expired ones are no difference, since each cluster deletes whole segments at its own time.
+    Expired records are no difference, since each cluster deletes whole segments at its own time.
     """
     since_ms = {}
     for name, settings in read_settings(cluster, sorted({name for name, _ in starts})).items():

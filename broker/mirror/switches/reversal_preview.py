@@ -1,4 +1,4 @@
-"""What a reversal changes in this cluster beside records. Read before it stores anything."""
+"""Finds what a reversal changes in this cluster besides records, before it stores anything."""
 
 from __future__ import annotations
 
@@ -21,7 +21,10 @@ if TYPE_CHECKING:
 async def preview_changes(
     context: MirrorContext, link: MirrorLink, source: Source, topics: Collection[str]
 ) -> list[Difference]:
-    """`topics` are all that the link will follow. Raises SourceError."""
+    """Return what the reversal changes besides records.
+
+    `topics` are all topics that the link will follow. Raises SourceError.
+    """
     state, found = context.state, Differences(TOPICS)
     remedy = "A reversal with --exclude-topic leaves a topic out."
     for name in topics:

@@ -1,9 +1,9 @@
-"""Samples a source, and decides from two samples whether it stands still.
+"""Samples a source, and decides from two samples whether it is idle.
 
-A producer that pauses for longer than the time between the samples passes. Only the source's rights
-can exclude that, and late_writes.py reports it afterwards.
+A producer that pauses for longer than the time between the samples goes unnoticed. Only the
+source's rights can exclude that, and late_writes.py reports it afterwards.
 
-A broker that is cut off from the source's other nodes stands still too. Most brokers must therefore
+A broker that is cut off from the source's other nodes looks idle too. Most brokers must therefore
 confirm the leaders of each sample.
 """
 
@@ -27,7 +27,7 @@ from ottla.protocol.calls.mirror import SourceClient
 @dataclass(frozen=True, slots=True)
 class Sample:
     topics: SourceTopics
-    """All of the source. The other fields cover only the chosen ones."""
+    """All topics of the source. The other fields cover only the chosen topics."""
     groups: SourceGroups
     stable_offsets: Mapping[TopicPartition, int]
     end_offsets: Mapping[TopicPartition, int]
@@ -36,7 +36,7 @@ class Sample:
 async def sample(
     link: MirrorLink, source: Source, group_source: Source, names: Collection[str]
 ) -> Sample:
-    """Reads the logs and the groups at the same time. Raises SourceError."""
+    """Read the source's logs and groups at the same time. Raises SourceError."""
     logs: Sample
     logs, groups = await together(_logs(source, names), _groups(link, group_source, names))
     if groups.faults:  # the retries for the logs may have outlasted an election
@@ -66,7 +66,7 @@ def grown(before: Sample, after: Sample) -> list[TopicPartition]:
 
 
 def movements(before: Sample, after: Sample, clients: Sequence[SourceClient] = ()) -> Iterator[str]:
-    """Why the source does not stand still. `clients` only adds names."""
+    """Yield the reasons why the source is not idle. `clients` only adds names to them."""
     if written := {name for name, _ in grown(before, after)}:
         yield (
             f"the source still receives records in {named('topic', sorted(written))}; stop "
@@ -91,7 +91,10 @@ def movements(before: Sample, after: Sample, clients: Sequence[SourceClient] = (
 
 
 def has_read_all(group: SourceClient, found: Sample) -> bool:
-    """If not, its members may have processed records that they have yet to commit."""
+    """Return whether the group has committed the end of each partition that it reads.
+
+    If it has not, its members may have processed records that they have yet to commit.
+    """
     commits = found.groups.offsets.get(group.name, {})
     topics = {*group.topics} or {name for name, _ in commits}
     return all(

@@ -34,11 +34,11 @@ CATCH_UP_MS: Final = 10_000
 
 
 class Refused(Exception):
-    """Its arguments are the obstacles, as sentences for the operator."""
+    """A switch is refused. The arguments are the obstacles, as sentences for the operator."""
 
 
 def refuse(obstacles: Iterable[str]) -> None:
-    """Raise Refused if there are any."""
+    """Raise Refused if there are any obstacles."""
     if found := [*obstacles]:
         raise Refused(*found)
 
@@ -46,7 +46,10 @@ def refuse(obstacles: Iterable[str]) -> None:
 def chosen(
     state: ClusterState, link_name: str, names: Collection[str] = ()
 ) -> dict[str, MirroredTopic]:
-    """These topics of a link, or all, sorted by name. INVALID_REQUEST."""
+    """Return the named topics of a link, or all if `names` is empty, sorted by name.
+
+    Raises INVALID_REQUEST if the link lacks one of them.
+    """
     topics = {state.topics[one.topic_id].name: one for one in state.topics_of_link(link_name)}
     for name in names:
         if name not in topics:
@@ -63,7 +66,9 @@ def in_state(topics: Mapping[str, MirroredTopic], *states: MirrorState) -> dict[
 
 
 def cause_of(topic: MirroredTopic) -> str:
-    """Why the topic is stopped. Further sentences are advice, which does not fit a switch."""
+    """Return why the topic is stopped, without the advice that follows, which does not fit a
+    switch.
+    """
     return topic.reason.partition(". ")[0]
 
 
@@ -82,7 +87,9 @@ def promoted(topics: Mapping[str, MirroredTopic]) -> tuple[PromotedTopic, ...]:
 
 
 def switched(link: MirrorLink, differences: Sequence[Difference] = ()) -> MirrorLink:
-    """The promoted link. It stores the differences that fit, so that a report can be repeated."""
+    """Return the link as promoted, with the differences that fit, so that a report can be
+    repeated.
+    """
     texts, length = [], 0
     for one in differences:
         text = json.dumps(as_json(one))
@@ -108,9 +115,11 @@ async def store(
     leader_epoch_min: int = 0,
     retained: Sequence[Uuid] = (),
 ) -> None:
-    """Compare and set. Afterwards this broker's metadata has the change, however slow it is.
+    """Compare and set the topics and the link, and wait until this broker's metadata has the
+    change.
 
-    After a concurrent change the error is retriable, so that the client repeats its call.
+    This also holds on a slow broker. After a concurrent change the error is retriable, so that the
+    client repeats its call.
     """
     changed = [*paced(topics)]
     if not changed and link is None:

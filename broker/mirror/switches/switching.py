@@ -91,10 +91,10 @@ class Switching:
         self._runners = runners
         self._late_writes = late_writes
         self._differences = differences
-        """The list of a link, for some of its topics or all."""
+        """Returns the differences of a link, for some of its topics or all."""
         self._tails = Tails(context, copier)
         self._locks: dict[str, asyncio.Lock] = {}
-        """For each link that this broker runs."""
+        """A lock for each link that this broker runs."""
         self._calls = LongCalls()
         self._promotions: dict[str, asyncio.Timeout] = {}
         context.actions[Action.PROMOTE] = partial(self._forward, Action.PROMOTE)
@@ -105,7 +105,7 @@ class Switching:
         context.serve(_SWITCH, self._serve)
 
     async def run(self, name: str) -> None:
-        """Runs on the runner until cancelled."""
+        """End the link's interrupted switches until cancelled. Only the runner calls this."""
         context = self._context
         lock = self._locks[name] = asyncio.Lock()
         try:
@@ -130,7 +130,10 @@ class Switching:
         return report
 
     async def _serve(self, arguments: Any) -> object:
-        """None means that the switch continues. An error loses its class between brokers."""
+        """Run a switch for another broker. Returns None if the switch is still running.
+
+        CallPendingError cannot report that, because an error loses its class between brokers.
+        """
         asked = arguments[0], from_json(SwitchRequest, arguments[1]), arguments[2]
         try:
             return await self._calls.result(asked, partial(self._in_turn, *asked))
@@ -216,7 +219,7 @@ class Switching:
         finally:
             self._promotions.pop(name, None)
             group_source.close()
-        await undo(context, name)  # it fails if the last command was applied after all
+        await undo(context, name)  # This fails if the last command was applied after all.
         return SwitchReport(obstacles=obstacles)
 
     async def _fail_over(
@@ -231,7 +234,9 @@ class Switching:
         return replace(report, differences=differences)
 
     async def _last_differences(self, request: SwitchRequest) -> tuple[Difference, ...]:
-        """The link's list, and the groups that have consumed here since its last round."""
+        """Return the link's differences, and the groups that have consumed here since its last
+        round.
+        """
         context, more = self._context, Differences(OFFSETS)
         try:
             found = await self._differences(request.name, request.topics)
@@ -254,7 +259,10 @@ class Switching:
         return (*more, *map(_after_failover, found))
 
     def _denials(self, names: Collection[str]) -> Iterator[str]:
-        """The entry that stopped the producers of a former source outlives the reversal."""
+        """Yield an obstacle if an ACL denies writes on these topics to all users.
+
+        The entry that stopped the producers of a former source outlives the reversal.
+        """
         context = self._context
         if context.has_authorizer and (denied := denied_to_all(context.state.acls, sorted(names))):
             acl = next(one for one in context.state.acls if denied_to_all([one], denied))
@@ -300,7 +308,7 @@ class Switching:
 
 
 def _after_failover(difference: Difference) -> Difference:
-    """Without the words that fit only a link that still copies."""
+    """Return the difference without the words that fit only a link that still copies."""
     if difference.kind in (RECORDS, SCHEMAS):  # as in `cause_of`
         return replace(difference, text=difference.text.partition(". ")[0])
     return replace(difference, text=UNKNOWN) if difference.text == STILL_COPYING else difference

@@ -50,14 +50,14 @@ class Tail:
     open_count: int = 0
     open: tuple[OpenTransaction, ...] = ()
     ended: tuple[tuple[int, ...], ...] = ()
-    """(wall time of its last batch here, id) of the latest producers that have a marker."""
+    """The latest producers that have a marker, as (wall time of the last batch here, id)."""
     is_verified: bool = False
     """This field and the following ones are from the `CopyReport`."""
     source_end_offset: int | None = None
     complete_timestamp_ms: int = 0
     problem: str = ""
     arriving_bytes: int = 0
-    """Grows while a slow response of the source reaches the leader's broker."""
+    """A count that grows while a slow response of the source reaches the leader's broker."""
 
 
 Faults: TypeAlias = dict[TopicPartition, str]
@@ -80,10 +80,11 @@ class Tails:
         aborting: Iterable[MirroredTopic] = (),
         while_copying: bool = False,
     ) -> tuple[dict[TopicPartition, Tail], Faults]:
-        """Ask until no partition has a fault, or for `wait_ms`. Return the last responses.
+        """Poll the leaders until no partition has a fault, or for `wait_ms`.
 
-        Leaders abort the open transactions of `aborting`, unless its revision has changed.
-        With `while_copying`, the wait begins anew whenever bytes arrive for a faulty partition.
+        Returns the last responses and faults. Leaders abort the open transactions of each topic in
+        `aborting`, unless the topic's revision has changed. With `while_copying`, the wait restarts
+        whenever bytes arrive for a faulty partition.
         """
         context = self._context
         deadline_ms = context.clock.now_ms() + wait_ms
@@ -162,7 +163,7 @@ def unwritable(tail: Tail) -> str:
 
 
 def sentences(faults: Mapping[TopicPartition, str]) -> list[str]:
-    """One for all partitions that have the same fault."""
+    """Return one sentence for each fault, naming all partitions that have it."""
     partitions: dict[str, list[str]] = defaultdict(list)
     for (name, index), fault in sorted(faults.items()):
         partitions[fault].append(f"{name}-{index}")
@@ -204,6 +205,6 @@ def _tail(partition: Partition, copy: CopyReport | None, since_timestamp_ms: int
 
 
 def _source_id(producer_id: int) -> int:
-    """Reverses `batches.renumber`."""
+    """Return a producer's id at the source. This reverses `batches.renumber`."""
     is_renumbered = MIRRORED_ID_MIN <= producer_id < DERIVED_ID_MIN
     return producer_id - MIRRORED_ID_MIN if is_renumbered else producer_id

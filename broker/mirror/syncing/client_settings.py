@@ -45,7 +45,7 @@ if TYPE_CHECKING:
 TIMEOUT_MS: Final = 15_000
 _OWN_SETTING: Final = 8
 _DESCRIBE_GROUPS_OF_KAFKA_4: Final = 6
-"""Earlier releases have no settings of groups."""
+"""The DescribeGroups version of Kafka 4. Earlier releases have no settings of groups."""
 _PENDING: Final = "The link has yet to change these here: {}."
 _LOST: Final = "These stay, since the source may have lost them with its topics: {}."
 _KEPT: Final = "These differ from the source's, and stay for this cluster's own clients: {}."
@@ -54,7 +54,7 @@ _KEPT: Final = "These differ from the source's, and stay for this cluster's own 
 @dataclass(slots=True)
 class GroupSettings:
     own: dict[str, dict[str, str]] = field(default_factory=dict)
-    """By group id."""
+    """The settings that each group sets itself, by group id."""
     errors: dict[str, int] = field(default_factory=dict)
     is_complete: bool = False
     """Whether all other groups are known to have no settings."""
@@ -64,7 +64,10 @@ class GroupSettings:
 def read_group_settings(
     cluster: Cluster, link: MirrorLink, known: Collection[str]
 ) -> GroupSettings:
-    """Asks for the `known` groups if the source does not list those that have settings."""
+    """Read the settings of the source's groups.
+
+    If the source does not list the groups that have settings, the `known` groups are read.
+    """
     connection, found = cluster.control(), GroupSettings()
     if not connection.serves(ApiKey.DESCRIBE_GROUPS, _DESCRIBE_GROUPS_OF_KAFKA_4):
         return GroupSettings(is_supported=False)
@@ -87,7 +90,7 @@ def read_group_settings(
 
 
 class ClientSettings:
-    """One round. A trial reports what it would change."""
+    """One round of copying group settings and quotas. A dry run reports what it would change."""
 
     def __init__(
         self, context: MirrorContext, link: MirrorLink, scope: Scope, *, is_trial: bool
@@ -102,7 +105,10 @@ class ClientSettings:
         """How many groups were read."""
 
     async def sync(self, source: Source) -> list[Difference]:
-        """Returns what still differs. Raises ProtocolError."""
+        """Copy the group settings and quotas, and return what still differs.
+
+        Raises ProtocolError.
+        """
         if self._link.syncs_groups:
             await self._sync_groups(source)
         if self._link.syncs_rights:
@@ -118,7 +124,7 @@ class ClientSettings:
         *,
         may_be_local: bool,
     ) -> bool:
-        """Whether to store values that differ. Otherwise the difference is reported."""
+        """Return whether to store values that differ. If not, report the difference."""
         scope, source_id = self._scope, self._link.source_cluster_id
         has_rival = any(one.source_cluster_id != source_id for one in scope.other_links)
         if scope.has_promoted or (has_rival and present) or (scope.is_shared and may_be_local):
@@ -174,7 +180,10 @@ class ClientSettings:
             )
 
     def _accepted(self, group_id: str, values: Mapping[str, str]) -> dict[str, str]:
-        """A refused value must not keep the group's other settings from being copied."""
+        """Return the group's settings that this cluster accepts, and report the others.
+
+        A refused value must not keep the group's other settings from being copied.
+        """
         accepted = {}
         for key, value in values.items():
             spec = GROUP_CONFIGS.get(key)

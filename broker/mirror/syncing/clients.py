@@ -23,9 +23,9 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.calls.mirror import SourceClient
 
 ACTIVE_MS_MAX: Final = 60_000
-"""A client without a group's membership is listed for this long after its last change."""
+"""A client that is not a group member is listed for this long after its last change."""
 CLIENTS_MAX: Final = 500
-"""Of each kind."""
+"""The most groups that are listed, and also the most producers."""
 MEMBERS_MAX: Final = 20
 Key = TypeVar("Key", bound=Hashable)
 
@@ -44,7 +44,7 @@ class Movements(Generic[Key]):
         self._seen = seen
 
     def recent(self, now_ms: int) -> dict[Key, int]:
-        """The time since each recent change."""
+        """Return the time since each recent change, in ms."""
         return {
             key: now_ms - moved_ms
             for key, (_, moved_ms) in self._seen.items()
@@ -60,7 +60,11 @@ def find_clients(
     committed: Mapping[tuple[str, str], int],
     timestamp_ms: int,
 ) -> tuple[SourceClient, ...]:
-    """`grown` and `committed` are from `Movements.recent`, the second by group and topic."""
+    """Return the groups and producers that use `topics` at the source.
+
+    `grown` and `committed` come from `Movements.recent`. The keys of `committed` are (group,
+    topic).
+    """
     groups = {one.name: one for one in find_groups(cluster, topics)}
     idle: dict[str, dict[str, int]] = defaultdict(dict)
     for (group_id, topic), idle_ms in committed.items():
@@ -72,10 +76,10 @@ def find_clients(
 
 
 def find_groups(cluster: Cluster, topics: Collection[str]) -> list[SourceClient]:
-    """The groups whose members read one of `topics`, or may do so after their rebalance."""
+    """Return the groups whose members read one of `topics`, or may do so after their rebalance."""
     faults: list[str] = []
     by_broker = ask_coordinators(cluster, read_members, faults)
-    if faults:  # a part of the list would look like all of it
+    if faults:  # a partial list would look complete
         raise SourceError(ErrorCode.COORDINATOR_NOT_AVAILABLE, faults[0])
     found = []
     for group in (one for groups in by_broker for one in groups):
@@ -102,7 +106,8 @@ def _producers(
     ]
     producers: list[ActiveProducer] = []
     names: dict[int, str] = {}
-    with contextlib.suppress(ClientError, ProtocolError):  # the growth of the logs remains
+    # The growth of the logs still reveals producers.
+    with contextlib.suppress(ClientError, ProtocolError):
         producers = [
             one
             for one in describe_producers(cluster, partitions)

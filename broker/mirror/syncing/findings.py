@@ -51,21 +51,25 @@ class Findings:
     kept_groups: set[str] = field(default_factory=set)
     forbidden_groups: set[str] = field(default_factory=set)
     extra_groups: set[str] = field(default_factory=set)
-    """Those with offsets here that the link has not read at the source."""
+    """The groups with offsets here that the link has not read at the source."""
     may_hide_groups: bool = False
     """Whether the source may have some of `extra_groups`, without showing them."""
     compared: set[str] = field(default_factory=set)
-    """The kinds of which a round has ever succeeded."""
+    """The kinds of round that have succeeded at least once."""
     faults: dict[str, str] = field(default_factory=dict)
     """Why the latest round of a kind has failed."""
 
     def note_rights(self, found: list[Difference]) -> None:
-        """A round that may not read the source's rights withdraws no finding."""
+        """Store the differences in rights. A round that may not read the source's rights withdraws
+        no finding.
+        """
         is_refused = any(one.severity == PROBLEM for one in found)
         self.rights = [*dict.fromkeys([*found, *self.rights])] if is_refused else found
 
     def note_groups(self, groups: CopiedGroups) -> None:
-        """A round that has missed a coordinator withdraws no finding."""
+        """Store a round's findings on groups. A round that missed a coordinator withdraws no
+        finding.
+        """
         if not groups.failures:
             self.kept_groups, self.forbidden_groups = set(), set()
         self.kept_groups |= groups.kept

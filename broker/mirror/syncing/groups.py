@@ -34,7 +34,7 @@ OFFSETS_PER_CALL: Final = 500
 GROUPS_PER_CALL: Final = 50
 METADATA_LENGTH_PER_CALL: Final = 64 * 1024
 CALLS_IN_FLIGHT_MAX: Final = 10
-"""For each coordinator."""
+"""The most concurrent calls to one coordinator."""
 STORE_SECONDS_MAX: Final = 8.0
 REPEAT_MS: Final = 10_000
 _STORE: Final = "groups.store"
@@ -58,7 +58,7 @@ class CopiedGroups:
     """The groups that consume here, and whose offsets differ from the source's."""
     faults: list[str] = field(default_factory=list)
     topics: dict[str, MirroredTopic] = field(default_factory=dict)
-    """Those in which all offsets are stored."""
+    """The topics in which all offsets are stored."""
     behind: set[str] = field(default_factory=set)
     """The groups with an offset beyond the end of a copy."""
     repeat_at_ms: int = 0
@@ -76,7 +76,10 @@ class CopiedGroups:
 
 
 class GroupCopier:
-    """One for each broker: the runner calls `copy`, and all brokers serve its calls."""
+    """Copies group offsets.
+
+    Each broker has one: the runner calls `copy`, and all serve its calls.
+    """
 
     def __init__(self, context: MirrorContext) -> None:
         self._context = context
@@ -91,7 +94,7 @@ class GroupCopier:
         *,
         previous: CopiedGroups | None = None,
     ) -> CopiedGroups:
-        """Copy the offsets in all topics, or exactly those in topics that have all their records.
+        """Copy the group offsets in all topics, or only in `drained`, whose records are all copied.
 
         Raises ProtocolError, and pauses inside `run_coroutine`.
         """
@@ -121,7 +124,8 @@ class GroupCopier:
         )
         if not is_full:
             names = {name for commits in due.values() for name, _ in paced(commits)}
-        # Afterwards, so that no offset of a recreated topic reaches the copy of the former one.
+        # List the topics after reading the offsets, so that no offset of a recreated topic reaches
+        # the copy of the former topic.
         listed = (await source.topics(names)).found if names else {}
         valid = {one for one in names & listed.keys() if not is_recreated(copies[one], listed[one])}
         if is_final:
@@ -156,7 +160,7 @@ class GroupCopier:
         return result
 
     async def _ends(self, partitions: Collection[TopicPartition]) -> dict[TopicPartition, int]:
-        """The high watermarks of the copies whose leaders respond."""
+        """Return the high watermarks of the copies whose leaders respond."""
         ends, remote = {}, []
         for key in paced(partitions):
             local = self._context.replicas.maybe_partition(*key)
@@ -241,7 +245,7 @@ class GroupCopier:
             state = states.get(key, ShareState(0, None))
             if (offset := one.capped(state.start_offset)) == state.start_offset:
                 continue
-            # A state with a leader epoch was delivered from. That may precede a reversal.
+            # A leader epoch shows that records were delivered here, possibly before a reversal.
             if state.leader_epoch is None or (
                 link.generation and offset > (state.start_offset or 0)
             ):
@@ -259,7 +263,7 @@ class GroupCopier:
 
 
 def in_parts(groups: Sequence[GroupCopy]) -> Iterator[list[GroupCopy]]:
-    """Each part fits one call. A large group spans several."""
+    """Split the groups into parts that each fit one call. A large group spans several parts."""
     part: list[GroupCopy] = []
     count = length = 0
     for group in groups:

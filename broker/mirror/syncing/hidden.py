@@ -23,7 +23,7 @@ from ottla.protocol.messages.describe_configs_response import DescribeConfigsRes
 
 
 def find_hidden(cluster: Cluster, link: MirrorLink, topics: Sequence[str]) -> list[Difference]:
-    """`topics` are some that the source has."""
+    """Report the topics and groups that the source may hide. `topics` are some that it has."""
     found = Differences(TOPICS)
     has_wildcard = any(not {*one}.isdisjoint("*?[") for one in link.topics or ["*"])
     if has_wildcard and is_ottla(cluster, topics) and hides(cluster.control(), Listing.TOPICS):
@@ -37,7 +37,10 @@ def find_hidden(cluster: Cluster, link: MirrorLink, topics: Sequence[str]) -> li
 
 
 def is_ottla(cluster: Cluster, topics: Sequence[str]) -> bool:
-    """Kafka would log an error for each call that only Ottla serves."""
+    """Return whether the source is Ottla, judging by a topic setting that only Ottla has.
+
+    Kafka would log an error for each call that only Ottla serves.
+    """
     asked = [
         DescribeConfigsResource(ResourceKind.TOPIC, name, [DELETION_PROTECTION])
         for name in topics[:10]

@@ -39,7 +39,8 @@ async def read_local_groups(context: MirrorContext, topics: Collection[str]) -> 
     async def ask(broker_id: int) -> None:
         try:
             counts, moved = await context.call(broker_id, _COUNT, [*topics], CALL_MS_MAX)
-        except ProtocolError:  # it is down, loads its groups, or has an earlier release
+        # The broker is down, is loading its groups, or has an earlier release.
+        except ProtocolError:
             found.is_complete = False
         else:
             found.counts.update(counts)
@@ -67,7 +68,7 @@ async def _count(context: MirrorContext, topics: set[str]) -> tuple[Counter[str]
 
 
 async def _moves(context: MirrorContext, group: Any, topics: set[str]) -> list[bool]:
-    """For each offset of the group, whether a local client may have moved it."""
+    """Return for each offset of the group whether a local client may have moved it."""
     try:
         if group.protocol_type == "share":
             shares = context.share_groups.open()

@@ -1,7 +1,7 @@
 """Finds the copies whose originals the source has lost.
 
 A source that was rebuilt empty lacks rights and settings that nobody has revoked. A round therefore
-asks this after it has read them, and before it removes any.
+checks for lost topics after it has read the rights and settings, and before it removes any.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 async def with_lost(
     context: MirrorContext, link: MirrorLink, source: Source, scope: Scope
 ) -> Scope:
-    """Raises SourceError."""
+    """Return the scope with the topics that the source has lost. Raises SourceError."""
     originals, lost = (await source.topics()).found, []
     for copy in context.state.topics_of_link(link.name):
         name = context.state.topics[copy.topic_id].name

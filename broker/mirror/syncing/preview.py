@@ -32,14 +32,14 @@ if TYPE_CHECKING:
 class Preview:
     cluster_id: str
     topics: list[str]
-    """Those that the link copies."""
+    """The topics that the link copies."""
     skipped: dict[str, str]
-    """Why it does not copy other selected topics."""
+    """Why the link does not copy the other selected topics, by name."""
     notes: list[str]
 
 
 async def check_source(context: MirrorContext, link: MirrorLink) -> Preview:
-    """What a link would do, even if it is not stored. Raises SourceError."""
+    """Return what a link would do, even if it is not stored. Raises SourceError."""
     with contextlib.closing(Source(link)) as source:
         return await run_coroutine(_preview(context, link, source))
 
@@ -52,7 +52,7 @@ async def compare_clients(
     *,
     is_reversal: bool = False,
 ) -> list[Difference]:
-    """Rights, quotas and the settings of groups, as if `topics` had copies. Raises SourceError."""
+    """Compare rights, quotas and group settings as if `topics` had copies. Raises SourceError."""
     found = await source.call(find_hidden, link, [*topics])
     group_ids: Collection[str] = ()
     if link.syncs_groups:
@@ -98,7 +98,7 @@ async def _preview(context: MirrorContext, link: MirrorLink, source: Source) -> 
 
 
 def _check_brokers(cluster: Cluster) -> list[str]:
-    """A bootstrap address may work while the advertised ones do not."""
+    """Return a note if a broker is unreachable. The bootstrap address may work even then."""
     try:
         cluster.for_brokers(sorted(cluster.brokers), cluster.connection)
     except ConnectionLostError as error:

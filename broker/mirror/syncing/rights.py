@@ -36,7 +36,7 @@ _NOT_USERS: Final = (WILDCARD, "ANONYMOUS")
 async def sync_rights(
     context: MirrorContext, link: MirrorLink, source: Source, scope: Scope, *, is_trial: bool
 ) -> list[Difference]:
-    """One round. Returns what still differs. Raises ProtocolError."""
+    """Copy the rights once, and return what still differs. Raises ProtocolError."""
     found, theirs = Differences(RIGHTS), None
     if not link.syncs_rights:
         found.add("The link copies no rights or quotas.")
@@ -78,7 +78,7 @@ async def sync_rights(
 
 
 async def protect_aside(context: MirrorContext, name: str, aside_name: str) -> None:
-    """Call this before a topic gets the name `aside_name`. Raises ProtocolError."""
+    """Copy a topic's denials to `aside_name`. Call this before the rename. Raises ProtocolError."""
     await _change(context, denials_for_aside(context.state.acls, name, aside_name), adds=True)
 
 
@@ -101,7 +101,8 @@ def _report_users(
         name = principal.partition(":")[2]
         if principal.startswith(GROUP_PREFIX):
             found.add("The members of these groups of users are not copied: {}.", name)
-        elif name not in known and name not in _NOT_USERS and "=" not in name:  # a certificate's
+        # A name with "=" comes from a certificate.
+        elif name not in known and name not in _NOT_USERS and "=" not in name:
             missing.append(name)
     if missing:
         command = sentence_command("user", "add", min(missing))

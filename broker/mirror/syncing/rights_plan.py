@@ -42,7 +42,7 @@ from ottla.protocol.calls.mirror import WARNING
 
 ENTRIES_MAX: Final = 25_000
 LOST_ENTRIES_MIN: Final = 3
-"""Fewer entries that a source lacks count as revoked, whatever has happened to its topics."""
+"""If the source lacks fewer entries than this, they count as revoked even if it has lost topics."""
 _READING: Final = (Operation.READ, Operation.DESCRIBE, Operation.DESCRIBE_CONFIGS)
 _LOCAL: Final = "Administrators and the link's user keep their own rights, which differ: {}."
 _FROZEN: Final = "These rights differ from the source's, and stay after a promotion: {}."
@@ -53,10 +53,13 @@ class RightsPlan:
     added: Collection[Acl]
     removed: Collection[Acl]
     principals: Collection[str]
-    """Those whose rights are copied."""
+    """The principals whose rights are copied."""
 
     def steps(self) -> Iterator[tuple[bool, list[Acl]]]:
-        """Whether to add, and the entries. No state allows what both old and new entries forbid."""
+        """Yield the steps as (whether to add, entries).
+
+        In this order, no intermediate state allows what both the old and the new entries forbid.
+        """
         for adds, is_denial in ((True, True), (True, False), (False, False), (False, True)):
             entries = self.added if adds else self.removed
             if some := [one for one in entries if _denies(one) == is_denial]:
@@ -66,7 +69,7 @@ class RightsPlan:
 def plan_rights(
     link: MirrorLink, theirs: Iterable[Acl], ours: Iterable[Acl], scope: Scope, found: Differences
 ) -> RightsPlan:
-    """Raises POLICY_VIOLATION if there are too many entries."""
+    """Plan which entries to add and remove. Raises POLICY_VIOLATION if there are too many."""
     return _Planner(link, {*theirs}, {*ours}, scope, found).plan()
 
 
@@ -148,7 +151,11 @@ class _Planner:
         return wanted
 
     def _may_change(self, acl: Acl) -> bool:
-        """The applications of a promoted topic may use any group or transactional id."""
+        """Return whether the link may add or remove this entry.
+
+        After a promotion only entries on topics change, because the applications of a promoted
+        topic may use any group or transactional id.
+        """
         if self._scope.has_promoted and acl.resource is not ResourceType.TOPIC:
             self._found.add(_FROZEN, acl.principal)
             return False
@@ -178,14 +185,17 @@ class _Planner:
         return not is_needed
 
     def _is_source_rebuilt(self, missing: set[Acl]) -> bool:
-        """Whether most entries have vanished together with the topics."""
+        """Return whether most entries have vanished together with the topics."""
         if not self._scope.may_be_rebuilt or len(missing) < LOST_ENTRIES_MIN:
             return False
         remaining = sum(map(self._is_followed, self._ours & self._theirs))
         return len(missing) > remaining
 
     def _of_lost_topics(self, removed: set[Acl]) -> set[Acl]:
-        """Those that stay. A topic that still follows the source keeps no revoked right."""
+        """Return the entries that stay because the source may have lost them with its topics.
+
+        A topic that still follows the source keeps no revoked right.
+        """
         scope, kept = self._scope, set[Acl]()
         for acl in removed:
             lost = covered(acl, scope.lost)
@@ -200,7 +210,10 @@ class _Planner:
         return kept
 
     def _is_of_other_link(self, acl: Acl) -> bool:
-        """Two links would otherwise add and remove the entry in turn."""
+        """Return whether a link to another source selects the entry.
+
+        Without this check, two links would add and remove the entry in turn.
+        """
         source_id = self._link.source_cluster_id
         return any(
             link.syncs_rights and link.source_cluster_id != source_id and _selects(link, acl)
@@ -208,7 +221,9 @@ class _Planner:
         )
 
     def _needed_denials(self, removed: set[Acl], own: set[Acl], missing: set[Acl]) -> set[Acl]:
-        """Those that limit one of the `own` rights, or may stand in for a `missing` denial."""
+        """Return the removed denials that limit an `own` right or may replace a `missing`
+        denial.
+        """
         rights = [one for one in own if not _denies(one) and not self._is_local(one)]
         split = [one for one in missing if _denies(one) and not self._is_local(one)]
         needed = set()
@@ -224,7 +239,7 @@ class _Planner:
         return needed
 
     def _first_rights_of_user(self) -> set[Acl]:
-        """A link's user without rights here receives those that a reversed link needs."""
+        """Return the rights that a reversed link needs, if the link's user has no rights here."""
         here = [one for one in self._ours if one.principal == self._user and self._is_selected(one)]
         there = [one for one in self._theirs if one.principal == self._user]
         if here or self._link.generation or self._scope.has_promoted or any(map(_denies, there)):
@@ -270,19 +285,22 @@ class _Planner:
 
 
 def denied_to_all(acls: Iterable[Acl], topics: Sequence[str]) -> list[str]:
-    """Those of the sorted `topics` to which nobody may write, as during a switch."""
+    """Return the topics to which nobody may write, as during a switch. `topics` must be sorted."""
     return sorted({name for one in filter(stops_all_writes, acls) for name in covered(one, topics)})
 
 
 def denials_for_aside(acls: Iterable[Acl], name: str, aside_name: str) -> list[Acl]:
-    """Without them, a wildcard would open the renamed topic to those who may not use it."""
+    """Return the denials that a topic needs under its new name `aside_name`.
+
+    Without them, a wildcard would open the renamed topic to users who may not use it.
+    """
     denials = (one for one in acls if _denies(one) and not stops_all_writes(one))
     lost = (one for one in denials if covered(one, [name]) and not covered(one, [aside_name]))
     return [*{literal(one, aside_name) for one in lost}]
 
 
 def rights_gained_aside(acls: Iterable[Acl], name: str, aside_name: str) -> list[Acl]:
-    """The rights that happen to cover only the new name."""
+    """Return the rights that cover a topic's new name, but not its former name."""
     rights = (one for one in acls if not _denies(one) and covered(one, [aside_name]))
     return [one for one in rights if not covered(one, [name]) and not is_aside(one.name)]
 
@@ -294,7 +312,7 @@ def stops_all_writes(acl: Acl) -> bool:
 
 
 def covered(acl: Acl, topics: Sequence[str]) -> Sequence[str]:
-    """Those of the sorted `topics` to which the entry applies."""
+    """Return the topics to which the entry applies. `topics` must be sorted."""
     if acl.resource is not ResourceType.TOPIC:
         return ()
     prefix = _prefix(acl)
@@ -316,14 +334,14 @@ def _administers(acl: Acl) -> bool:
 
 
 def _prefix(acl: Acl) -> str | None:
-    """None if the entry names one resource."""
+    """Return the prefix that the entry matches, or None if the entry names one resource."""
     if acl.pattern is PatternType.PREFIXED:
         return acl.name
     return "" if acl.name == WILDCARD else None
 
 
 def _selects(link: MirrorLink, acl: Acl) -> bool:
-    """Whether the entry may apply to a name that the link's patterns select."""
+    """Return whether the entry may apply to a name that the link's patterns select."""
     if acl.resource is ResourceType.TOPIC:
         selects, included, excluded = link.selects_topic, link.topics, link.excluded_topics
     elif acl.resource is ResourceType.GROUP:
@@ -348,7 +366,10 @@ def _head(pattern: str) -> str:
 
 
 def _within(denial: Acl, patterns: Collection[tuple[ResourceType, str | None]]) -> list[Acl]:
-    """The parts of a denial that the patterns cover. Principals may overlap through groups."""
+    """Return the parts of a denial that the patterns cover.
+
+    Principals are ignored, because they may overlap through groups.
+    """
     own = _prefix(denial)
     name = denial.name if own is None else own
     parts: list[Acl] = []
@@ -362,7 +383,7 @@ def _within(denial: Acl, patterns: Collection[tuple[ResourceType, str | None]]) 
 
 
 def _limits(denial: Acl, right: Acl) -> bool:
-    """Whether both may apply to one client and one resource."""
+    """Return whether the denial and the right may apply to the same client and resource."""
     principals = {denial.principal, right.principal}
     are_many = any(one == EVERYONE or one.startswith(GROUP_PREFIX) for one in principals)
     if denial.resource is not right.resource or (len(principals) > 1 and not are_many):

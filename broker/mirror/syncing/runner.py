@@ -59,8 +59,9 @@ REST_MS_PER_GROUP: Final = 50
 REST_MS_PER_PARTITION: Final = 2
 REST_MS_PER_OFFSET: Final = 0.1
 REST_MS_MAX: Final = 30_000
-"""A large round is followed by a longer rest. Its duration does not count, since that is mostly
-waiting for the source."""
+"""The longest pause between rounds. The pause grows with a round's size, not with its duration,
+which is mostly waiting for the source.
+"""
 CLIENTS_SECONDS_MAX: Final = 4.0
 CLIENTS_AGE_MS_MAX: Final = 30_000
 
@@ -75,7 +76,10 @@ class Runners:
         self.running: dict[str, LinkRunner] = {}
 
     def of(self, name: str) -> LinkRunner:
-        """Raises RESOURCE_NOT_FOUND, or NOT_CONTROLLER if this broker does not run the link yet."""
+        """Return the link's runner.
+
+        Raises RESOURCE_NOT_FOUND, or NOT_CONTROLLER if this broker does not run the link yet.
+        """
         self._context.link(name)
         if name not in self.running:
             raise ProtocolError(ErrorCode.NOT_CONTROLLER, f"the mirror '{name}' is starting")
@@ -99,7 +103,8 @@ class LinkRunner:
         self._topics = TopicSync(context)
         self._sources: dict[str, Source] = {}
         self._is_closed = False
-        # From reading to writing, so that an older state never replaces a newer one.
+        # Each lock is held from reading to writing, so that an older state never replaces a newer
+        # one.
         self._topics_lock, self._groups_lock = asyncio.Lock(), asyncio.Lock()
         self._settings_lock = asyncio.Lock()
         self._found = Findings()
@@ -123,7 +128,7 @@ class LinkRunner:
 
     @property
     def is_syncing(self) -> bool:
-        """Whether the first rounds, or a topic's group offsets, are to come."""
+        """Whether the first rounds are pending, or a topic's group offsets are not yet copied."""
         link, copies = self._context.link(self._name), mirroring(self._context, self._name)
         if link.is_paused or link.is_promoted:
             return False
@@ -140,7 +145,9 @@ class LinkRunner:
         return self._found.plan.errors
 
     def differences(self, *, is_final: bool = False) -> list[Difference]:
-        """All but those of records. `is_final`: `final_sync` has just succeeded."""
+        """Return all differences except those of records. Set `is_final` after a successful
+        `final_sync`.
+        """
         link, general = self._context.link(self._name), Differences(LINK)
         if link.is_promoted:
             return []
@@ -172,7 +179,7 @@ class LinkRunner:
                 source.close()
 
     async def final_sync(self, topics: Collection[str], group_ids: Collection[str]) -> set[str]:
-        """Copy all but the records of mirroring topics that have caught up.
+        """Copy everything except records, for mirroring topics that have caught up.
 
         Returns `CopiedGroups.kept`. Raises ProtocolError if anything is missing.
         """
@@ -202,13 +209,17 @@ class LinkRunner:
             if not (link.syncs_groups and topics):
                 return CopiedGroups()
             groups = await self._copier.copy(link, self._source("groups"), topics)
-            self.groups.repeat_at_ms = 0  # the coordinators may differ from its record
+            # The coordinators may now differ from what `self.groups` remembers.
+            self.groups.repeat_at_ms = 0
             if mirroring(self._context, link.name).keys() <= {*topics}:
                 await self._note_groups(groups, counts=True)
             return groups
 
     async def clients(self) -> tuple[SourceClient, ...] | None:
-        """None: unknown. If the search takes long, the result is that of a recent one."""
+        """Return the source's clients, or None if they are unknown.
+
+        If the search takes long, the result comes from a recent search.
+        """
         if self._search is None or self._search.done():
             self._search = asyncio.create_task(self._find_clients())
         await asyncio.wait([self._search], timeout=0 if self.error else CLIENTS_SECONDS_MAX)
@@ -227,7 +238,7 @@ class LinkRunner:
                 self._synced_ms.clear()
                 self.groups = CopiedGroups()
             else:
-                with contextlib.suppress(ProtocolError):  # the step has reported it
+                with contextlib.suppress(ProtocolError):  # the step has reported the error
                     await run_coroutine(step())
             due_ms = context.clock.now_ms() + min(round(rest_ms()), REST_MS_MAX)
             while (left_ms := due_ms - context.clock.now_ms()) > 0:
@@ -261,7 +272,10 @@ class LinkRunner:
             self._found.plan = plan
 
     async def _sync_rights(self, new_topics: Collection[str]) -> None:
-        """A local pattern would otherwise open a new copy until the next round."""
+        """Copy the rights. This precedes the creation of `new_topics`.
+
+        A local pattern would otherwise allow access to a new copy until the next round.
+        """
         context, link, source = (
             self._context,
             self._context.link(self._name),
@@ -323,7 +337,7 @@ class LinkRunner:
         await self._source("clients").call(read)
 
     async def _watch_late_commits(self) -> None:
-        """The rounds of groups cover only the topics that are still copied."""
+        """Watch the source's commits in topics that are not copied, which the group rounds omit."""
 
         def read(cluster: Cluster, link: MirrorLink, names: set[str]) -> None:
             found = read_groups(

@@ -15,30 +15,36 @@ if TYPE_CHECKING:
     from broker.mirror.context import MirrorContext
 
 LEFT_BEHIND: Final = "reversal.left"
-"""A note of a topic that was promoted before the latest reversal, and is not followed since."""
+"""The note that marks a topic that was promoted before the latest reversal and is not followed."""
 _ASIDE: Final = re.compile(r"^diverged-(\d+\.|\d*$)|\.stopped-([0-9a-f]{8})?$")
 
 
 def is_aside(name: str) -> bool:
-    """Whether `--set-aside` or `--copy-anew` gives such a name, or it is a prefix only of those."""
+    """Return whether `--set-aside` or `--copy-anew` creates such a name, or it is a prefix only of
+    such names.
+    """
     return _ASIDE.search(name) is not None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Scope:
-    """The lists have sorted names of topics. A copy that is set aside is in none of them."""
+    """Divides this cluster's topics into those of one link and the others.
+
+    The lists of topic names are sorted. A copy that is set aside is in none of them.
+    """
 
     mirrored: Sequence[str]
     others: Sequence[str] = ()
     served: Sequence[str] = ()
-    """Those of `others` that applications use: not the audit log or the schemas."""
+    """The topics in `others` that applications use, which excludes the audit log and the schemas.
+    """
     groups: Collection[str] = ()
-    """Those with offsets in mirrored topics at the source."""
+    """The groups with offsets in mirrored topics at the source."""
     other_links: Sequence[MirrorLink] = ()
-    """Those that still follow their sources."""
+    """The other links that still follow their sources."""
     has_promoted: bool = False
     lost: Sequence[str] = ()
-    """Those of `mirrored` whose originals are deleted or recreated (lost.py)."""
+    """The topics in `mirrored` whose originals are deleted or recreated (lost.py)."""
 
     @property
     def may_be_rebuilt(self) -> bool:
@@ -60,7 +66,9 @@ class Scope:
         groups: Collection[str] = (),
         is_reversal: bool = False,
     ) -> Scope:
-        """With `is_reversal`, the scope after a reversal that follows `new_topics`."""
+        """Return the link's scope: with `is_reversal`, after a reversal that follows
+        `new_topics`.
+        """
         state = context.state
         states = {state.topics[t.topic_id].name: t.state for t in state.topics_of_link(link.name)}
         mirrored = {name for name, one in states.items() if one is not MirrorState.PROMOTED}
@@ -83,6 +91,8 @@ class Scope:
         )
 
     def check_current(self, context: MirrorContext, link: MirrorLink) -> None:
-        """A round must not write after a switch that has overtaken it. REQUEST_TIMED_OUT."""
+        """Raise REQUEST_TIMED_OUT if a switch has overtaken the round, which then must
+        not write.
+        """
         if context.link(link.name).is_promoted or Scope.of(context, link).others != self.others:
             raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, "the topics have just changed here")

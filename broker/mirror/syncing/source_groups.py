@@ -53,7 +53,7 @@ _FETCH_WITH_GROUPS: Final = 8
 @dataclass(slots=True)
 class SourceGroups:
     offsets: dict[str, Commits] = field(default_factory=dict)
-    """By group id. A share group has its start offsets here."""
+    """The committed offsets by group id. For a share group, these are its start offsets."""
     shares: set[str] = field(default_factory=set)
     """The ids of the share groups."""
     faults: list[str] = field(default_factory=list)
@@ -62,7 +62,7 @@ class SourceGroups:
     """The groups that the link's user may not describe."""
 
     def sums(self) -> dict[tuple[str, str], int]:
-        """By group and topic. They change while a group consumes."""
+        """Return the sums of the offsets by group and topic. They change while a group consumes."""
         sums: dict[tuple[str, str], int] = {}
         for group_id, commits in self.offsets.items():
             for (name, _), (offset, _) in commits.items():
@@ -82,7 +82,10 @@ def ask_coordinators(
     *,
     checks_coordinators: bool = True,
 ) -> list[T]:
-    """Call `ask` with each coordinator and its groups. The check may have to list all topics."""
+    """Call `ask` with each coordinator and its groups, and add failures to `faults`.
+
+    With `checks_coordinators`, this may have to list all topics.
+    """
 
     def ask_broker(broker_id: int) -> T | Exception:
         try:
@@ -114,7 +117,10 @@ def read_groups(
     require_stable: bool = False,
     checks_coordinators: bool = True,
 ) -> SourceGroups:
-    """With `require_stable`, an offset that an open transaction may change is a fault."""
+    """Read the offsets of the wanted groups.
+
+    With `require_stable`, an offset that an open transaction may change is a fault.
+    """
     reading = _Reading(is_wanted, has_topic, require_stable)
     found = reading.found
     ask_coordinators(cluster, reading.read, found.faults, checks_coordinators=checks_coordinators)
@@ -138,7 +144,10 @@ def why_forbidden(group_id: str) -> str:
 
 
 def note_hidden_groups(cluster: Cluster) -> list[str]:
-    """Without Describe on the cluster, ListGroups omits forbidden groups and reports no error."""
+    """Return a note if the source may hide groups from the link's user.
+
+    Without Describe on the cluster, ListGroups omits forbidden groups and reports no error.
+    """
     try:
         describe_acls(cluster, AclFilter(ResourceType.CLUSTER))  # it needs the same right
     except UnsupportedApiError:
@@ -151,7 +160,10 @@ def note_hidden_groups(cluster: Cluster) -> list[str]:
 
 
 def _coordinators(cluster: Cluster) -> list[int | None]:
-    """Empty if the topic does not exist, or if the link's user may not describe it."""
+    """Return the leader of each partition of the offsets topic.
+
+    The list is empty if the topic does not exist, or if the link's user may not describe it.
+    """
     # The source logs each request that names a forbidden topic.
     names = [_OFFSETS_TOPIC] if _OFFSETS_TOPIC in cluster.topics else None
     topic = read_topics(cluster, names).found.get(_OFFSETS_TOPIC)
@@ -237,7 +249,7 @@ class _Reading:
 def _fetch_offsets(
     connection: Connection, group_ids: Sequence[str], require_stable: bool
 ) -> list[tuple[str, Any]]:
-    """Each group's part of a response. Before Kafka 3.0, a request names only one group."""
+    """Return each group's part of the responses. Before Kafka 3.0, a request names one group."""
     key = ApiKey.OFFSET_FETCH
     if not connection.serves(key, _FETCH_WITH_GROUPS):
         is_stable = require_stable and connection.version_of(key) >= _FETCH_WITH_STABLE

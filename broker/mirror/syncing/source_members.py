@@ -31,11 +31,11 @@ class ActiveGroup:
     members: frozenset[str]
     """Client ids with their hosts."""
     topics: frozenset[str]
-    """Those that are assigned to a member."""
+    """The topics that are assigned to a member."""
 
 
 def read_members(connection: Connection, listed: Sequence[ListedGroup]) -> list[ActiveGroup]:
-    """The groups of one coordinator that have members, except forbidden ones."""
+    """Return the groups of one coordinator that have members, except forbidden groups."""
     unknown = [one.group_id for one in listed if one.group_state not in IDLE_GROUP_STATES]
     active = []
     for key in _DESCRIBING:
@@ -59,7 +59,9 @@ def read_members(connection: Connection, listed: Sequence[ListedGroup]) -> list[
 
 
 def _describe(connection: Connection, key: ApiKey, group_ids: Sequence[str]) -> list[Any]:
-    """The four APIs have the same shape, but their own classes."""
+    """Describe groups with one of the four APIs, which have the same shape but different
+    classes.
+    """
     spec: Any = api_spec(key)
     requests = [spec.request_type(some) for some in in_requests(group_ids)]
     responses = connection.request_all(key, requests, spec.response_type)

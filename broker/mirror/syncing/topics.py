@@ -57,10 +57,12 @@ MISSING_MS_MIN: Final = 10_000
 """A broker of the source may lack a topic for this long, because its metadata is behind."""
 DELETING_ROUNDS_MIN: Final = 4
 DELETING_MS_MIN: Final = 9_000
-"""A setting that deletes more waits for both. The source may have returned with an older state,
-and the leaders need this time to stop its topics."""
+"""A setting that deletes more records waits this long, and for DELETING_ROUNDS_MIN rounds.
+
+The source may have returned with an older state, and the leaders need time to stop its topics.
+"""
 _TOPICS_PER_CALL: Final = 2_000
-"""Limits the memory for their settings."""
+"""The most topics whose settings are read at once, which limits the memory used."""
 _RECREATED: Final = "the topic was deleted and recreated at the source"
 _OWN_SETTING: Final = 1
 _METADATA_WITH_RIGHTS: Final = 8
@@ -77,8 +79,10 @@ OWN_TOPICS: Final = (
     *("__confluent.support.metrics", "_redpanda.*", "__redpanda.*", "_redpanda_e2e_probe"),
     "__auto_balancer_metrics",
 )
-"""Topics in which a source or its operator describes the source itself. They never stand still.
-Applications use leading underscores too, so no general rule is safe."""
+"""Topics in which a source or its operator describes the source itself. They are never idle.
+
+Applications use leading underscores too, so no general rule is safe.
+"""
 _OWN_TOPIC: Final = re.compile("|".join(map(fnmatch.translate, OWN_TOPICS)))
 
 
@@ -100,7 +104,9 @@ class SourceSettings:
 
     @property
     def is_retention_suspended(self) -> bool:
-        """A restored topic keeps expired records until it is released. So must its copy."""
+        """Whether the topic is restored and keeps expired records until it is released. Its copy
+        must keep them too.
+        """
         return RETENTION_SUSPENDED in self.values
 
 
@@ -128,12 +134,14 @@ def is_selected(context: MirrorContext, link: MirrorLink, topic: TopicDescriptio
 
 
 def _is_sources_own(link: MirrorLink, name: str) -> bool:
-    """A link copies such a topic only if it names the topic exactly."""
+    """Return whether the topic is the source's own or set aside, and the link does not name it
+    exactly.
+    """
     return name not in link.topics and (is_aside(name) or _OWN_TOPIC.match(name) is not None)
 
 
 def mirroring(context: MirrorContext, link_name: str) -> dict[str, MirroredTopic]:
-    """The topics that a link follows at present, by name."""
+    """Return the topics that a link follows at present, by name."""
     state = context.state
     return {
         state.topics[one.topic_id].name: one
@@ -152,7 +160,7 @@ def local_defaults(context: MirrorContext) -> dict[str, str]:
 
 
 def read_settings(cluster: Cluster, names: Sequence[str]) -> dict[str, SourceSettings | str]:
-    """The settings of each topic, or why they cannot be read."""
+    """Return the settings of each topic, or why they cannot be read."""
     found: dict[str, SourceSettings | str] = dict.fromkeys(
         names, "the source does not report its cleanup.policy"
     )
@@ -174,7 +182,7 @@ def read_settings(cluster: Cluster, names: Sequence[str]) -> dict[str, SourceSet
 
 
 def unreadable(cluster: Cluster, names: Sequence[str]) -> list[str]:
-    """The topics on which the link's user lacks the right Read, if the source reports that."""
+    """Return the topics on which the link's user lacks Read, if the source reports that."""
     if cluster.control().version_of(ApiKey.METADATA) < _METADATA_WITH_RIGHTS:
         return []
     request = MetadataRequest(
@@ -193,7 +201,7 @@ def unreadable(cluster: Cluster, names: Sequence[str]) -> list[str]:
 def followed_settings(
     name: str, source: SourceSettings, defaults: Mapping[str, str], notes: Notes
 ) -> dict[str, str]:
-    """The settings of a copy that its link owns. `defaults` are this cluster's."""
+    """Return the settings of a copy that its link owns. `defaults` are this cluster's."""
     values = dict(source.values)
     if (bound := values.pop(_FORMER_TIMESTAMP_BOUND, None)) is not None:  # before KIP-937
         values = dict.fromkeys(_TIMESTAMP_BOUNDS, bound) | values
@@ -260,7 +268,10 @@ async def new_mirrors(
 
 
 class TopicSync:
-    """The topics of one link. Methods raise ProtocolError, and pause inside `run_coroutine`."""
+    """Syncs the topics of one link.
+
+    Methods raise ProtocolError and pause inside `run_coroutine`.
+    """
 
     def __init__(self, context: MirrorContext) -> None:
         self._context = context
@@ -316,7 +327,10 @@ class TopicSync:
         return plan
 
     async def list_topics(self, link: MirrorLink, source: Source) -> SourceTopics:
-        """Only a request by name distinguishes a deleted topic from a forbidden one."""
+        """List the source's topics, and request the missing ones by name.
+
+        Only a request by name distinguishes a deleted topic from a forbidden one.
+        """
         listed = await source.topics()
         named = {one for one in link.topics if {*one}.isdisjoint("*?[") and link.selects_topic(one)}
         if absent := named.union(mirroring(self._context, link.name)) - listed.found.keys():
@@ -424,7 +438,9 @@ class TopicSync:
         return f"{owner} a topic of that name; delete it here"
 
     def _returned(self, link: MirrorLink, listed: SourceTopics) -> list[MirroredTopic]:
-        """A deleted topic that the source has recreated since can be copied anew."""
+        """Return the copies of deleted topics that the source has recreated. They can be copied
+        anew.
+        """
         state, returned = self._context.state, []
         for copy in state.topics_of_link(link.name):
             topic = listed.found.get(state.topics[copy.topic_id].name)
@@ -453,7 +469,10 @@ class TopicSync:
 
 
 def _deletes_more(new: Mapping[str, str], old: Mapping[str, str]) -> bool:
-    """Retention pauses in a copy, so a change that ends compaction never waits."""
+    """Return whether the new settings delete more records than the old ones.
+
+    Retention pauses in a copy, so a change that ends compaction never counts.
+    """
     before, after = (one.get("cleanup.policy", "") for one in (old, new))
     if ("compact" in before) != ("compact" in after):
         return "compact" in after
@@ -463,19 +482,25 @@ def _deletes_more(new: Mapping[str, str], old: Mapping[str, str]) -> bool:
 
 
 def _replication_factor(topic: TopicDescription) -> int:
-    """A partition that is moving has more replicas."""
+    """Return the lowest replica count of any partition, since a moving partition has more."""
     return min((len(one.replicas) for one in topic.partitions), default=1)
 
 
 def _factor_here(context: MirrorContext, topic: TopicDescription) -> int:
-    """Brokers that are down count: an outage must not leave a topic with fewer replicas."""
+    """Return the replication factor for the topic's copy.
+
+    Brokers that are down count too, so that an outage does not leave a topic with fewer replicas.
+    """
     fitted = min(_replication_factor(topic), len(context.state.brokers))
     return max(fitted, context.default_replication_factor)
 
 
 def first_leader_epoch(topics: Iterable[TopicDescription]) -> int:
-    """Above the source's. The margin also covers Metadata below version 9, which reports too low
-    ones during a reassignment."""
+    """Return a leader epoch above all that these topics have at the source.
+
+    The margin also covers Metadata below version 9, which reports too low epochs during a
+    reassignment.
+    """
     leader_epochs = [one.leader_epoch for topic in topics for one in topic.partitions]
     return max([0, *leader_epochs]) + LEADER_EPOCH_MARGIN
 
