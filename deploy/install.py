@@ -26,7 +26,7 @@ _PIP: Final = (sys.executable, "-m", "pip", "--disable-pip-version-check")
 _INSTALL: Final = ("install", "-q", "-c", "constraints.txt")
 _PIP_INSTALL: Final = (*_PIP, *_INSTALL, "--no-compile", "--no-user")
 _SECTIONS: Final = ("global", "install", ":env:")
-"""Of pip's settings. A later section overrides an earlier one."""
+"""The sections of pip's settings. A later section overrides an earlier one."""
 _VARIABLES: Final = {
     "cert": "SSL_CERT_FILE",
     "client-cert": "SSL_CLIENT_CERT",
@@ -39,7 +39,10 @@ _VARIABLES: Final = {
     "timeout": "UV_HTTP_TIMEOUT",
     "trusted-host": "UV_INSECURE_HOST",
 }
-"""Not options: an address may contain a password, and all users can read a command line."""
+"""The variable of uv for each setting of pip.
+
+Options would be unsafe: an address may contain a password, and all users can read a command line.
+"""
 _SEPARATORS: Final = {"extra-index-url": " ", "find-links": ",", "trusted-host": " "}
 _IRRELEVANT: Final = {
     "break-system-packages",
@@ -63,7 +66,7 @@ def ensure_pip() -> None:
         return
     bundled = Path(sysconfig.get_path("stdlib"), "ensurepip", "_bundled")
     wheel = max(bundled.glob("pip-*.whl"), default=None)
-    if wheel is None:  # Debian and Fedora keep it elsewhere
+    if wheel is None:  # Debian and Fedora keep the wheel elsewhere
         subprocess.check_output([sys.executable, "-m", "ensurepip", "--default-pip"], text=True)
         return
     with zipfile.ZipFile(wheel) as archive:
@@ -74,7 +77,7 @@ def ensure_pip() -> None:
 
 
 def pip_settings() -> dict[str, str]:
-    """The settings of `pip install`, from all its files and variables."""
+    """Return the settings of `pip install`, from all its files and variables."""
     # --verbose cancels a setting `quiet`, which would hide the list.
     command = [*_PIP, "config", "list", "-vvv"]
     lines = subprocess.check_output(command, text=True).splitlines()
@@ -89,7 +92,7 @@ def pip_settings() -> dict[str, str]:
 
 
 def uv_environment(settings: Mapping[str, str]) -> dict[str, str] | None:
-    """The variables with which uv follows pip's `settings`, or None if it cannot."""
+    """Return the variables with which uv follows pip's `settings`, or None if it cannot."""
     environment = {
         name: value
         for name, value in os.environ.items()
@@ -124,7 +127,7 @@ def _install_with_uv(arguments: Sequence[str], environment: Mapping[str, str]) -
 
 
 def install(arguments: Sequence[str]) -> int:
-    """Return the exit code."""
+    """Install with uv, or else with pip, and return the exit code."""
     if environment := uv_environment(pip_settings()):
         if _install_with_uv(arguments, environment):
             return 0
@@ -135,9 +138,10 @@ def install(arguments: Sequence[str]) -> int:
 
 
 def prepare_build_of_lmdb() -> None:
-    """lmdb has no wheel for Python 3.15. If the machine has no C compiler, install that of Zig.
+    """Prepare to build lmdb, which has no wheel for Python 3.15.
 
-    The wheels of lmdb 1.7 for "any" Python are no way out: they compile when they are imported.
+    If the machine has no C compiler, this installs Zig's. The wheels of lmdb 1.7 for "any" Python
+    do not help: they compile when they are imported.
     """
     if not find_spec("lmdb") and not shutil.which("patch"):
         sys.exit("error: on Python 3.15, lmdb is built with `patch`; install that, or Python 3.14")

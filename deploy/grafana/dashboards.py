@@ -1,8 +1,9 @@
-"""Makes the dashboards in dashboards/: `python -m deploy.grafana.dashboards`, or `make generate`.
+"""Generates the dashboards in dashboards/.
 
-Grafana's JSON is long and alike; what differs is a title, an expression and a unit a panel. The
-files are committed, a test makes them again and compares, and another one runs every expression
-against a Prometheus that scrapes a cluster. scope.py restricts each expression to one cluster.
+Run it with `python -m deploy.grafana.dashboards` or `make generate`. Grafana's JSON is long and
+repetitive: panels differ only in title, expression and unit. The files are committed, and a test
+regenerates and compares them. Another test runs every expression against a Prometheus that scrapes
+a cluster. scope.py restricts each expression to one cluster.
 """
 
 from __future__ import annotations
@@ -28,9 +29,11 @@ INSTANCE: Final = Variable("instance", "ottla_broker_unfenced", "instance")
 TOPIC: Final = Variable("topic", "ottla_topic_received_bytes_total", "topic")
 GROUP: Final = Variable("group", "ottla_group_lag_records", "group")
 NODES_UP: Final = "(up and last_over_time(ottla_node_ready[1d]))"
-"""`up` of the targets that were nodes within a day. Their job may scrape other programs too."""
+"""The `up` series of the targets that were nodes within a day. Their job may scrape other programs
+too.
+"""
 NODES_READY: Final = f"(ottla_node_ready or 0 * {NODES_UP})"
-"""0 also for a node that Prometheus cannot reach."""
+"""The readiness of each node. It is also 0 for a node that Prometheus cannot reach."""
 _I: Final = 'instance=~"$instance"'
 _T: Final = 'topic=~"$topic"'
 _G: Final = 'group=~"$group"'

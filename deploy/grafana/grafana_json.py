@@ -1,4 +1,4 @@
-"""A dashboard as Grafana's JSON, its panels placed in rows."""
+"""Converts a dashboard to Grafana's JSON, with its panels placed in rows."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _STAT_HEIGHT: Final = 4
 
 
 def to_json(dashboard: Dashboard) -> str:
-    """As Grafana imports it (schema version 39)."""
+    """Return the dashboard as JSON that Grafana imports (schema version 39)."""
     variables = [
         _DATASOURCE_VARIABLE,
         *map(_cluster_variable, CLUSTER_LABELS),
@@ -55,7 +55,7 @@ def to_json(dashboard: Dashboard) -> str:
 
 
 def _placed(panels: Sequence[Panel]) -> list[dict[str, Any]]:
-    """From left to right, row by row."""
+    """Place the panels from left to right, row by row."""
     placed = []
     x = y = row_height = 0
     for number, panel in enumerate(panels, 1):
@@ -103,7 +103,10 @@ def _panel(panel: Panel, number: int, place: dict[str, int]) -> dict[str, Any]:
 
 
 def _steps(panel: Panel) -> list[dict[str, Any]]:
-    """Grafana shows an absent value in the colour of the first step, so that step is red."""
+    """Return a stat's colour thresholds.
+
+    Grafana shows an absent value in the colour of the first step, so that step is red.
+    """
     steps: list[dict[str, Any]] = [
         {"color": "red", "value": None},
         {"color": "green", "value": panel.bad_below},
@@ -114,7 +117,7 @@ def _steps(panel: Panel) -> list[dict[str, Any]]:
 
 
 def _cluster_variable(label: str) -> dict[str, Any]:
-    """A single choice, without "All", so that no panel sums two clusters.
+    """Return a variable with a single choice and no "All", so that no panel sums two clusters.
 
     The query looks back a week. label_values() covers only the dashboard's time range: a dead
     cluster would leave the list, and Grafana would show a healthy one in its place.

@@ -1,4 +1,4 @@
-"""What a dashboard is made of, and the expressions that come again and again."""
+"""The parts of a dashboard, and helpers for common expressions."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ from typing import Any, Final
 RATE: Final = "$__rate_interval"
 
 Target = tuple[str, str]
-"""(PromQL, legend)."""
+"""A PromQL expression and its legend."""
 
 
 @dataclass(frozen=True, slots=True)
 class Panel:
-    """`unit` is Grafana's name of it. A stat shows the present value.
+    """A graph, or a stat that shows the present value. `unit` is Grafana's name for the unit.
 
     A stat is green from `bad_below` (inclusive) to `bad_from` (exclusive). Otherwise it is red,
     also without data.
@@ -56,13 +56,18 @@ def rate(metric: str, by: str, where: str = "") -> str:
 
 
 def of_nodes(expression: str) -> str:
-    """Drop other programs: they export `process_*` and `python_*` too, even in the same job."""
+    """Restrict an expression to Ottla's nodes.
+
+    Other programs export `process_*` and `python_*` too, even in the same job.
+    """
     return f"{expression} and ignoring (generation) ottla_node_ready"
 
 
 def grown(metric: str, where: str = "") -> str:
-    """What a counter has grown by since the panel's last point, whole numbers: increase() would
-    extrapolate, and show 1.2 elections."""
+    """Return an expression for a counter's growth since the panel's last point, in whole numbers.
+
+    increase() would extrapolate, and show 1.2 elections.
+    """
     return f"{metric}{{{where}}} - min_over_time({metric}{{{where}}}[{RATE}])"
 
 

@@ -12,7 +12,10 @@ from collections.abc import Sequence
 from typing import Final
 
 CLUSTER_LABELS: Final = ("job", "namespace", "cluster")
-"""Each has a variable of the same name. Its choices depend on the variables before it."""
+"""The labels that identify a cluster.
+
+Each has a variable of the same name, whose choices depend on the variables before it.
+"""
 
 _SELECTOR: Final = re.compile(r"\b((?:ottla|process|python)_\w+|up)\b(?:\{([^}]*)\})?")
 

@@ -20,11 +20,14 @@ _KUSTOMIZATION: Final = {"apiVersion": "kustomize.config.k8s.io/v1beta1", "kind"
 _NAME_LABEL: Final = "app.kubernetes.io/name"
 
 Resources = dict[tuple[str, str], Any]
-"""By kind and name."""
+"""Kubernetes resources, by kind and name."""
 
 
 def render(values: Mapping[str, Any], *options: str, release: str = "ottla") -> Resources:
-    """The chart's resources in the namespace `streams`. ValueError has Helm's complaint."""
+    """Return the chart's resources in the namespace `streams`.
+
+    Raises ValueError with Helm's error message if Helm fails.
+    """
     command = ["helm", "template", release, str(CHART), "-n", "streams", "--kube-version=1.34.0"]
     done = subprocess.run(
         [*command, *options, "-f", "-"],
@@ -39,7 +42,7 @@ def render(values: Mapping[str, Any], *options: str, release: str = "ottla") -> 
 
 
 def files() -> dict[str, str]:
-    """The text of each generated file, by its path in deploy/kubernetes."""
+    """Return the text of each generated file, by its path in deploy/kubernetes."""
     plain, secure = _for_kustomize(is_secure=False), _for_kustomize(is_secure=True)
     settings = plain["ConfigMap", "ottla-settings"]["data"]
     version = yaml.safe_load((CHART / "Chart.yaml").read_text("utf-8"))["appVersion"]
@@ -79,7 +82,9 @@ def files() -> dict[str, str]:
 
 
 def _for_kustomize(*, is_secure: bool) -> Resources:
-    """Without what kustomize adds itself: the namespace, the image's tag and a hash of settings."""
+    """Render the chart without what kustomize adds: namespace, image tag and hash of the
+    settings.
+    """
     values = {
         "security": {"enabled": is_secure},
         "certificates": {"source": "cert-manager"},
@@ -97,7 +102,7 @@ def _for_kustomize(*, is_secure: bool) -> Resources:
 
 
 def _patch(old: Any, new: Any, path: str = "") -> Iterator[dict[str, Any]]:
-    """The operations of RFC 6902 that change `old` into `new`."""
+    """Yield the operations of RFC 6902 that change `old` into `new`."""
     if old == new:
         return
     before: Any = dict(enumerate(old)) if isinstance(old, list) else old

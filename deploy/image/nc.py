@@ -9,7 +9,7 @@ import sys
 
 USAGE = "usage: nc [-vz] [-w SECONDS] HOST PORT; this image's nc is only a TCP client"
 SECONDS_MAX = 60.0
-"""The default limit for the connect, and for silence afterwards."""
+"""The default time limit for connecting, and for silence afterwards."""
 
 
 def main(arguments: list[str]) -> None:
@@ -30,7 +30,7 @@ def main(arguments: list[str]) -> None:
 
 
 def relay(connection: socket.socket, seconds: float) -> None:
-    """Copy in both directions, until the server closes the connection or all is silent."""
+    """Copy in both directions, until the server closes the connection or both sides are silent."""
     sources = [connection.fileno(), sys.stdin.fileno()]
     while ready := select.select(sources, [], [], seconds)[0]:
         if connection.fileno() in ready:

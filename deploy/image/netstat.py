@@ -34,7 +34,10 @@ def show(*columns: str) -> None:
 
 
 def address(text: str) -> str:
-    """The kernel prints a host as words of 32 bits in the machine's byte order (proc(5))."""
+    """Convert an address from /proc/net to host:port.
+
+    The kernel prints a host as words of 32 bits in the machine's byte order (proc(5)).
+    """
     host, port = text.split(":")
     words = [int(host[start : start + 8], 16) for start in range(0, len(host), 8)]
     family = socket.AF_INET if len(words) == 1 else socket.AF_INET6

@@ -1,7 +1,7 @@
-"""The Ottla server as it is installed: `broker`, `controller` and `storage` lie in `packages/`.
+"""The installed Ottla server, with `broker`, `controller` and `storage` in `packages/`.
 
 Only processes of the server put that folder on their path, so a project may have packages of the
-same names. A checkout has no such folder: there the packages lie at the top.
+same names. A checkout has no such folder: its packages are at the top level.
 """
 
 from __future__ import annotations
@@ -25,7 +25,8 @@ def add_to_path() -> None:
     if _PACKAGES.is_dir():
         folder, place = _PACKAGES, 0
     elif (_CHECKOUT / "broker" / "main.py").is_file():
-        # As late as possible: a user's file in the checkout may have the name of a library.
+        # Insert the folder as late as possible: a user's file in the checkout may have the name of
+        # a library.
         rivals = (place for place, entry in enumerate(sys.path) if _has_server_name(entry))
         folder, place = _CHECKOUT, next(rivals, len(sys.path))
     else:
@@ -39,7 +40,7 @@ def _has_server_name(folder: str) -> bool:
 
 
 def main() -> None:
-    """The command `ottla-server`."""
+    """Run the command `ottla-server`."""
     # Importing creates many objects and little garbage. Collecting only once the node serves saves
     # a tenth of the CPU time of a start (tests/benchmark/start.py), and keeps forked pages shared.
     gc.disable()

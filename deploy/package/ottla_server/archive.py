@@ -1,4 +1,7 @@
-"""What `ottla backup` and `ottla restore` do without a broker. All may raise ArchiveError."""
+"""What `ottla backup` and `ottla restore` do without a broker.
+
+All functions may raise ArchiveError.
+"""
 
 from __future__ import annotations
 
@@ -38,14 +41,17 @@ def verify(
 
 
 def plan(url: str, request: RestoreRequest, broker_count: int) -> RestorePlan:
-    """What the restore would do in a new cluster. ProtocolError: no point, or several, fit."""
+    """Return what the restore would do in a new cluster.
+
+    Raises ProtocolError unless exactly one restore point fits.
+    """
     from broker.archive.restore.preview import preview
 
     return asyncio.run(preview(open_store(url), request, broker_count))
 
 
 def convert(directories: Sequence[Path], url: str | None, on_progress: OnProgress) -> Conversion:
-    """Without a URL, Kafka's directories are only read and checked."""
+    """Convert Kafka's directories into an archive. Without a URL, only read and check them."""
     from broker.archive.restore import from_kafka
 
     store = _DiscardingStore() if url is None else open_store(url)

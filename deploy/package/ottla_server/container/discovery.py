@@ -35,7 +35,7 @@ _QUORUM_SETTINGS: Final = (
 )
 
 Convert = Callable[[Mapping[str, str]], Conversion]
-"""Raises ConfigError for wrong settings."""
+"""Converts Kafka's properties to a node's settings. Raises ConfigError for wrong settings."""
 
 
 def with_quorum(
@@ -78,7 +78,8 @@ def with_quorum(
             sys.stderr.write(f"note: ZooKeeper at {connect} is not used: {error}\n")
             member = replace(member, voters={})
         conversion = as_member(member)
-    if is_new and member.voters:  # before the node writes: data without the file is a lone broker's
+    # Save the file before the node writes, since data without it counts as a lone broker's.
+    if is_new and member.voters:
         file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         replace_file(file, member.encode())
 
@@ -113,7 +114,7 @@ def _convert(
 
 
 def _given_id(properties: Mapping[str, str]) -> int | None:
-    """The conversion reports an id that is no number."""
+    """Return the configured node id, or None. The conversion reports an id that is not a number."""
     draft = Draft(dict(properties))
     node_id = max(draft.number("node.id", -1), draft.number("broker.id", -1))
     return node_id if node_id >= 0 else None
@@ -122,7 +123,10 @@ def _given_id(properties: Mapping[str, str]) -> int | None:
 def _own_voter(
     properties: Mapping[str, str], zookeeper: ZooKeeper, saved: Member | None
 ) -> Voter | None:
-    """None if open ports between nodes would bypass what protects Kafka's listener."""
+    """Return this broker's addresses as a voter, or None if it must accept no other nodes.
+
+    That is the case if open ports between nodes would bypass what protects Kafka's listener.
+    """
     listeners = convert_listeners(Draft(dict(properties)), None)
     between = listeners.inter_broker
     needs_tls = listeners.protects_nodes or properties.get("allow.plaintext", "").lower() == "false"

@@ -18,13 +18,15 @@ from controller.quorum.voter_set import VOTERS_MAX
 from ottla.core.identifiers import random_uuid, uuid_text
 
 FIRST_GENERATED_ID: Final = 1001
-"""As in Kafka."""
+"""The first generated broker id, as in Kafka."""
 CONNECT_SECONDS_MAX: Final = 2.0
 _ADVICE: Final = "set the same controller.quorum.voters on all brokers"
 
 
 class Obstacle(Exception):
-    """Why a broker cannot join. A stopped broker is listed for some seconds, so this may pass."""
+    """A broker cannot join. This may be temporary, since a stopped broker is listed for some
+    seconds.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,14 +49,15 @@ class Member:
     cluster_id: str
     node_id: int
     voters: dict[int, Voter]
-    """All that this broker has seen, with itself. Empty if it accepts no other nodes."""
+    """All voters that this broker has seen, including itself. Empty if it accepts no other nodes.
+    """
 
     def encode(self) -> bytes:
         return json.dumps(asdict(self)).encode()
 
     @classmethod
     def decode(cls, data: bytes) -> Member:
-        """ValueError if `data` is damaged."""
+        """Decode a member from JSON. Raises ValueError if `data` is damaged."""
         try:
             found = json.loads(data)
             voters = {int(node_id): Voter(**one) for node_id, one in found["voters"].items()}
@@ -84,7 +87,7 @@ class Member:
 
 
 def new_member(node_id: int | None, own: Voter | None, members: list[Member]) -> Member:
-    """A broker without data, in the cluster of the running `members`, or else in a new one."""
+    """Return a broker without data, in the cluster of the running `members` or in a new one."""
     known = members[0].knowing(members).voters if members else {}
     if node_id is None:  # a recreated container replaces itself
         unused = max(FIRST_GENERATED_ID - 1, *known, 0) + 1

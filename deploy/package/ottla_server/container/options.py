@@ -61,7 +61,7 @@ class ToolParser(argparse.ArgumentParser):
 
 
 def connect(options: argparse.Namespace, brokers: int = 1, seconds: float | None = None) -> Admin:
-    """Wait until the cluster has so many brokers that serve clients."""
+    """Return an admin client once the cluster has `brokers` brokers that serve clients."""
     admin = Admin(
         options.bootstrap_server, security=options.security, timeout_seconds=seconds or WAIT_SECONDS
     )
@@ -83,9 +83,10 @@ def connect(options: argparse.Namespace, brokers: int = 1, seconds: float | None
 
 
 def _own_broker(zookeeper: str, environment: Mapping[str, str]) -> str:
-    """The first listener without TLS and SASL of the broker that these variables describe.
+    """Return the first listener without TLS and SASL of the broker that these variables describe.
 
-    ConfigError if `zookeeper` may be another cluster's, so that --delete never hits the wrong one.
+    Raises ConfigError if `zookeeper` may be another cluster's, so that --delete never affects the
+    wrong cluster.
     """
 
     def value(name: str) -> str:

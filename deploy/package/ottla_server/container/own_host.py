@@ -17,9 +17,10 @@ _CONTAINER_ID: Final = re.compile(r"[0-9a-f]{12}")
 
 
 def own_host(preferred: Iterable[str], neighbours: Iterable[Address]) -> str:
-    """The first of `preferred` that is this container, else Docker's name for it, else its address.
+    """Return the first of `preferred` that names this container.
 
-    Brokers often advertise localhost or the Docker host, where Ottla's ports are not published.
+    The fallbacks are Docker's name for the container, and then its address. Brokers often advertise
+    localhost or the Docker host, where Ottla's ports are not published.
     """
     for name in preferred:
         if not _CONTAINER_ID.fullmatch(name) and _is_own(name):
@@ -39,7 +40,7 @@ def _is_own(name: str) -> bool:
 
 
 def _source_address(target: Address) -> str | None:
-    """Connecting a UDP socket sends nothing."""
+    """Return the local address that reaches `target`. Connecting a UDP socket sends nothing."""
     with contextlib.suppress(OSError, UnicodeError), socket.socket(type=socket.SOCK_DGRAM) as probe:
         probe.connect(target)
         return str(probe.getsockname()[0])
@@ -47,8 +48,10 @@ def _source_address(target: Address) -> str | None:
 
 
 def _name_in_docker(address: str) -> str:
-    """CONTAINER.NETWORK, from a PTR query (RFC 1035). The C library would return the container's
-    id from /etc/hosts instead."""
+    """Return CONTAINER.NETWORK from a PTR query (RFC 1035), or `address` if that fails.
+
+    The C library would return the container's id from /etc/hosts instead.
+    """
     labels = ipaddress.ip_address(address).reverse_pointer.encode().split(b".")
     name = b"".join(bytes([len(label)]) + label for label in labels) + b"\0"
     query = bytes.fromhex("0001 0100 0001 0000 0000 0000") + name + bytes.fromhex("000c 0001")

@@ -27,11 +27,11 @@ _SOURCE: Final = "KAFKA_CREATE_TOPICS"
 
 
 async def announce_and_create_topics(parts: NodeParts, topics: Sequence[NewTopic]) -> None:
-    """The node reports that it has started only after the first attempt to create `topics`."""
+    """Create `topics`, and announce the node's start after the first attempt to create them."""
     services: BrokerServices | None = None
 
     def declare(running: RunningBroker) -> None:
-        """A client that is faster than this task must not create a topic with one partition."""
+        """Declare the topics, so that a faster client does not create one with one partition."""
         nonlocal services
         services = running.broker.services
         services.topic_creation.declared = {topic.name: topic for topic in topics}
@@ -39,7 +39,7 @@ async def announce_and_create_topics(parts: NodeParts, topics: Sequence[NewTopic
     parts.on_broker = declare
     while not parts.has_formed():  # noqa: ASYNC110  (readiness has no event)
         await asyncio.sleep(0.05)
-    if services is None:  # only a controller
+    if services is None:  # the node is only a controller
         _announce(parts.settings)
         return
     waiting = await _create(services, topics, parts.settings)
@@ -74,7 +74,7 @@ async def _create(
 
 
 def _announce(settings: NodeSettings) -> None:
-    """Each phrase ends a line, as in Kafka's log, because patterns rely on that."""
+    """Print Kafka's startup lines. Each phrase ends its line, because patterns rely on that."""
     node_id = settings.node_id
     for line in (
         "ready; the next lines are for tools that wait for Kafka's log",
@@ -87,7 +87,7 @@ def _announce(settings: NodeSettings) -> None:
 
 
 def _print(line: str, settings: NodeSettings) -> None:
-    """Kafka's images log to standard output. The line appears there at any log level."""
+    """Print a log line at any log level to standard output, where Kafka's images log."""
     handler = logging.StreamHandler(sys.stdout)
     is_json = settings.process_log.line_format == "json"
     constants = {"node_id": settings.node_id}

@@ -88,7 +88,7 @@ def notes_on_users(conversion: Conversion) -> list[str]:
 
 
 def has_own_settings(environment: Mapping[str, str]) -> bool:
-    """Whether the user has given a node's setting as an OTTLA_ variable."""
+    """Return whether the user has given a node's setting as an OTTLA_ variable."""
     known = {environment_name(name) for name in declared(NodeSettings)}
     return any(
         name in known or name.startswith(environment_name(LISTENER_PREFIX))
@@ -104,9 +104,9 @@ def converted(
     *,
     joins: bool = False,
 ) -> Conversion:
-    """The settings of the node. ConfigError lists all problems.
+    """Return the settings of the node. Raises a ConfigError that lists all problems.
 
-    With `joins`, a broker of ZooKeeper looks for its cluster there, and stays registered.
+    With `joins`, a broker that uses ZooKeeper looks for its cluster there, and stays registered.
     """
     environment = with_command_results(environment)
     file = file or _mounted("server.properties")
@@ -139,7 +139,10 @@ def converted(
 
 
 def _read_store_passwords(properties: dict[str, str]) -> None:
-    """apache/kafka and cp-kafka read them from files. A store that lacks one reports that."""
+    """Read the passwords of key stores from files, as apache/kafka and cp-kafka do.
+
+    A store that lacks its password reports that later.
+    """
     for part in ("ssl.keystore", "ssl.key", "ssl.truststore"):
         if name := properties.pop(f"{part}.credentials", ""):
             try:
@@ -149,7 +152,10 @@ def _read_store_passwords(properties: dict[str, str]) -> None:
 
 
 def _find_bitnami_stores(properties: dict[str, str]) -> None:
-    """Bitnami's image copies the files that are mounted below /bitnami to /opt/bitnami."""
+    """Point paths below /opt/bitnami to the files that are mounted below /bitnami.
+
+    Bitnami's image copies those files to /opt/bitnami.
+    """
     for name, value in properties.items():
         mounted = value.removeprefix("/opt")
         if value.startswith(BITNAMI_CERTIFICATES) and os.path.isfile(mounted):
@@ -157,13 +163,16 @@ def _find_bitnami_stores(properties: dict[str, str]) -> None:
 
 
 def _mounted(name: str) -> str | None:
-    """The image's own files are empty. They exist because scripts edit and name them."""
+    """Return the path of a mounted settings file with this name, or None.
+
+    The image's own files are empty and do not count. They exist because scripts edit and name them.
+    """
     files = (f"{folder}/{name}" for folder in _SETTINGS_FOLDERS)
     return next((file for file in files if os.path.isfile(file) and os.path.getsize(file)), None)
 
 
 def _server_logins(environment: Mapping[str, str]) -> str:
-    """The KafkaServer sections of the JAAS file, without comments."""
+    """Return the KafkaServer sections of the JAAS file, without comments."""
     options = environment.get("KAFKA_OPTS", "")
     named = re.search(r"java\.security\.auth\.login\.config=+([^\s\"']+)", options)
     file = named[1] if named else _mounted("kafka_jaas.conf")

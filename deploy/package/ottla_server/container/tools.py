@@ -80,7 +80,10 @@ def _create(admin: Admin, options: argparse.Namespace) -> None:
 
 
 def _matching(admin: Admin, options: argparse.Namespace) -> list[TopicDescription]:
-    """--topic is a regular expression, unless it is a valid name: a.b must not delete a-b."""
+    """Return the topics that --topic selects.
+
+    --topic is a regular expression, unless it is a valid name: a.b must not delete a-b.
+    """
     topics = admin.list_topics(internal=not (options.exclude_internal or options.delete))
     if not options.topic:
         return topics
@@ -113,7 +116,7 @@ def _describe(admin: Admin, topic: TopicDescription) -> None:
 
 
 def _api_versions(arguments: Sequence[str]) -> None:
-    """Lists the brokers, without their versions."""
+    """List the brokers, without their versions."""
     with connect(ToolParser("kafka-broker-api-versions", "ottla status").parse(arguments)) as admin:
         for one in admin.describe_cluster().brokers:
             print(f"{one.host}:{one.port} (id: {one.broker_id} rack: {one.rack or 'null'})")

@@ -26,9 +26,10 @@ USUAL_FOLDERS: Final = (
 
 
 def folder_settings(properties: Mapping[str, str]) -> dict[str, str]:
-    """`log.dirs` and `metadata.log.dir` for a node that has Kafka's `properties`. Writes nothing.
+    """Return `log.dirs` and `metadata.log.dir` for a node that has Kafka's `properties`.
 
-    ConfigError: a volume has Kafka's data, or this user cannot write to it.
+    Writes nothing. Raises ConfigError if a volume has Kafka's data, or if this user cannot write to
+    it.
     """
     named = _paths(properties.get("log.dirs") or properties.get("log.dir", ""))
     named_metadata = _paths(properties.get("metadata.log.dir", ""))
@@ -70,7 +71,7 @@ def _nearest_existing(folder: Path) -> Path:
 
 
 def _volume_type(folder: Path) -> str | None:
-    """The type of the file system. None if the folder is in the container's own file system."""
+    """Return the type of the folder's file system, or None if that is the container's own."""
     mount = mount_of(str(_nearest_existing(folder)))
     return None if mount is None or mount == mount_of("/") else mount[1]
 

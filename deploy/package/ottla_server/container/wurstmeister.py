@@ -27,9 +27,9 @@ _TOPIC: Final = re.compile(
 
 
 def declared_topics(environment: Mapping[str, str]) -> tuple[list[NewTopic], list[str]]:
-    """The topics of KAFKA_CREATE_TOPICS, and a note for each entry that is malformed.
+    """Return the topics of KAFKA_CREATE_TOPICS, and a note for each malformed entry.
 
-    Such an entry prevents no start, because Kafka's images start with it too.
+    Such an entry does not prevent the start, because Kafka's images start with it too.
     """
     text = unwrapped(environment.get("KAFKA_CREATE_TOPICS", ""))
     separators = environment.get("KAFKA_CREATE_TOPICS_SEPARATOR") or ","
@@ -48,7 +48,10 @@ def declared_topics(environment: Mapping[str, str]) -> tuple[list[NewTopic], lis
 
 
 def with_command_results(environment: Mapping[str, str]) -> dict[str, str]:
-    """Run the commands whose output the variables need. ConfigError if one prints nothing."""
+    """Run the commands whose output the variables need.
+
+    Raises ConfigError if one prints nothing.
+    """
     result = dict(environment)
     for command, variable in _COMMANDS.items():
         placeholder = f"_{{{command}}}"

@@ -21,15 +21,20 @@ from ottla_server.container.member import Member, Obstacle, accepts_connections
 logger = logging.getLogger(__name__)
 
 WAIT_SECONDS_MAX: Final = 40.0
-"""For a ZooKeeper that starts, and again for an obstacle. A killed Kafka is listed for 18 s."""
+"""How long to wait for ZooKeeper to start, and again for an obstacle to disappear.
+
+A killed Kafka broker stays listed for 18 s.
+"""
 UNKNOWN_HOST_SECONDS_MAX: Final = 10.0
-"""A container's name resolves as soon as it starts."""
+"""How long to wait for an unknown host name. A container's name resolves as soon as it starts."""
 SESSION_SECONDS: Final = 6.0
 FOUNDING_DELAY_SECONDS: Final = 2.0
 """Brokers that have data register in this time, so that an empty one joins them."""
 PAUSE_SECONDS: Final = 0.5
 REPORT_SECONDS: Final = 15.0
-"""Longer than the node of a killed broker lasts."""
+"""How long a second cluster must be listed before it is reported. A killed broker's entry expires
+sooner.
+"""
 
 
 class Unavailable(Exception):
@@ -49,9 +54,10 @@ class ZooKeeper:
                 self.servers.append(parse_address(host if ":" in host else f"{host}:2181", ""))
 
     def join(self, choose: Callable[[list[Member]], Member]) -> Member:
-        """Register what `choose` returns for the running members. Both kinds of waits are bounded.
+        """Register the member that `choose` returns for the running members.
 
-        ConfigError if an obstacle lasts, or if ZooKeeper fails after it has listed other brokers.
+        The waits for ZooKeeper and for an obstacle are bounded. Raises ConfigError if an obstacle
+        lasts, or if ZooKeeper fails after it has listed other brokers.
         """
         began, connected, obstacle = time.monotonic(), None, None
         while True:
@@ -104,7 +110,11 @@ class ZooKeeper:
             time.sleep(REPORT_SECONDS if is_gone else 2 * PAUSE_SECONDS)
 
     def _patience_seconds(self) -> float:
-        """Testcontainers names a ZooKeeper inside this container, which never starts."""
+        """Return how long to wait for ZooKeeper.
+
+        There is no wait for loopback: Testcontainers names a ZooKeeper inside this container, which
+        never starts.
+        """
         remote = [server.host for server in self.servers if not is_loopback(server.host)]
         for host in remote:
             with contextlib.suppress(OSError, UnicodeError):
@@ -114,7 +124,10 @@ class ZooKeeper:
 
     @contextlib.contextmanager
     def _session(self) -> Iterator[None]:
-        """Each failure ends the session: a ZooKeeper without its data refuses earlier clients."""
+        """Keep a session open, and end it after any failure.
+
+        A ZooKeeper that has lost its data refuses earlier clients.
+        """
         if self._client is None and not any(map(accepts_connections, self.servers)):
             raise Unavailable("it does not respond")
         from kazoo.client import KazooClient
@@ -147,7 +160,7 @@ class ZooKeeper:
             )
 
     def _members(self) -> tuple[list[Member], int]:
-        """The other brokers, and the version that each registration raises."""
+        """Return the other brokers, and the version that each registration increments."""
         from kazoo.exceptions import NoNodeError
 
         names, folder = _result(self._client.get_children_async(self._folder, include_data=True))
@@ -158,7 +171,7 @@ class ZooKeeper:
         return members, folder.version
 
     def _register(self, member: Member, version: int) -> bool:
-        """False if another broker has registered since `version`."""
+        """Register the member. Returns False if another broker has registered since `version`."""
         both = self._client.transaction()
         both.set_data(self._folder, b"", version)
         both.create(f"{self._folder}/broker-", member.encode(), ephemeral=True, sequence=True)

@@ -1,4 +1,4 @@
-"""The commands in the chart's templates. Each imports little: some share the memory of a node."""
+"""The commands in the chart's templates. They import little, as some share a node's memory."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def main(arguments: list[str]) -> None:
 
 
 def _log_with_node() -> None:
-    """Kubernetes discards the output of a hook, so write to that of the container."""
+    """Log to the container's output, because Kubernetes discards the output of a hook."""
     with contextlib.suppress(OSError):
         os.dup2(os.open(_NODE_LOG, os.O_WRONLY | os.O_APPEND), sys.stderr.fileno())
     configure_logging("info", "json" if os.environ.get("OTTLA_LOG_FORMAT") == "json" else "text")

@@ -24,7 +24,10 @@ _TIMEOUT_SECONDS: Final = 15
 
 
 class Api:
-    """Every method raises OttlaError if the API refuses or does not respond."""
+    """A client of the Kubernetes API.
+
+    Methods raise OttlaError if it refuses or does not respond.
+    """
 
     def __init__(self) -> None:
         self._secrets_read: dict[str, Any] = {}
@@ -36,7 +39,7 @@ class Api:
         return {key: base64.b64decode(value) for key, value in found.get("data", {}).items()}
 
     def store_secret(self, name: str, data: Mapping[str, bytes], release: str) -> None:
-        """Set these keys. It fails if the secret has changed since `secret` read it."""
+        """Set these keys of a secret. Fails if the secret has changed since `secret` read it."""
         encoded = {key: base64.b64encode(value).decode() for key, value in data.items()}
         if old := self._secrets_read.pop(name):
             new = old | {"data": old.get("data", {}) | encoded}
@@ -47,7 +50,7 @@ class Api:
         logger.info("stored the secret %s", name)
 
     def stateful_set(self, name: str) -> Any:
-        """None if it does not exist."""
+        """Return the StatefulSet with this name, or None if it does not exist."""
         return self._request("GET", _path(f"statefulsets/{name}", "apis/apps"))
 
     def claim_names(self) -> list[str]:
@@ -82,7 +85,7 @@ def _path(resource: str, group: str = "api") -> str:
 
 
 def _send(method: str, path: str, body: object) -> tuple[int, bytes]:
-    # Not the default context: from Python 3.13 on, it refuses the authorities of older clusters.
+    # The default context refuses the authorities of older clusters from Python 3.13 on.
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.load_verify_locations(_ACCOUNT / "ca.crt")
     connection = http.client.HTTPSConnection(

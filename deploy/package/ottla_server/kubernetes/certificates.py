@@ -29,7 +29,7 @@ _REMEDY: Final = "restore the secrets from a copy, or set certificates.source=ex
 
 
 def issue(api: Api, release: Release, now: datetime) -> None:
-    """Store each certificate that is missing, lacks a name, or is in the last third of its time."""
+    """Issue each certificate that is missing, lacks a name, or is in the last third of its life."""
     for authority_name, wanted in release.certificates.items():
         stored = {name: data for name in wanted if (data := api.secret(name))}
         authority = _authority(api, release, authority_name, list(stored), now)

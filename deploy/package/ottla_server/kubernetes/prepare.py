@@ -33,7 +33,7 @@ def prepare(
     now: datetime,
     brokers_with_replicas: Callable[[], set[int]] = _ask_for_brokers_with_replicas,
 ) -> None:
-    """Create the secrets that are missing. ConfigError: the change would harm the cluster."""
+    """Create the missing secrets. Raises ConfigError if the change would harm the cluster."""
     own_claim = re.compile(rf"data-{re.escape(release.name)}-(broker|controller)-\d+")
     claims = [name for name in api.claim_names() if own_claim.fullmatch(name)]
     sets = {role: api.stateful_set(f"{release.name}-{role}") for role in release.storage}
@@ -58,7 +58,10 @@ def prepare(
 
 
 def _check_settings(release: Release) -> dict[str, str]:
-    """A node would ignore a misspelt variable, and a wrong value would stop the first new pod."""
+    """Check the settings, and return the topic defaults.
+
+    A node would ignore a misspelt variable, and a wrong value would stop the first new pod.
+    """
     add_to_path()
     from broker.server.settings.loading import load_node_settings
 
@@ -72,7 +75,10 @@ def _check_settings(release: Release) -> dict[str, str]:
 
 
 def _check_retention(api: Api, release: Release, new: Mapping[str, str]) -> None:
-    """An upgrade without the file of values, or a rollback, changes the defaults of all topics."""
+    """Raise ConfigError if the new topic defaults would delete records.
+
+    An upgrade without the file of values, or a rollback, changes the defaults of all topics.
+    """
     stored = (api.secret(f"{release.name}-cluster") or {}).get("topic-defaults")
     if stored is None:
         return
@@ -95,7 +101,10 @@ def _check_storage(release: Release, role: str, claim: Any) -> None:
 
 
 def _bytes(quantity: str) -> int | None:
-    """Kubernetes stores 1024Gi as 1Ti. None: a form that the chart does not accept."""
+    """Return a quantity in bytes, or None for a form that the chart does not accept.
+
+    Sizes cannot be compared as text, because Kubernetes stores 1024Gi as 1Ti.
+    """
     found = re.fullmatch(r"(\d+)([MGTP])(i?)", quantity)
     if found is None:
         return None
@@ -118,7 +127,10 @@ def _check_drained(release: Release, brokers_with_replicas: Callable[[], set[int
 
 
 def _check_no_volume_is_left_out(release: Release, claims: Sequence[str]) -> None:
-    """No broker runs that could report where the replicas are."""
+    """Raise ConfigError if a volume claim belongs to a broker that the release omits.
+
+    Only the claims can be checked, since no broker runs that could report where the replicas are.
+    """
     prefix = f"data-{release.name}-broker-"
     last = max((int(one[len(prefix) :]) for one in claims if one.startswith(prefix)), default=0)
     if last > release.broker_count:
@@ -129,7 +141,7 @@ def _check_no_volume_is_left_out(release: Release, claims: Sequence[str]) -> Non
 
 
 def _keep_identity(api: Api, release: Release, *, has_data: bool) -> None:
-    """The volumes contain the cluster's id and its voters, so neither may change beside them."""
+    """Store the cluster's id and voters, and refuse to change them while volumes contain them."""
     name = f"{release.name}-cluster"
     stored = {key: value.decode() for key, value in (api.secret(name) or {}).items()}
     cluster_id = release.variables.get("OTTLA_CLUSTER_ID") or stored.get("id")

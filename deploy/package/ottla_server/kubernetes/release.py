@@ -14,9 +14,12 @@ class Release:
     broker_count: int
     is_secure: bool
     storage: Mapping[str, Mapping[str, str]]
-    """`size` and `className`, by role."""
+    """The `size` and `className` of the volumes, by role."""
     variables: Mapping[str, str]
     """The settings that all nodes share."""
     certificates: Mapping[str, Mapping[str, Sequence[str]]]
-    """DNS names, by the secrets of the authority and of the certificate. Empty: others issue."""
+    """The DNS names of each certificate, by the secrets of the authority and of the certificate.
+
+    The mapping is empty if something else issues the certificates.
+    """
     allow_data_loss: bool = False

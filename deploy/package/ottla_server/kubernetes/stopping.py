@@ -20,7 +20,10 @@ logger = logging.getLogger(__name__)
 PAUSE_SECONDS: Final = 1.0
 SILENT_ATTEMPTS_MAX: Final = 3
 ALONE_ATTEMPTS_MAX: Final = 15
-"""Other pods can be unready for some seconds, for example during an election."""
+"""How many checks in a row must find no other ready pod before this pod stops.
+
+Other pods can be unready for some seconds, for example during an election.
+"""
 
 
 def wait_to_stop(node_url: str, ready_service: str, seconds_max: float) -> None:
@@ -48,7 +51,7 @@ def wait_to_stop(node_url: str, ready_service: str, seconds_max: float) -> None:
 
 
 def _reasons(node_url: str) -> str | None:
-    """Why the node must not stop yet. None: it may stop."""
+    """Return why the node must not stop yet, or None if it may stop."""
     without_proxy = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     try:
         without_proxy.open(f"{node_url}/health/ok-to-stop", timeout=10).close()
