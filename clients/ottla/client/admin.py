@@ -66,8 +66,11 @@ from ottla.protocol.messages.describe_cluster_response import DescribeClusterRes
 
 
 class _LazyModule:
-    """A module of this package that is imported at its first use. A command needs one or two of
-    these modules, and their codecs together would be a quarter of its start."""
+    """A module of this package that is imported at its first use.
+
+    A command needs one or two of these modules. Their codecs together would take a quarter of its
+    start-up time.
+    """
 
     def __init__(self, name: str) -> None:
         self._name = f"ottla.client.{name}"
@@ -161,8 +164,9 @@ class Admin(ClientContext):
         self._cluster.close()
 
     def describe_cluster(self, *, include_fenced: bool = False) -> ClusterDescription:
-        """The brokers that clients may use, and the active controller. `include_fenced` adds the
-        brokers that are stopped or starting."""
+        """Return the brokers that clients may use, and the active controller. `include_fenced` adds
+        the brokers that are stopped or starting.
+        """
         request = DescribeClusterRequest(include_fenced_brokers=include_fenced)
 
         def attempt() -> ClusterDescription:
@@ -182,7 +186,7 @@ class Admin(ClientContext):
         return self._cluster.retry("describing the cluster", attempt)
 
     def list_topics(self, *, internal: bool = False) -> list[TopicDescription]:
-        """All topics, sorted by name. `internal` includes the cluster's internal topics."""
+        """Return all topics, sorted by name. `internal` includes the cluster's internal topics."""
 
         def attempt() -> list[TopicDescription]:
             topics = self._cluster.metadata(None).topics
@@ -195,11 +199,14 @@ class Admin(ClientContext):
         return self._cluster.retry("listing the topics", attempt)
 
     def describe_topic(self, name: str) -> TopicDescription:
-        """One topic; ProtocolError UNKNOWN_TOPIC_OR_PARTITION when it does not exist."""
+        """Describe one topic.
+
+        Raises ProtocolError UNKNOWN_TOPIC_OR_PARTITION if it does not exist.
+        """
         return self.describe_topics([name])[0]
 
     def describe_topics(self, names: Sequence[str]) -> list[TopicDescription]:
-        """Topics in the order of `names`; ProtocolError when one does not exist."""
+        """Describe topics in the order of `names`. Raises ProtocolError if one does not exist."""
 
         def attempt() -> list[TopicDescription] | ProtocolError:
             results = {topic.name: topic for topic in self._cluster.metadata(names).topics}
@@ -227,7 +234,7 @@ class Admin(ClientContext):
         replication_factor: int = -1,
         configs: Mapping[str, str] | None = None,
     ) -> CreatedTopic:
-        """Create one topic; -1 stands for the cluster's defaults."""
+        """Create one topic. A value of -1 selects the cluster's default."""
         return self.create_topics([NewTopic(name, partitions, replication_factor, configs or {})])[
             0
         ]
@@ -327,7 +334,7 @@ class Admin(ClientContext):
         return list_offsets(self._cluster, wanted)
 
     def deletable_ends(self, partitions: Collection[TopicPartition]) -> dict[TopicPartition, int]:
-        """The offset below which the records of each (topic, partition) can be deleted."""
+        """Return the offset below which the records of each (topic, partition) can be deleted."""
         return record_deletion.deletable_ends(self._cluster, partitions)
 
     def delete_records(self, before: Mapping[TopicPartition, int]) -> dict[TopicPartition, int]:
@@ -347,7 +354,9 @@ class Admin(ClientContext):
     def describe_configs(
         self, resource: ConfigResource, names: Sequence[str] | None = None
     ) -> list[ConfigEntry]:
-        """All settings of a topic, broker or group, or those in `names`, by name."""
+        """Return the settings of a topic, broker or group, sorted by name: all, or those in
+        `names`.
+        """
         return configs.describe_configs(self._cluster, resource, names)
 
     def alter_configs(
@@ -363,8 +372,11 @@ class Admin(ClientContext):
     def describe_quotas(
         self, of: quotas.QuotaEntity
     ) -> list[tuple[quotas.QuotaEntity, dict[str, float]]]:
-        """The quotas that were set for any user, client id or address in `of`, also in combination
-        with others. If `of` is empty, all quotas."""
+        """Return the quotas that are set for any user, client id or address in `of`.
+
+        That includes quotas for combinations with others. If `of` is empty, all quotas are
+        returned.
+        """
         return quotas.describe_quotas(self._cluster, of)
 
     def alter_quotas(
@@ -379,7 +391,7 @@ class Admin(ClientContext):
         quotas.alter_quotas(self._cluster, entity, changes, validate_only=validate_only)
 
     def describe_users(self, names: Sequence[str] | None = None) -> list[users.UserDescription]:
-        """The users who have a password. Without `names`, all of them."""
+        """Return the users who have a password. Without `names`, all of them."""
         return users.describe_users(self._cluster, names)
 
     def set_password(
@@ -397,18 +409,23 @@ class Admin(ClientContext):
         users.set_password(self._cluster, user, password, mechanisms, iterations)
 
     def delete_user(self, name: str) -> None:
-        """Remove a user's password. ProtocolError RESOURCE_NOT_FOUND."""
+        """Remove a user's password.
+
+        Raises ProtocolError RESOURCE_NOT_FOUND if the user has none.
+        """
         users.delete_user(self._cluster, name)
 
     def change_password(self, user: str, current_password: str, new_password: str) -> None:
-        """Change one's own password, which needs no right. The cluster receives the current one.
+        """Change the caller's own password, which needs no right.
 
-        ProtocolError UNACCEPTABLE_CREDENTIAL: the current password is wrong.
+        The cluster receives the current password. Raises ProtocolError UNACCEPTABLE_CREDENTIAL if
+        that password is wrong.
         """
         accounts.change_password(self._cluster, user, current_password, new_password)
 
     def describe_accounts(self, names: Sequence[str] | None = None) -> list[Account]:
-        """The groups and cut-offs of these users, or of all who have any. Names have no ``User:``.
+        """Return the groups and cut-offs of these users, or of all who have any. Names have no
+        ``User:``.
 
         The list is empty for Apache Kafka, and before Ottla 0.3.
         """
@@ -417,7 +434,7 @@ class Admin(ClientContext):
     def alter_user_groups(
         self, user: str, *, add: Iterable[str] = (), remove: Iterable[str] = ()
     ) -> None:
-        """Put a user into groups, or take it out. The change applies to open connections too."""
+        """Add a user to groups, or remove it from groups. This applies to open connections too."""
         accounts.alter_groups(self._cluster, user, add, remove)
 
     def cut_off_user(self, user: str) -> list[int]:
@@ -428,9 +445,10 @@ class Admin(ClientContext):
         return accounts.set_cut_off(self._cluster, user, is_cut_off=True)
 
     def describe_cut_off(self, user: str) -> CutOffEffect | None:
-        """How many connections and console sessions the cut-off of a user ended.
+        """Return how many connections and console sessions the cut-off of a user ended.
 
-        None if the user is not cut off, or a broker does not know. Brokers keep it only in memory.
+        Returns None if the user is not cut off, or if a broker does not know the numbers. Brokers
+        keep them only in memory.
         """
         return accounts.describe_cut_off(self._cluster, user)
 
@@ -439,8 +457,10 @@ class Admin(ClientContext):
         accounts.set_cut_off(self._cluster, user, is_cut_off=False)
 
     def describe_acls(self, wanted: AclFilter | None = None) -> list[Acl]:
-        """The access control entries that a filter selects, or all. ProtocolError
-        SECURITY_DISABLED: the cluster has no authorizer."""
+        """Return the access control entries that a filter selects, or all entries without a filter.
+
+        Raises ProtocolError SECURITY_DISABLED if the cluster has no authorizer.
+        """
         return acls.describe_acls(self._cluster, wanted or AclFilter())
 
     def create_acls(self, entries: Sequence[Acl]) -> None:
@@ -452,7 +472,7 @@ class Admin(ClientContext):
         return acls.delete_acls(self._cluster, filters)
 
     def list_groups(self) -> list[GroupListing]:
-        """The groups of all brokers, by id."""
+        """Return the groups of all brokers, sorted by id."""
         return group_admin.list_groups(self._cluster)
 
     def describe_group(self, group_id: str) -> GroupDescription:
@@ -461,7 +481,7 @@ class Admin(ClientContext):
         return group_admin.describe_group(self._cluster, group_id)
 
     def committed_offsets(self, group_id: str) -> dict[TopicPartition, int]:
-        """All offsets that a group has committed, by (topic, partition)."""
+        """Return all offsets that a group has committed, by (topic, partition)."""
         return group_admin.committed_offsets(self._cluster, group_id)
 
     def set_offsets(self, group_id: str, offsets: Mapping[TopicPartition, int]) -> None:
@@ -469,52 +489,63 @@ class Admin(ClientContext):
         group_admin.set_offsets(self._cluster, group_id, offsets)
 
     def delete_offsets(self, group_id: str, partitions: Sequence[TopicPartition]) -> None:
-        """Delete committed offsets. GROUP_SUBSCRIBED_TO_TOPIC: a member of the group reads the
-        topic."""
+        """Delete committed offsets.
+
+        Raises ProtocolError GROUP_SUBSCRIBED_TO_TOPIC if a member of the group reads the topic.
+        """
         group_admin.delete_offsets(self._cluster, group_id, partitions)
 
     def share_offsets(self, group_id: str) -> dict[TopicPartition, ShareOffset]:
-        """The start offset and the lag of a share group, by (topic, partition)."""
+        """Return the start offset and the lag of a share group, by (topic, partition)."""
         return share_admin.share_offsets(self._cluster, group_id)
 
     def set_share_offsets(self, group_id: str, offsets: Mapping[TopicPartition, int]) -> None:
-        """Set start offsets of a share group, and create the group if it does not exist. The group
-        forgets its acknowledgements and delivery counts in these partitions. ProtocolError
-        NON_EMPTY_GROUP, UNKNOWN_TOPIC_OR_PARTITION."""
+        """Set start offsets of a share group, and create the group if it does not exist.
+
+        The group forgets its acknowledgements and delivery counts in these partitions. Raises
+        ProtocolError NON_EMPTY_GROUP or UNKNOWN_TOPIC_OR_PARTITION.
+        """
         share_admin.set_share_offsets(self._cluster, group_id, offsets)
 
     def delete_share_offsets(self, group_id: str, topics: Sequence[str]) -> None:
-        """Delete a share group's progress in whole topics. ProtocolError NON_EMPTY_GROUP."""
+        """Delete a share group's progress in whole topics. Raises ProtocolError NON_EMPTY_GROUP."""
         share_admin.delete_share_offsets(self._cluster, group_id, topics)
 
     def records_in_flight(
         self, group_id: str, partitions: Collection[TopicPartition]
     ) -> dict[TopicPartition, InFlight]:
-        """The unfinished deliveries of a share group. A partition is absent if its leader does not
-        respond or is not an Ottla broker. The call needs Describe and DescribeConfigs on the group,
-        and Describe on the topics."""
+        """Return the unfinished deliveries of a share group. A partition is absent if its leader
+        does not respond or is not an Ottla broker. The call needs Describe and DescribeConfigs on
+        the group, and Describe on the topics.
+        """
         return share_admin.records_in_flight(self._cluster, group_id, partitions)
 
     def delete_groups(self, group_ids: Sequence[str]) -> None:
-        """Delete groups with their offsets. ProtocolError NON_EMPTY_GROUP, GROUP_ID_NOT_FOUND."""
+        """Delete groups with their offsets.
+
+        Raises ProtocolError NON_EMPTY_GROUP or GROUP_ID_NOT_FOUND.
+        """
         group_admin.delete_groups(self._cluster, group_ids)
 
     def list_transactions(
         self, states: Sequence[str] = (), duration_ms: int = -1
     ) -> list[transactions.TransactionListing]:
-        """The transactional ids of all brokers. `duration_ms` selects transactions that are open
-        for longer."""
+        """Return the transactional ids of all brokers. `duration_ms` selects transactions that are
+        open for longer.
+        """
         return transactions.list_transactions(self._cluster, states, duration_ms)
 
     def describe_transaction(self, transactional_id: str) -> transactions.TransactionDescription:
-        """Describe a transactional id, as its coordinator knows it. ProtocolError
-        TRANSACTIONAL_ID_NOT_FOUND."""
+        """Describe a transactional id, as its coordinator knows it.
+
+        Raises ProtocolError TRANSACTIONAL_ID_NOT_FOUND if the id is unknown.
+        """
         return transactions.describe_transaction(self._cluster, transactional_id)
 
     def describe_producers(
         self, partitions: Sequence[TopicPartition]
     ) -> list[transactions.ActiveProducer]:
-        """The producers that write to each partition, as its leader knows them."""
+        """Return the producers that write to each partition, as its leader knows them."""
         return transactions.describe_producers(self._cluster, partitions)
 
     def find_hanging_transactions(
@@ -545,17 +576,17 @@ class Admin(ClientContext):
         )
 
     def list_reassignments(self) -> list[reassignments.OngoingReassignment]:
-        """All reassignments in progress."""
+        """Return all reassignments in progress."""
         return reassignments.list_reassignments(self._cluster)
 
     def has_goals(self) -> bool:
-        """Whether the cluster pursues goals, which needs metadata.version 29."""
+        """Return whether the cluster pursues goals, which needs metadata.version 29."""
         return moves.has_goals(self._cluster)
 
     def set_goals(
         self, goals: Sequence[Goal], *, rate: int | None = None, validate_only: bool = False
     ) -> list[planner.Change]:
-        """State all goals or none, and return their plan. `rate` is in bytes per second."""
+        """Set all goals or none, and return their plan. `rate` is in bytes per second."""
         return moves.set_goals(self._cluster, goals, rate, validate_only)
 
     def withdraw_goals(
@@ -575,11 +606,11 @@ class Admin(ClientContext):
         return moves.reassign(self._cluster, targets, rate, validate_only)
 
     def move_status(self) -> MoveStatus:
-        """The goals of operators, and what they and all moves wait for."""
+        """Return the goals of operators, and what they and all moves wait for."""
         return moves.status(self._cluster)
 
     def move_losses(self, broker_id: int) -> list[Loss]:
-        """The moves that wait because this broker may have the only copy of some records."""
+        """Return the moves that wait because this broker may have the only copy of some records."""
         return moves.losses(self._cluster, broker_id)
 
     def give_up_replicas(
@@ -589,21 +620,24 @@ class Admin(ClientContext):
         moves.give_up(self._cluster, broker_id, partitions, validate_only)
 
     def broker_holdings(self, broker_id: int) -> Holdings:
-        """The replicas of a broker, including those of topics that the user may not see."""
+        """Return the replicas of a broker, including those of topics that the user may not see."""
         return moves.holdings(self._cluster, broker_id)
 
     def describe_log_directories(
         self, broker_ids: Iterable[int], *, timeout_ms: int | None = None
     ) -> dict[int, list[reassignments.LogDirectoryDescription]]:
-        """The log directories of each broker, with the size of every log. `timeout_ms` is the
-        deadline for each broker, instead of the client's deadline for an operation."""
+        """Return the log directories of each broker, with the size of every log. `timeout_ms` is
+        the deadline for each broker, instead of the client's deadline for an operation.
+        """
         return reassignments.describe_log_directories(self._cluster, broker_ids, timeout_ms)
 
     def elect_leaders(
         self, partitions: Collection[TopicPartition] | None = None, *, unclean: bool = False
     ) -> dict[TopicPartition, ProtocolError | None]:
-        """Elect leaders. Return the error of each election, or None if it succeeded. `partitions`
-        None means all partitions that need an election."""
+        """Elect leaders. Return the error of each election, or None if it succeeded.
+
+        If `partitions` is None, this covers all partitions that need an election.
+        """
         return reassignments.elect_leaders(
             self._cluster, partitions, unclean=unclean, timeout_ms=self._server_timeout_ms()
         )
@@ -613,26 +647,33 @@ class Admin(ClientContext):
         reassignments.unregister_broker(self._cluster, broker_id)
 
     def describe_levels(self) -> Mapping[int, features.BrokerLevels]:
-        """The software version and the metadata.version levels of every running broker, by id."""
+        """Return the software version and the metadata.version levels of every running broker, by
+        id.
+        """
         return features.describe_levels(self._cluster)
 
     def describe_controller_levels(
         self, node_ids: Iterable[int]
     ) -> Mapping[int, features.NodeLevels]:
-        """The same for controllers that are not brokers. Controllers that no broker knows are
-        absent."""
+        """Return the software version and the metadata.version levels of controllers, by id.
+
+        This is for controllers that are not brokers. Controllers that no broker knows are absent.
+        """
         return features.describe_controller_levels(self._cluster, node_ids)
 
     def finalize_level(self, level: int, *, validate_only: bool = False) -> None:
-        """Raise metadata.version to `level`, which cannot be undone. ProtocolError
-        INVALID_UPDATE_VERSION names the nodes that do not support the level."""
+        """Raise metadata.version to `level`, which cannot be undone.
+
+        If some nodes do not support the level, ProtocolError INVALID_UPDATE_VERSION names them.
+        """
         features.finalize_level(
             self._cluster, level, self._server_timeout_ms(), validate_only=validate_only
         )
 
     def describe_quorum(self) -> QuorumDescription:
-        """The voters and observers of the controller quorum, and how much of the log each of them
-        has."""
+        """Return the voters and observers of the controller quorum, and how much of the log each of
+        them has.
+        """
         return quorum.describe_quorum(self._cluster)
 
     def add_voter(
@@ -642,36 +683,50 @@ class Admin(ClientContext):
         raft: tuple[str, int],
         internal: tuple[str, int] | None = None,
     ) -> None:
-        """Make a running controller a voter of the quorum, once it has caught up. `raft` and
-        `internal` are the addresses at which other nodes reach its listeners. ProtocolError
-        DUPLICATE_VOTER."""
+        """Make a running controller a voter of the quorum, once it has caught up.
+
+        `raft` and `internal` are the addresses at which other nodes reach its listeners. Raises
+        ProtocolError DUPLICATE_VOTER if the node is a voter already.
+        """
         quorum.add_voter(
             self._cluster, node_id, directory_id, raft, internal, self._server_timeout_ms()
         )
 
     def remove_voter(self, node_id: int, directory_id: Uuid | None = None) -> None:
-        """Remove a voter from the quorum, whether it runs or not. If `directory_id` is given, the
-        voter must have that directory id. ProtocolError VOTER_NOT_FOUND."""
+        """Remove a voter from the quorum, whether it runs or not.
+
+        If `directory_id` is given, the voter must have that directory id. Raises ProtocolError
+        VOTER_NOT_FOUND if there is no such voter.
+        """
         quorum.remove_voter(self._cluster, node_id, directory_id)
 
     def backup_status(self) -> BackupStatus:
-        """The state of the cluster's archive. Like all methods about the archive, it raises
-        ProtocolError INVALID_CONFIG without one, and KAFKA_STORAGE_ERROR if its store fails."""
+        """Return the state of the cluster's archive.
+
+        All methods about the archive raise ProtocolError INVALID_CONFIG if the cluster has no
+        archive, and KAFKA_STORAGE_ERROR if its store fails.
+        """
         return backup.status(self._cluster)
 
     def list_restore_points(self, cluster_id: str | None = None) -> list[RestorePoint]:
-        """The points of all clusters in the archive, or of one. A cluster's oldest comes first."""
+        """Return the restore points of one cluster or of all. Each cluster's oldest comes first."""
         return backup.list_points(self._cluster, cluster_id)
 
     def create_restore_point(
         self, name: str, *, validate_only: bool = False
     ) -> RestorePoint | None:
-        """Upload all that is acknowledged, and keep it as a point that does not expire. The result
-        is None with `validate_only`. ProtocolError DUPLICATE_RESOURCE."""
+        """Upload all acknowledged records, and keep them as a restore point that does not expire.
+
+        Returns None with `validate_only`. Raises ProtocolError DUPLICATE_RESOURCE if the name is
+        taken.
+        """
         return backup.create_point(self._cluster, name, validate_only)
 
     def forget_restore_point(self, name: str, *, validate_only: bool = False) -> RestorePoint:
-        """Let a named point expire like any other. ProtocolError RESOURCE_NOT_FOUND."""
+        """Let a named restore point expire like any other.
+
+        Raises ProtocolError RESOURCE_NOT_FOUND if no point has this name.
+        """
         return backup.forget_point(self._cluster, name, validate_only)
 
     def prune_archive(self, *, now: bool = False, validate_only: bool = False) -> int:
@@ -686,7 +741,7 @@ class Admin(ClientContext):
         return backup.retire(self._cluster, cluster_id, validate_only)
 
     def preview_retirement(self, cluster_id: str) -> list[str]:
-        """Sentences about what `retire_cluster` would delete. Raises as that does."""
+        """Return sentences about what `retire_cluster` would delete. Raises the same errors."""
         return backup.preview_retirement(self._cluster, cluster_id)
 
     def undelete_backup(self, subject: str, *, validate_only: bool = False) -> str:
@@ -710,7 +765,9 @@ class Admin(ClientContext):
         return backup.restore(self._cluster, request)
 
     def restore_progress(self) -> list[TopicProgress]:
-        """The topics that are restored and not released, with the bytes of all their replicas."""
+        """Return the topics that are restored and not released, with the bytes of all their
+        replicas.
+        """
         return backup.restore_progress(self._cluster)
 
     def release_restores(
@@ -722,11 +779,14 @@ class Admin(ClientContext):
 
     def confirm_clock(self, *, validate_only: bool = False) -> ClusterTime:
         """Accept a jump of the controller's clock, so that retention and expiry follow it at once.
-        Returns the time before that. Its `jump_ms` is 0 if nothing needed a confirmation."""
+
+        Returns the cluster's time before the confirmation. Its `jump_ms` is 0 if nothing needed
+        one.
+        """
         return clock.confirm(self._cluster, validate_only)
 
     def healing_status(self) -> HealingStatus:
-        """The moves that the cluster makes by itself, and what delays or blocks them."""
+        """Return the moves that the cluster makes by itself, and what delays or blocks them."""
         return healing.status(self._cluster)
 
     def create_mirror(self, request: LinkRequest, *, validate_only: bool = False) -> LinkPlan:
@@ -738,15 +798,20 @@ class Admin(ClientContext):
         return mirror.define(self._cluster, "update", request, validate_only)
 
     def list_mirrors(self) -> list[Link]:
-        """The links that copy into this cluster, without their secrets."""
+        """Return the links that copy into this cluster, without their secrets."""
         return mirror.links(self._cluster)
 
     def mirror_status(self, name: str, topics: Sequence[str] = ()) -> LinkStatus:
-        """The state and the lag of a link's topics, and the clients that still use the source."""
+        """Return the state and the lag of a link's topics, and the clients that still use the
+        source.
+        """
         return mirror.status(self._cluster, name, topics)
 
     def mirror_of(self, topic: str) -> mirror.TopicMirror | None:
-        """The link that keeps a topic read-only. None also without DescribeConfigs on the topic."""
+        """Return the link that keeps a topic read-only.
+
+        Returns None if there is none, or if the user lacks DescribeConfigs on the topic.
+        """
         return mirror.of_topic(self._cluster, topic)
 
     def verify_mirror(
@@ -774,8 +839,11 @@ class Admin(ClientContext):
         copy_anew: bool = False,
         validate_only: bool = False,
     ) -> Link:
-        """Continue a paused link, and retry the stopped topics among `topics`. With `copy_anew`,
-        each stays as TOPIC.stopped-ID, and a new copy gets its name."""
+        """Continue a paused link, and retry the stopped topics among `topics`.
+
+        With `copy_anew`, each stopped topic stays as TOPIC.stopped-ID, and a new copy gets its
+        name.
+        """
         return mirror.change(self._cluster, "resume", name, topics, validate_only, copy_anew)
 
     def promote_mirror(
@@ -787,7 +855,7 @@ class Admin(ClientContext):
         keep_offsets: bool = False,
         validate_only: bool = False,
     ) -> SwitchReport:
-        """Open copies for writes, if they equal a source that stands still. SwitchError."""
+        """Open copies for writes if they equal an idle source. Raises SwitchError otherwise."""
         return mirror.switch(
             self._cluster,
             "promote",
@@ -801,13 +869,19 @@ class Admin(ClientContext):
     def fail_over_mirror(
         self, name: str, topics: Sequence[str] = (), *, validate_only: bool = False
     ) -> SwitchReport:
-        """Open copies for writes without the source, and report what they may lack. SwitchError."""
+        """Open copies for writes without the source, and report what they may lack.
+
+        Raises SwitchError if there are obstacles.
+        """
         return mirror.switch(self._cluster, "failover", name, topics, validate_only=validate_only)
 
     def reverse_mirror(
         self, request: ReverseRequest, *, validate_only: bool = False
     ) -> ReverseReport:
-        """Let this cluster, a former source, follow the promoted one. SwitchError."""
+        """Let this cluster, a former source, follow the promoted cluster.
+
+        Raises SwitchError if there are obstacles.
+        """
         return mirror.reverse(self._cluster, request, validate_only)
 
     def delete_mirror(self, name: str, *, validate_only: bool = False) -> Link:
@@ -817,8 +891,11 @@ class Admin(ClientContext):
     def scrub_status(
         self, topic: str | None = None, broker_id: int | None = None
     ) -> list[ScrubStatus]:
-        """The scrubs and the damaged ranges of each broker. In the results of all methods about
-        scrubs, a broker that cannot be asked has an `error` and no directories."""
+        """Return the scrubs and the damaged ranges of each broker.
+
+        In the results of all methods about scrubs, a broker that cannot be asked has an `error` and
+        no directories.
+        """
         return self._scrub("status", topic, broker_id, validate_only=True)
 
     def start_scrub(
@@ -851,10 +928,13 @@ class Admin(ClientContext):
         marker: str | None = None,
         validate_only: bool = False,
     ) -> list[DamagedRange]:
-        """Accept the loss of the damaged range that contains `offset`, and return its parts that a
-        last repair did not save. `force`: even if a replica is absent. `marker`: "commit" or
-        "abort" (the default), for a transaction whose lost marker no replica has read.
-        ProtocolError RESOURCE_NOT_FOUND: there is no such range."""
+        """Accept the loss of the damaged range that contains `offset`.
+
+        Returns the parts of the range that a last repair did not save. With `force`, this works
+        even if a replica is absent. `marker` is "commit" or "abort" (the default), for a
+        transaction whose lost marker no replica has read. Raises ProtocolError RESOURCE_NOT_FOUND
+        if there is no such range.
+        """
         return scrub.give_up(
             self._cluster,
             topic,

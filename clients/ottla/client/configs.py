@@ -88,10 +88,10 @@ def describe_configs(
     *,
     broker_id: int | None = None,
 ) -> list[ConfigEntry]:
-    """The settings `names` of a resource, or all, sorted by name. For all brokers, only the
-    settings that were set for them. `broker_id` is the broker to ask, whose defaults then apply.
+    """Return the settings `names` of a resource, or all its settings, sorted by name.
 
-    ProtocolError UNKNOWN_TOPIC_OR_PARTITION.
+    For the default of all brokers, only the settings that were set are returned. `broker_id` is the
+    broker to ask, whose defaults then apply. Raises ProtocolError UNKNOWN_TOPIC_OR_PARTITION.
     """
     request = DescribeConfigsRequest(
         [
@@ -132,7 +132,7 @@ def describe_configs(
 def describe_own_configs(
     cluster: Cluster, kind: ResourceKind, names: Sequence[str]
 ) -> dict[str, dict[str, str] | None]:
-    """The settings that each topic or group has itself, or None if the user may not describe them.
+    """Return the own settings of each topic or group, or None if the user may not describe them.
 
     A topic that does not exist is left out.
     """
@@ -168,8 +168,8 @@ def alter_configs(
 ) -> None:
     """Change settings of one resource, all or none.
 
-    ProtocolError: UNKNOWN_TOPIC_OR_PARTITION, BROKER_ID_NOT_REGISTERED, INVALID_CONFIG, and
-    INVALID_REQUEST, for example if a setting is given twice.
+    Raises ProtocolError UNKNOWN_TOPIC_OR_PARTITION, BROKER_ID_NOT_REGISTERED, INVALID_CONFIG or
+    INVALID_REQUEST. The last one means, for example, that a setting is given twice.
     """
     request = altered.IncrementalAlterConfigsRequest(
         [

@@ -87,7 +87,7 @@ class Consumer(ClientContext):
         self._fetcher.assign(starts)
 
     def assign_topic(self, topic: str, start: Start | int = "latest") -> None:
-        """Read all partitions of a topic; ProtocolError when it does not exist."""
+        """Read all partitions of a topic. Raises ProtocolError if the topic does not exist."""
         known = self._cluster.topic(topic, wait_ms=0)
         spec = _STARTS[start] if isinstance(start, str) else start
         self.assign({(topic, partition.index): spec for partition in known.partitions})
@@ -111,11 +111,11 @@ class Consumer(ClientContext):
         )
 
     def assignment(self) -> list[TopicPartition]:
-        """The partitions that this consumer reads."""
+        """Return the partitions that this consumer reads."""
         return self._fetcher.assigned()
 
     def positions(self) -> dict[TopicPartition, int]:
-        """The offset of the next record of each partition whose position is known."""
+        """Return the offset of the next record of each partition whose position is known."""
         return self._fetcher.positions()
 
     def poll(
@@ -156,20 +156,26 @@ class Consumer(ClientContext):
                 return
 
     def seek(self, topic: str, partition: int, offset: int) -> None:
-        """Continue a partition at an offset or an `OffsetSpec`. ClientError: it is not assigned."""
+        """Continue a partition at an offset or an `OffsetSpec`.
+
+        Raises ClientError if the partition is not assigned.
+        """
         if not self._fetcher.seek((topic, partition), offset):
             raise ClientError(f"partition {partition} of topic '{topic}' is not assigned")
 
     def committed(self) -> dict[TopicPartition, int]:
-        """The group's committed offsets of the assigned partitions. Partitions without one are
-        absent."""
+        """Return the group's committed offsets of the assigned partitions. Partitions without one
+        are absent.
+        """
         if self._membership is None:
             raise ClientError("only a member of a group has committed offsets; subscribe() first")
         return self._membership.committed(self._fetcher.assigned())
 
     def group_metadata(self) -> GroupMetadata:
-        """The current membership, for `send_offsets_to_transaction`. ClientError: not a member of a
-        group."""
+        """Return the current membership, for `send_offsets_to_transaction`.
+
+        Raises ClientError if the consumer is not a member of a group.
+        """
         if self._membership is None or self._group is None:
             raise ClientError("only a member of a group has its metadata; subscribe() first")
         return GroupMetadata(self._group, self._membership.generation, self._membership.member_id)
@@ -177,8 +183,8 @@ class Consumer(ClientContext):
     def commit(self) -> None:
         """Commit the positions: every record that `poll` has returned counts as read.
 
-        ClientError: the consumer is not a member of a group, or the group has rebalanced and the
-        offsets were not committed.
+        Raises ClientError if the consumer is not a member of a group, or if the group has
+        rebalanced and the offsets were not committed.
         """
         if self._membership is None:
             raise ClientError("only a member of a group commits offsets; subscribe() first")
@@ -215,8 +221,10 @@ class Consumer(ClientContext):
         self._next_commit_ms = self._cluster.now_ms() + AUTO_COMMIT_MS
 
     def _try_commit(self) -> None:
-        """Commit, but only report a ClientError. After a rebalance, some records may be read
-        again."""
+        """Commit, and pass a ClientError to `on_retry` instead of raising it.
+
+        After a rebalance, some records may be read again.
+        """
         if self._membership is None or self._membership.generation < 0:
             return
         try:

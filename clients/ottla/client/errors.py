@@ -127,7 +127,9 @@ def check_code(code: int, subject: str, message: str | None = None) -> None:
 
 
 def sentence(error: BaseException) -> str:
-    """The message to show to people: without the error code with which a `ProtocolError` begins."""
+    """Return the message to show to people, without the code with which a `ProtocolError`
+    begins.
+    """
     if isinstance(error, ProtocolError) and error.message:
         return error.message
     return str(error) or type(error).__name__

@@ -21,7 +21,7 @@ class OffsetSpec(IntEnum):
     EARLIEST = -2
     MAX_TIMESTAMP = -3
     EARLIEST_LOCAL = -4
-    """Of a tiered topic: the first offset on the leader's disk."""
+    """The first offset of a tiered topic that is on the leader's disk."""
 
 
 Isolation = Literal["read_uncommitted", "read_committed"]
@@ -71,8 +71,11 @@ class PartitionDescription:
     isr: tuple[int, ...]
     offline: tuple[int, ...]
     adding_replicas: tuple[int, ...] = ()
-    """Those of `replicas` that a move is adding. Kafka's Metadata does not name them, so `Admin`
-    leaves this empty: see `Admin.list_reassignments`."""
+    """The replicas that a move is adding.
+
+    Kafka's Metadata does not name them, so `Admin` leaves this empty: see
+    `Admin.list_reassignments`.
+    """
 
     @property
     def under_replicated(self) -> bool:
@@ -137,8 +140,10 @@ class ConfigEntry:
     sensitive: bool
     documentation: str | None
     synonyms: tuple[tuple[str, str | None, str], ...] = ()
-    """(name, value, source) wherever the setting has a value, in order of precedence. The first is
-    in effect."""
+    """Each place where the setting has a value, as (name, value, source), in order of precedence.
+
+    The first is in effect.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -185,7 +190,7 @@ class GroupDescription:
     coordinator_id: int
     members: tuple[GroupMember, ...]
     type: str = "classic"
-    """classic, consumer, share or streams"""
+    """The type of the group: classic, consumer, share or streams."""
 
     @property
     def is_idle(self) -> bool:

@@ -36,7 +36,7 @@ class Transport(Protocol):
         ...
 
     def receive(self, timeout_ms: int) -> bytearray:
-        """The next frame, in a new buffer. DecodeError: its length is impossible."""
+        """Return the next frame in a new buffer. Raises DecodeError if its length is impossible."""
         ...
 
     def close(self) -> None: ...
@@ -50,7 +50,7 @@ class Network(Protocol):
         ...
 
     def wait(self, transports: Sequence[Transport], timeout_ms: int) -> list[Transport]:
-        """Wait for data, and return the transports that have some. Empty after the time-out.
+        """Wait for data, and return the transports that have some, or none after the time-out.
 
         Without transports, sleep for `timeout_ms`.
         """
@@ -142,12 +142,13 @@ class SocketNetwork:
 def _encrypted(context: ssl.SSLContext, connected: socket.socket, host: str) -> ssl.SSLSocket:
     try:
         return context.wrap_socket(connected, server_hostname=host)
-    except (ConnectionResetError, ssl.SSLZeroReturnError) as error:  # the second: Python 3.11.2
+    # Python 3.11.2 raises SSLZeroReturnError here.
+    except (ConnectionResetError, ssl.SSLZeroReturnError) as error:
         raise ssl.SSLEOFError(error.errno, "closed during the handshake") from error
 
 
 def reason_of(error: Exception, timeout_ms: int) -> str:
-    """Why a connection failed, in a few words."""
+    """Return why a connection failed, in a few words."""
     match error:
         case ConnectionRefusedError():
             return "connection refused"

@@ -19,7 +19,7 @@ BACKOFF_MS_MAX = 1_000
 
 
 def ignore(_: str) -> None:
-    """The default of `on_retry`."""
+    """Do nothing. This is the default of `on_retry`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,9 +49,9 @@ class ClientOptions:
         on_retry: Callable[[str], None] = ignore,
         security: Security | None = None,
     ) -> ClientOptions:
-        """Options for the real network. No single step may take longer than the whole deadline.
+        """Return options for the real network. No step may take longer than the whole deadline.
 
-        ConfigError: `ssl_context` and `security` both have a TLS context.
+        Raises ConfigError if `ssl_context` and `security` both have a TLS context.
         """
         if security is not None and security.tls:
             if ssl_context is not None:

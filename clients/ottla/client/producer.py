@@ -150,7 +150,7 @@ class Producer(ClientContext):
         The producer calls `on_delivery` with the outcome, during this or a later call. If a record
         without `on_delivery` fails, the next `flush` raises DeliveryError.
 
-        ProtocolError: the topic does not exist. DeadlineError, NoClusterError.
+        Raises ProtocolError if the topic does not exist, DeadlineError or NoClusterError.
         """
         metadata = self._cluster.topic(topic, create=True, wait_ms=TOPIC_WAIT_MS)
         if partition is None:
@@ -181,8 +181,11 @@ class Producer(ClientContext):
             self._step(flushing=True, wait_ms=WAIT_MS_MAX)
 
     def partition_count(self, topic: str, *, at_least: int = 1) -> int:
-        """The number of partitions of a topic, which is created as by `send`. If fewer than
-        `at_least` are known, wait for new partitions. DeadlineError: they do not appear."""
+        """Return the number of partitions of a topic, which is created as by `send`.
+
+        If fewer than `at_least` are known, wait for new partitions. Raises DeadlineError if they do
+        not appear.
+        """
 
         def attempt() -> int:
             count = len(self._cluster.topic(topic).partitions)
@@ -204,7 +207,7 @@ class Producer(ClientContext):
     def flush(self) -> None:
         """Wait until every record is delivered or has failed.
 
-        DeliveryError: records without `on_delivery` failed since the last flush.
+        Raises DeliveryError if records without `on_delivery` have failed since the last flush.
         """
         while len(self._accumulator):
             self._step(flushing=True, wait_ms=WAIT_MS_MAX)
@@ -314,7 +317,9 @@ class Producer(ClientContext):
             self._producer = self._ask_producer_id()
 
     def _produce_version(self, connection: Connection) -> int | None:
-        """The version of Produce requests. None means the highest that both sides support."""
+        """Return the version of Produce requests, or None for the highest that both sides
+        support.
+        """
         return None
 
     def _ask_producer_id(self) -> tuple[int, int]:

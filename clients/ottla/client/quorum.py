@@ -25,7 +25,7 @@ _REQUEST = asked.DescribeQuorumRequest(
 
 
 def describe_quorum(cluster: Cluster) -> QuorumDescription:
-    """The state of the quorum, as its leader knows it."""
+    """Return the state of the quorum, as its leader knows it."""
 
     def attempt() -> QuorumDescription:
         response = cluster.ask(ApiKey.DESCRIBE_QUORUM, _REQUEST, DescribeQuorumResponse)
@@ -76,8 +76,10 @@ def add_voter(
 
 
 def remove_voter(cluster: Cluster, node_id: int, directory_id: Uuid | None) -> None:
-    """Remove a voter. Return once the new set of voters is committed. `directory_id` None matches
-    any."""
+    """Remove a voter, and return once the new set of voters is committed.
+
+    If `directory_id` is None, any directory matches.
+    """
     request = RemoveRaftVoterRequest(None, node_id, directory_id or NIL_UUID)
     change = Change(cluster, ErrorCode.VOTER_NOT_FOUND)
 
@@ -90,7 +92,7 @@ def remove_voter(cluster: Cluster, node_id: int, directory_id: Uuid | None) -> N
 
 
 def _directories(cluster: Cluster) -> dict[int, Uuid | None]:
-    """The directory id of each voter. The right to change voters includes this read."""
+    """Return the directory id of each voter. The right to change voters includes this read."""
     return {one.node_id: one.directory_id for one in describe_quorum(cluster).voters}
 
 

@@ -43,8 +43,10 @@ class QuotaEntity:
 def describe_quotas(
     cluster: Cluster, of: QuotaEntity
 ) -> list[tuple[QuotaEntity, dict[str, float]]]:
-    """The quotas that apply to the names of `of`, alone or combined with others. Without names, all
-    quotas."""
+    """Return the quotas that apply to the names of `of`, alone or combined with others.
+
+    If `of` has no names, all quotas are returned.
+    """
     request = DescribeClientQuotasRequest(
         [
             ComponentData(kind, _DEFAULT if name is None else _EXACT, name)
@@ -74,8 +76,10 @@ def alter_quotas(
     *,
     validate_only: bool = False,
 ) -> None:
-    """Set the quotas that have a value, remove those that are None. ProtocolError
-    INVALID_REQUEST."""
+    """Set the quotas that have a value, and remove those that are None.
+
+    Raises ProtocolError INVALID_REQUEST.
+    """
     request = altered.AlterClientQuotasRequest(
         [
             altered.EntryData(

@@ -122,7 +122,7 @@ def _alter(
 
 
 def list_reassignments(cluster: Cluster) -> list[OngoingReassignment]:
-    """All reassignments in progress, sorted by topic and partition."""
+    """Return all reassignments in progress, sorted by topic and partition."""
 
     def attempt() -> list[OngoingReassignment]:
         response = cluster.ask(
@@ -150,7 +150,7 @@ def list_reassignments(cluster: Cluster) -> list[OngoingReassignment]:
 def describe_log_directories(
     cluster: Cluster, broker_ids: Iterable[int], timeout_ms: int | None = None
 ) -> dict[int, list[LogDirectoryDescription]]:
-    """The log directories of each broker, with the size of every log."""
+    """Return the log directories of each broker, with the size of every log."""
     return {broker_id: _directories_of(cluster, broker_id, timeout_ms) for broker_id in broker_ids}
 
 
@@ -193,10 +193,10 @@ def elect_leaders(
     unclean: bool,
     timeout_ms: int,
 ) -> dict[TopicPartition, ProtocolError | None]:
-    """Elect the preferred leaders or, with `unclean`, any live replica where a partition has no
-    leader.
+    """Elect the preferred leaders or, with `unclean`, any live replica where no leader exists.
 
-    `partitions` None means all partitions. The result then lacks those that need no election.
+    If `partitions` is None, this covers all partitions, and the result lacks those that need no
+    election.
     """
     by_topic: dict[str, list[int]] = {}
     for topic, index in sorted(partitions or ()):
@@ -228,7 +228,10 @@ def elect_leaders(
 
 
 def unregister_broker(cluster: Cluster, broker_id: int) -> None:
-    """Remove a broker that is stopped for good. BROKER_ID_NOT_REGISTERED, INVALID_REQUEST."""
+    """Remove a broker that is stopped for good.
+
+    Raises BROKER_ID_NOT_REGISTERED or INVALID_REQUEST.
+    """
 
     def attempt() -> None:
         response = cluster.ask(

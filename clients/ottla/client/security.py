@@ -36,7 +36,7 @@ class Security:
     password: str | None = field(default=None, repr=False)
     token: str | Callable[[], str] | None = field(default=None, repr=False)
     mechanism: Mechanism | None = None
-    """The mechanism in use. None: the client does not use SASL."""
+    """The SASL mechanism in use, or None if the client does not use SASL."""
     tls: ssl.SSLContext | bool = False
 
     def __post_init__(self) -> None:
@@ -60,7 +60,7 @@ class Security:
             raise ConfigError(f"the SASL mechanism {self.mechanism} needs {needed}")
 
     def ssl_context(self) -> ssl.SSLContext | None:
-        """The context of new connections. None: they are not encrypted."""
+        """Return the TLS context of new connections, or None if they are not encrypted."""
         if isinstance(self.tls, bool):
             return client_context() if self.tls else None
         return self.tls

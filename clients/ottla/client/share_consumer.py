@@ -66,7 +66,7 @@ class ShareConsumer(ClientContext):
     def subscribe(self, topics: Iterable[str]) -> None:
         """Join the group, and wait until it assigns partitions of these topics.
 
-        ProtocolError: a topic does not exist, or a group of another type has the id.
+        Raises ProtocolError if a topic does not exist, or if a group of another type has the id.
         """
         names = [] if isinstance(topics, str) else sorted(set(topics))
         if not names:
@@ -83,8 +83,8 @@ class ShareConsumer(ClientContext):
     ) -> list[ShareRecord]:
         """Commit, then acquire at most `max_records` records. Return none after the time-out.
 
-        If a broker does not respond, the call may take longer. ClientError: a record of the last
-        call is not acknowledged.
+        If a broker does not respond, the call may take longer. Raises ClientError if a record of
+        the last call is not acknowledged.
         """
         if self._membership is None or self._fetcher is None:
             raise ClientError("poll() needs topics; subscribe() first")
@@ -120,7 +120,7 @@ class ShareConsumer(ClientContext):
             yield from found
 
     def accept(self, record: ShareRecord) -> None:
-        """The record is processed."""
+        """Acknowledge the record as processed."""
         self._decide(record, AcknowledgeType.ACCEPT)
 
     def release(self, record: ShareRecord) -> None:
@@ -128,7 +128,7 @@ class ShareConsumer(ClientContext):
         self._decide(record, AcknowledgeType.RELEASE)
 
     def reject(self, record: ShareRecord) -> None:
-        """The record cannot be processed, and is not delivered again."""
+        """Reject a record that cannot be processed. It is not delivered again."""
         self._decide(record, AcknowledgeType.REJECT)
 
     def commit(self) -> list[ShareRecord]:

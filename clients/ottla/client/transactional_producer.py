@@ -145,8 +145,10 @@ class TransactionalProducer(Producer):
         timestamp_ms: int | None = None,
         on_delivery: OnDelivery | None = None,
     ) -> None:
-        """Like `Producer.send`, within a transaction. If this fails, the transaction can only be
-        aborted."""
+        """Send a record like `Producer.send`, within a transaction.
+
+        If this fails, the transaction can only be aborted.
+        """
         self._state.require(Phase.IN_TRANSACTION)
         try:
             super().send(
@@ -193,8 +195,8 @@ class TransactionalProducer(Producer):
     def commit(self) -> None:
         """Flush, and make the whole transaction visible to readers of committed records.
 
-        TransactionAbortableError: some records were not delivered. DeadlineError: the outcome is
-        unknown; call this again.
+        Raises TransactionAbortableError if some records were not delivered. After a DeadlineError
+        the outcome is unknown, so call this again.
         """
         self._state.require(Phase.IN_TRANSACTION, Phase.COMMITTING)
         if self._state.phase is Phase.IN_TRANSACTION:

@@ -68,7 +68,7 @@ class TransactionDescription:
     state: str
     timeout_ms: int
     start_timestamp_ms: int | None
-    """Wall time; None while no transaction is open."""
+    """The wall time at which the open transaction began, or None if none is open."""
     partitions: tuple[TopicPartition, ...]
 
 
@@ -89,10 +89,10 @@ class ActiveProducer:
 def list_transactions(
     cluster: Cluster, states: Collection[str] = (), duration_ms: int = -1
 ) -> list[TransactionListing]:
-    """The transactional ids of all brokers, sorted by id. Each broker knows only those that it
-    coordinates.
+    """Return the transactional ids of all brokers, sorted by id.
 
-    `states` may be in any letter case. ClientError: one of them does not exist.
+    Each broker knows only the ids that it coordinates. `states` may be in any letter case. Raises
+    ClientError if one of the states does not exist.
     """
     known = {state.lower(): state for state in STATES}
     for state in states:
@@ -124,8 +124,10 @@ def list_transactions(
 
 
 def describe_transaction(cluster: Cluster, transactional_id: str) -> TransactionDescription:
-    """Describe a transactional id, as its coordinator knows it. ProtocolError
-    TRANSACTIONAL_ID_NOT_FOUND."""
+    """Describe a transactional id, as its coordinator knows it.
+
+    Raises ProtocolError TRANSACTIONAL_ID_NOT_FOUND if the id is unknown.
+    """
     link = GroupCoordinatorLink(cluster, transactional_id, TRANSACTION)
 
     def attempt() -> TransactionDescription:
@@ -157,7 +159,9 @@ def describe_transaction(cluster: Cluster, transactional_id: str) -> Transaction
 def describe_producers(
     cluster: Cluster, partitions: Collection[TopicPartition]
 ) -> list[ActiveProducer]:
-    """The producers that write, or wrote recently, to each partition, as its leader knows them."""
+    """Return the producers that write, or wrote recently, to each partition, as its leader knows
+    them.
+    """
     found: dict[TopicPartition, list[ActiveProducer]] = {}
 
     def ask(leader_id: int, topics: ByTopic) -> None:
@@ -221,14 +225,15 @@ def find_hanging(
 
 
 def _owners(cluster: Cluster) -> dict[int, str]:
-    """The transactional id of each producer id, from all coordinators."""
+    """Return the transactional id of each producer id, from all coordinators."""
     listed = _from_all_coordinators(cluster, lambda: list_transactions(cluster))
     return {one.producer_id: one.transactional_id for one in listed}
 
 
 def has_hidden_owner(cluster: Cluster, producer_id: int) -> bool:
-    """Whether the producer has a transactional id that the user may not describe. `find_hanging`
-    then reports its transaction, even if the coordinator will end it."""
+    """Return whether the producer has a transactional id that the user may not describe.
+    `find_hanging` then reports its transaction, even if the coordinator will end it.
+    """
 
     def ask() -> bool:
         connections = map(cluster.connection, sorted(cluster.brokers))
@@ -241,7 +246,7 @@ def _from_all_coordinators(cluster: Cluster, ask_brokers: Callable[[], _Result])
     """Repeat `ask_brokers` until it has reached every coordinator.
 
     A coordinator that is down or moving may still know transactions, so this waits for it.
-    DeadlineError: the coordinator is not available in time.
+    Raises DeadlineError if the coordinator is not available in time.
     """
 
     def attempt() -> _Result:
@@ -257,8 +262,11 @@ def _from_all_coordinators(cluster: Cluster, ask_brokers: Callable[[], _Result])
 
 
 def _coordinators(cluster: Cluster) -> list[tuple[int, int, int]]:
-    """(partition, leader, leader epoch) for each partition of the coordinators' topic. Empty if the
-    topic does not exist. COORDINATOR_NOT_AVAILABLE: a partition has no live leader."""
+    """Return (partition, leader, leader epoch) for each partition of the coordinators' topic.
+
+    The list is empty if the topic does not exist. Raises COORDINATOR_NOT_AVAILABLE if a partition
+    has no live leader.
+    """
     (topic,) = cluster.metadata([STATE_TOPIC]).topics
     if topic.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
         return []
@@ -277,7 +285,7 @@ def _coordinators(cluster: Cluster) -> list[tuple[int, int, int]]:
 def abort_transaction(cluster: Cluster, producer: ActiveProducer) -> None:
     """Write an abort marker for a producer's transaction in one partition.
 
-    ProtocolError: INVALID_PRODUCER_EPOCH if the producer has a newer epoch,
+    Raises ProtocolError INVALID_PRODUCER_EPOCH if the producer has a newer epoch, or
     TRANSACTION_COORDINATOR_FENCED.
     """
     key = (producer.topic, producer.partition)

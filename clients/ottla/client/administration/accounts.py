@@ -28,7 +28,7 @@ _UNSUPPORTED = "groups of users, cut-offs and changing one's own password need O
 
 
 def describe_accounts(cluster: Cluster, names: Sequence[str] | None) -> list[Account]:
-    """Empty for a cluster that is not Ottla 0.3 or later."""
+    """Return the accounts by name. The list is empty unless the cluster is Ottla 0.3 or later."""
     if names is not None and not names:
         return []
     selection = UserSelection(tuple(dict.fromkeys(names or ())))
@@ -46,7 +46,7 @@ def _statuses(connection: Connection, selection: UserSelection) -> tuple[UserSta
 def alter_groups(
     cluster: Cluster, name: str, add: Iterable[str], remove: Iterable[str]
 ) -> list[int]:
-    """Return the brokers that have not confirmed the change."""
+    """Change a user's groups. Return the brokers that have not confirmed the change."""
     if isinstance(add, str) or isinstance(remove, str):
         raise ConfigError("give the groups as a list of names, not as one string")
     join = tuple(group.removeprefix("Group:") for group in add)
@@ -57,12 +57,12 @@ def alter_groups(
 
 
 def set_cut_off(cluster: Cluster, name: str, *, is_cut_off: bool) -> list[int]:
-    """Return the brokers that have not confirmed the change."""
+    """Cut off or readmit a user. Return the brokers that have not confirmed the change."""
     return _alter(cluster, name, table.USER_ALTER, UserChange(name, cut_off=is_cut_off))
 
 
 def describe_cut_off(cluster: Cluster, name: str) -> CutOffEffect | None:
-    """The sum over the brokers. None if one of them does not know or does not respond."""
+    """Sum a cut-off's effect over the brokers. Returns None if one does not know it or respond."""
     effects = []
     try:
         for broker in cluster.metadata([]).brokers:
@@ -82,7 +82,7 @@ def describe_cut_off(cluster: Cluster, name: str) -> CutOffEffect | None:
 def change_password(cluster: Cluster, name: str, current: str, new: str) -> None:
     if not new:
         raise ConfigError("the password is empty")
-    # This also keeps the current password from a broker that would take it for a setting.
+    # This also keeps the current password from a broker that would mistake it for a setting.
     found = describe_accounts(cluster, [name])
     if not found:
         raise UnsupportedApiError(_UNSUPPORTED)

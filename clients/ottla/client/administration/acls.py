@@ -28,8 +28,11 @@ _SUBJECT = "access control entries"
 
 
 def describe_acls(cluster: Cluster, wanted: AclFilter) -> list[Acl]:
-    """The entries that a filter selects. ProtocolError SECURITY_DISABLED: there is no authorizer,
-    so every client may do everything."""
+    """Return the entries that a filter selects.
+
+    Raises ProtocolError SECURITY_DISABLED if there is no authorizer. Every client may then do
+    everything.
+    """
     request = DescribeAclsRequest(
         resource_type_filter=wanted.resource,
         resource_name_filter=wanted.name,
@@ -49,8 +52,10 @@ def describe_acls(cluster: Cluster, wanted: AclFilter) -> list[Acl]:
 
 
 def create_acls(cluster: Cluster, acls: Sequence[Acl]) -> None:
-    """Add entries. One that exists already is no error. After trying all of them, raise the
-    ProtocolError of the first that was refused."""
+    """Add entries. An entry that exists already is no error.
+
+    After trying all entries, this raises the ProtocolError of the first that was refused.
+    """
     request = CreateAclsRequest(
         [
             AclCreation(

@@ -123,7 +123,7 @@ def _call(
 
 
 def restore_progress(cluster: Cluster) -> list[TopicProgress]:
-    """The sums over the live brokers, by the name of the topic."""
+    """Return the progress of restores, summed over the live brokers and sorted by topic name."""
 
     def attempt() -> list[TopicProgress]:
         cluster.metadata([])

@@ -30,8 +30,11 @@ from ottla.protocol.messages.ottla_call_response import OttlaCallResponse
 
 _VERSION: Final = 0
 _rejecting_addresses: Final[deque[Address]] = deque(maxlen=256)
-"""Where a probe has lost its connection. Every broker also serves every call in the old form, so
-an entry does no harm if the cause was not a proxy."""
+"""The addresses at which a probe has lost its connection.
+
+Every broker also serves every call in the old form, so an entry does no harm if the cause was not a
+proxy.
+"""
 
 
 class ProbeLostError(ConnectionLostError):
@@ -99,7 +102,10 @@ def _serves_ottla_call(connection: Connection) -> bool:
 
 
 def _probe(connection: Connection) -> bool:
-    """A proxy may close the connection at either request. Neither request changes anything."""
+    """Return whether the broker offers OttlaCall and a probe reaches it.
+
+    A proxy may close the connection at either request. Neither request changes anything.
+    """
     lowest, highest = connection.offered_to(SOFTWARE_NAME).get(ApiKey.OTTLA_CALL, (0, -1))
     if not lowest <= _VERSION <= highest:
         return False

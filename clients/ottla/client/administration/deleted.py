@@ -12,7 +12,7 @@ from ottla.protocol.extensions.deleted_topics import UndeletableTopic
 
 
 def list_deleted(cluster: Cluster) -> list[UndeletableTopic]:
-    """Empty for a cluster that does not know the call, such as Apache Kafka."""
+    """Return the deleted topics, or none if the cluster lacks the call, as Apache Kafka does."""
     try:
         topics = cluster.retry(
             "listing deleted topics",

@@ -50,7 +50,7 @@ class NodeLevels:
 
 
 def describe_levels(cluster: Cluster) -> Mapping[int, BrokerLevels]:
-    """The levels of every running broker, by broker id."""
+    """Return the levels of every running broker, by broker id."""
 
     def attempt() -> dict[int, BrokerLevels]:
         # After a failure, ask all brokers again: a broker that has stopped is absent from the new
@@ -62,7 +62,7 @@ def describe_levels(cluster: Cluster) -> Mapping[int, BrokerLevels]:
 
 
 def finalized_level(cluster: Cluster) -> int:
-    """The cluster's metadata.version, or 0 if it has none."""
+    """Return the cluster's metadata.version, or 0 if it has none."""
     request = ApiVersionsRequest(SOFTWARE_NAME, SOFTWARE_VERSION)
     found = cluster.retry(
         "describing the features of the cluster",
@@ -97,8 +97,11 @@ def _version_of(connection: Connection, broker_id: int) -> str | None:
 def describe_controller_levels(
     cluster: Cluster, node_ids: Iterable[int]
 ) -> Mapping[int, NodeLevels]:
-    """The levels of controllers, which brokers know from the active controller. Brokers and active
-    controllers of the first release do not know them. The result then lacks these controllers."""
+    """Return the levels of controllers, which brokers learn from the active controller.
+
+    Brokers and active controllers of the first release do not know these levels. The result then
+    lacks the controllers.
+    """
     wanted = list(node_ids)
 
     def attempt() -> dict[int, NodeLevels]:

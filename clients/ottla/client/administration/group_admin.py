@@ -42,8 +42,9 @@ _REASONS = {
 
 
 def list_groups(cluster: Cluster) -> list[GroupListing]:
-    """The groups of all brokers, sorted by id. Each broker knows only the groups that it
-    coordinates."""
+    """Return the groups of all brokers, sorted by id. Each broker knows only the groups that it
+    coordinates.
+    """
 
     def attempt() -> list[GroupListing]:
         cluster.metadata([])
@@ -73,7 +74,7 @@ def describe_group(cluster: Cluster, group_id: str) -> GroupDescription:
 
 
 def describe_at(link: GroupCoordinatorLink) -> GroupDescription:
-    """Like `describe_group`, without retries."""
+    """Describe a group like `describe_group`, but without retries."""
     response = link.ask(
         ApiKey.DESCRIBE_GROUPS, DescribeGroupsRequest([link.group_id]), DescribeGroupsResponse
     )
@@ -105,7 +106,7 @@ def describe_at(link: GroupCoordinatorLink) -> GroupDescription:
 
 
 def committed_offsets(cluster: Cluster, group_id: str) -> dict[TopicPartition, int]:
-    """All offsets that a group has committed, by (topic, partition)."""
+    """Return all offsets that a group has committed, by (topic, partition)."""
     link = GroupCoordinatorLink(cluster, group_id)
     try:
         return cluster.retry(
@@ -119,7 +120,7 @@ def committed_offsets(cluster: Cluster, group_id: str) -> dict[TopicPartition, i
 def set_offsets(cluster: Cluster, group_id: str, offsets: Mapping[TopicPartition, int]) -> None:
     """Commit offsets for a group without members. (Members commit their own offsets.)
 
-    ProtocolError: UNKNOWN_MEMBER_ID if the group has members, UNKNOWN_TOPIC_OR_PARTITION.
+    Raises ProtocolError UNKNOWN_MEMBER_ID if the group has members, or UNKNOWN_TOPIC_OR_PARTITION.
     """
     topics: dict[str, list[OffsetCommitRequestPartition]] = {}
     for (topic, index), offset in sorted(offsets.items()):

@@ -21,11 +21,11 @@ from ottla.protocol.messages.streams_group_describe_response import (
 )
 
 _NOT_OF_THIS_TYPE = (ErrorCode.GROUP_ID_NOT_FOUND, ErrorCode.UNSUPPORTED_VERSION)
-"""A cluster returns the second if the type is not enabled."""
+"""The errors for a group of another type. UNSUPPORTED_VERSION means that the type is disabled."""
 
 
 def describe_by_type(link: GroupCoordinatorLink) -> GroupDescription | None:
-    """Try each type that the broker supports. None: the group has none of them."""
+    """Describe the group by each type that the broker supports. Returns None if no type fits."""
     for describe in (_consumer_group, _share_group, _streams_group):
         try:
             found = describe(link)

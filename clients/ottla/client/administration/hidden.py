@@ -19,7 +19,7 @@ _UNKNOWN_RESOURCE = (ErrorCode.INVALID_REQUEST, ErrorCode.CLUSTER_AUTHORIZATION_
 
 
 def has_hidden_topics(cluster: Cluster) -> bool:
-    """False also for a user who may not describe the cluster."""
+    """Return whether topics are hidden. The result is False without Describe on the cluster."""
     return cluster.retry("checking rights", lambda: hides(cluster.control(), Listing.TOPICS))
 
 
@@ -37,12 +37,12 @@ def has_hidden_offsets(cluster: Cluster, group_id: str, *, is_share: bool) -> bo
 
 
 def hides(connection: Connection, listing: Listing, subject: str = "") -> bool:
-    """Ask one broker, without retries."""
+    """Ask one broker whether it hides a part of a list, without retries."""
     return bool(ask_whether_hidden(connection, listing, subject))
 
 
 def ask_whether_hidden(connection: Connection, listing: Listing, subject: str = "") -> bool | None:
-    """Like `hides`, but None if the broker does not know the question, or refuses it."""
+    """Ask like `hides`, but return None if the broker does not know the question or refuses it."""
     question = HiddenQuestion(str(listing), subject)
     try:
         return send_call(connection, table.HIDDEN_CHECK, question, subject=f"the list of {listing}")

@@ -26,9 +26,9 @@ VERDICT_MS_MAX: Final = 12_000
 
 @contextmanager
 def connected(address: Address, options: ClientOptions) -> Iterator[tuple[Connection, Standing]]:
-    """Ask the broker at `address`, and keep the connection open.
+    """Ask the broker at `address` for its isolation status, and keep the connection open.
 
-    ConnectionLostError. UnsupportedApiError: this kind of broker is never isolated.
+    Raises ConnectionLostError, or UnsupportedApiError if this kind of broker is never isolated.
     """
     for is_last in (False, True):
         with closing(Connection.open(address, options)) as connection:
@@ -45,9 +45,9 @@ def connected(address: Address, options: ClientOptions) -> Iterator[tuple[Connec
 def serve_reads(
     bootstrap: str, options: ClientOptions, broker_id: int, *, validate_only: bool
 ) -> str:
-    """Return the address in `bootstrap` at which the broker responds.
+    """Let an isolated broker serve reads. Return the address in `bootstrap` at which it responds.
 
-    OttlaError: there is none, or the broker refuses.
+    Raises OttlaError if there is no such address, or if the broker refuses.
     """
     misses = []
     for address in parse_bootstrap(bootstrap):

@@ -51,7 +51,7 @@ ARGUMENT_CHARACTERS_MAX: Final = 32_767
 WORK_MS_MAX: Final = 120_000
 """How long a broker may work on a call that waits for the source."""
 LIST_CHARACTERS_MAX: Final = 32_000
-"""Leaves room for the other arguments of a call."""
+"""The most characters of a list in one call. The rest is left for the other arguments."""
 POLL_MS: Final = 500
 _PENDING: Final = object()
 
@@ -212,8 +212,11 @@ def verify(
     patience_ms: int,
     on_progress: Callable[[int, int], None] | None,
 ) -> Verification:
-    """Compare the records that the source has at the start, so a growing source cannot delay the
-    end. What the link has yet to copy becomes a difference after `patience_ms`."""
+    """Compare both sides of a link.
+
+    Only the records that the source has at the start count, so a growing source cannot delay the
+    end. What the link has yet to copy becomes a difference after `patience_ms`.
+    """
     deadline_ms = cluster.now_ms() + patience_ms
 
     def compare(names: tuple[str, ...]) -> Comparison:
@@ -245,7 +248,7 @@ def verify(
 
 
 def _add_findings(found: Verification, latest: LinkStatus, *, is_whole: bool) -> None:
-    """Add what the link's own list has beyond the comparison."""
+    """Add the link's own differences that the comparison has not found."""
     reported = {*latest.skipped_topics, *(t.name for t in latest.topics if t.state == STOPPED)}
     for one in latest.differences:
         is_of_copies = one.kind in (RECORDS, SCHEMAS)
@@ -301,7 +304,7 @@ def _compare_records(
 def _steps(
     cluster: Cluster, ranges: Sequence[RecordRange]
 ) -> Iterator[tuple[RecordRange, RecordComparison]]:
-    """One step in each range. The ranges of a call share their round trips to the source."""
+    """Compare the next part of each range. The ranges of a call share their round trips."""
     cluster.retry("looking up leaders", lambda: cluster.refresh({one.topic for one in ranges}))
     by_leader: dict[int, list[RecordRange]] = {}
     for one in ranges:

@@ -57,7 +57,7 @@ _NO_LISTING = (
     ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
     ErrorCode.TOPIC_AUTHORIZATION_FAILED,
 )
-"""The responses of brokers that keep no deleted topics, and take the listing for a topic."""
+"""The errors of brokers that keep no deleted topics, and mistake the listing for a topic."""
 
 
 def send(
@@ -69,7 +69,7 @@ def send(
     timeout_ms: int | None,
     if_unknown: str,
 ) -> ResultT:
-    """Like `calls.send_call`."""
+    """Send a call once in the old form, and return its result like `calls.send_call`."""
     if (special := _SPECIAL_FORMS.get(declared.name)) is not None:
         result: ResultT | None = special(connection, arguments)
         if result is None:
@@ -97,9 +97,11 @@ def call(
     timeout_ms: int | None,
     if_unknown: str,
 ) -> Any:
-    """Return the parsed result. `arguments` is a dataclass whose fields all have defaults.
+    """Send a call, and return its parsed result.
 
-    UnsupportedApiError with the text `if_unknown`: the broker does not know the resource."""
+    `arguments` is a dataclass whose fields all have defaults. Raises UnsupportedApiError with the
+    text `if_unknown` if the broker does not know the resource.
+    """
     text = without_defaults(arguments)
     changes = [
         AlterableConfig(setting, ConfigOperation.SET, text[start : start + TEXT_CHARACTERS_MAX])
@@ -128,7 +130,10 @@ def call(
 
 
 def reports_pending(message: str | None) -> bool:
-    """A newer broker also passes this text on if a broker of 0.5.0 runs the mirror."""
+    """Return whether an error message means that the call is still running.
+
+    A newer broker also passes this text on if a broker of 0.5.0 runs the mirror.
+    """
     return STILL_WORKING in (message or "")
 
 
@@ -144,7 +149,7 @@ def _describe_users(
     connection: Connection, selection: UserSelection
 ) -> tuple[UserStatus, ...] | None:
     result = _describe(connection, ResourceKind.BROKER, USERS, [*selection.names] or None)
-    # Ottla's own refusal names the resource. Other brokers take it for a broker's id.
+    # Ottla's own refusal names the resource. Other brokers mistake it for a broker's id.
     is_foreign = result.error_code == ErrorCode.CLUSTER_AUTHORIZATION_FAILED and (
         USERS not in (result.error_message or "")
     )
@@ -223,4 +228,4 @@ _SPECIAL_FORMS: Final[Mapping[str, Callable[[Connection, Any], Any]]] = {
     table.HIDDEN_CHECK.name: _check_hidden,
     table.REGISTRY_ADDRESS.name: _registry_address,
 }
-"""The calls that have an old form of their own. None means that the broker does not know it."""
+"""The calls that have an old form of their own. Each returns None if the broker lacks the call."""

@@ -60,12 +60,11 @@ def deletable_ends(
 def delete_records(
     cluster: Cluster, before: Mapping[TopicPartition, int], timeout_ms: int
 ) -> dict[TopicPartition, int]:
-    """Delete the records below each offset. Return the low watermarks, once no live replica has the
-    deleted records any more.
+    """Delete the records below each offset.
 
-    `timeout_ms` is the broker's time-out for one attempt. ProtocolError of the first partition that
-    is refused: UNKNOWN_TOPIC_OR_PARTITION, OFFSET_OUT_OF_RANGE, POLICY_VIOLATION,
-    INVALID_TOPIC_EXCEPTION.
+    Returns the low watermarks, once no live replica has the deleted records. `timeout_ms` is the
+    broker's time-out for one attempt. Raises the ProtocolError of the first refused partition:
+    UNKNOWN_TOPIC_OR_PARTITION, OFFSET_OUT_OF_RANGE, POLICY_VIOLATION or INVALID_TOPIC_EXCEPTION.
     """
     done: dict[TopicPartition, int] = {}
 

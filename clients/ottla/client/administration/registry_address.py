@@ -21,13 +21,16 @@ class NoRegistryError(ErrorWithAdvice):
 @dataclass(frozen=True, slots=True)
 class RegistryAddress:
     url: str
-    """Without a slash at its end."""
+    """The registry's URL, without a slash at its end."""
     needs_login: bool
     """Whether to send the client's password or token. If so, the URL has TLS or is on loopback."""
 
 
 def find_registry(cluster: Cluster) -> RegistryAddress:
-    """The registry of a random broker that responds. It needs no right. Raises NoRegistryError."""
+    """Return the registry of a random broker that responds.
+
+    This needs no right. Raises NoRegistryError.
+    """
 
     def attempt() -> RegistryAddress | str:
         cluster.metadata([])
@@ -55,7 +58,7 @@ def find_registry(cluster: Cluster) -> RegistryAddress:
 
 
 def _ask(cluster: Cluster, node_id: int) -> RegistryAddress | str:
-    """The address of one broker's registry, or why it has none."""
+    """Return the address of one broker's registry, or why it has none."""
     try:
         offer = send_call(cluster.connection(node_id), table.REGISTRY_ADDRESS, NoArguments())
     except UnsupportedApiError:

@@ -14,7 +14,7 @@ from ottla.protocol.calls.call import Call, ResultT
 from ottla.protocol.calls.scrub import Action, Arguments, DamagedRange, ScrubStatus
 
 GIVE_UP_MS_MAX: Final = 600_000
-"""Each replica may have to rewrite a segment."""
+"""How long a broker may take to give up damage. Each replica may have to rewrite a segment."""
 
 
 def on_each(
@@ -25,7 +25,10 @@ def on_each(
     broker_id: int | None,
     validate_only: bool,
 ) -> list[ScrubStatus]:
-    """A broker that is down or too old has a status with an `error`, and stops no other one."""
+    """Send a scrub action to one broker or to all, and return the status of each.
+
+    A broker that is down or too old has a status with an `error`. The others are still called.
+    """
     cluster.retry("finding the brokers", lambda: cluster.metadata([]))
     brokers = sorted({*registered, *cluster.brokers})
     if broker_id is not None and broker_id not in brokers:
@@ -56,7 +59,7 @@ def give_up(
     marker: str | None,
     validate_only: bool,
 ) -> list[DamagedRange]:
-    """The first broker that has the damage gives it up for all replicas."""
+    """Give up a damaged range. The first broker that has the damage does so for all replicas."""
     arguments = Arguments(
         topic=topic, partition=partition, offset=offset, force=force, marker=marker
     )

@@ -52,7 +52,9 @@ _Result = TypeVar("_Result")
 
 
 def share_offsets(cluster: Cluster, group_id: str) -> dict[TopicPartition, ShareOffset]:
-    """The start offset and the lag of each partition that a share group has subscribed to."""
+    """Return the start offset and the lag of each partition that a share group has
+    subscribed to.
+    """
     request = DescribeShareGroupOffsetsRequest(
         [DescribeShareGroupOffsetsRequestGroup(group_id, None)]
     )
@@ -79,7 +81,7 @@ def share_offsets(cluster: Cluster, group_id: str) -> dict[TopicPartition, Share
 def set_share_offsets(
     cluster: Cluster, group_id: str, offsets: Mapping[TopicPartition, int]
 ) -> None:
-    """See `Admin.set_share_offsets`."""
+    """Set the start offsets of a share group; see `Admin.set_share_offsets`."""
     request = AlterShareGroupOffsetsRequest(group_id)
     for name, indexes in indexes_by_topic(sorted(offsets)).items():
         partitions = [AlterShareGroupOffsetsRequestPartition(i, offsets[name, i]) for i in indexes]
@@ -104,7 +106,7 @@ def set_share_offsets(
 
 
 def delete_share_offsets(cluster: Cluster, group_id: str, topics: Iterable[str]) -> None:
-    """See `Admin.delete_share_offsets`."""
+    """Delete a share group's progress in whole topics; see `Admin.delete_share_offsets`."""
     request = DeleteShareGroupOffsetsRequest(
         group_id, [DeleteShareGroupOffsetsRequestTopic(name) for name in topics]
     )
@@ -129,7 +131,9 @@ def delete_share_offsets(cluster: Cluster, group_id: str, topics: Iterable[str])
 def records_in_flight(
     cluster: Cluster, group_id: str, partitions: Collection[TopicPartition]
 ) -> dict[TopicPartition, InFlight]:
-    """See `Admin.records_in_flight`. Each leader is asked once."""
+    """Ask each leader once for a share group's unfinished deliveries
+    (`Admin.records_in_flight`).
+    """
     topics = {topic for topic, _ in partitions}
     cluster.retry("looking up leaders", lambda: cluster.refresh(topics))
     by_leader: dict[int, list[str]] = defaultdict(list)

@@ -41,8 +41,10 @@ class UserDescription:
 
 
 def describe_users(cluster: Cluster, names: Sequence[str] | None) -> list[UserDescription]:
-    """The users that have a password, by name. None means all users; names without a password are
-    left out."""
+    """Return the users that have a password, sorted by name.
+
+    If `names` is None, all users are returned. Names without a password are left out.
+    """
     wanted = None if names is None else [UserName(name) for name in dict.fromkeys(names)]
     request = DescribeUserScramCredentialsRequest(wanted)
 
@@ -74,7 +76,8 @@ def set_password(
 ) -> None:
     """Add a user, or change the user's password. The cluster receives only salted hashes.
 
-    The old password is removed for the other mechanisms. ConfigError: the password is empty.
+    The old password is removed for the other mechanisms. Raises ConfigError if the password is
+    empty.
     """
     if not password:
         raise ConfigError("the password is empty")
@@ -97,7 +100,7 @@ def set_password(
 
 
 def delete_user(cluster: Cluster, name: str) -> None:
-    """Remove the password of a user, for all mechanisms. ProtocolError RESOURCE_NOT_FOUND."""
+    """Remove a user's password for all mechanisms. Raises ProtocolError RESOURCE_NOT_FOUND."""
     found = describe_users(cluster, [name])
     if not found:
         raise protocol_error(ErrorCode.RESOURCE_NOT_FOUND, f"user '{name}'")
@@ -108,8 +111,9 @@ def delete_user(cluster: Cluster, name: str) -> None:
 
 
 def is_portable(password: str) -> bool:
-    """Whether every client can use a password. Some clients change it by SASLprep (RFC 5802) before
-    they hash it, and Kafka's do not."""
+    """Return whether every client can use a password. Some clients change it by SASLprep (RFC 5802)
+    before they hash it, and Kafka's do not.
+    """
     if any(map(stringprep.in_table_d1, password)):  # right-to-left text (RFC 3454, section 6)
         ends = password[0] + password[-1]
         if any(map(stringprep.in_table_d2, password)) or not all(map(stringprep.in_table_d1, ends)):

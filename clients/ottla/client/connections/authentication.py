@@ -88,10 +88,11 @@ def authenticate(connection: Connection, security: Security) -> int:
 
 
 def why_closed(connection: Connection) -> AuthenticationError | None:
-    """Explain why a broker closed `connection` at its first request. None: not because of SASL.
+    """Explain why a broker closed `connection` at its first request, or return None.
 
-    A broker closes the connection of a client that does not authenticate, without a response. So
-    ask it on a new connection whether it expects SASL.
+    None means that SASL is not the cause. A broker closes the connection of a client that does not
+    authenticate, without a response. This function therefore asks on a new connection whether the
+    broker expects SASL.
     """
     options = replace(connection.options, security=None)
     with suppress(ClientError, DecodeError):
@@ -124,12 +125,12 @@ class SaslError(Exception):
 
 
 def exchange(security: Security) -> Exchange:
-    """The messages of the chosen mechanism. Raises SaslError, and ConfigError for a user, password
-    or token that the mechanism cannot carry.
+    """Return the exchange of messages for the chosen mechanism.
 
     An exchange is a generator. It yields the client's messages, and receives the broker's response
     to each of them. It returns when the client has nothing more to send and accepts the last
-    response.
+    response. It raises SaslError, or ConfigError for a user, password or token that the mechanism
+    cannot carry.
     """
     if security.token is not None:
         return _bearer(security.token)
@@ -140,16 +141,17 @@ def exchange(security: Security) -> Exchange:
 
 
 def _plain(user: str, password: str) -> Exchange:
-    """RFC 4616: an empty authorization id, the user and the password, separated by zero bytes."""
+    """Send an empty authorization id, the user and the password, between zero bytes (RFC 4616)."""
     if "\0" in user + password:
         raise ConfigError("PLAIN allows no zero byte in a user or a password")
     yield f"\0{user}\0{password}".encode()
 
 
 def _scram(sasl_name: str, user: str, password: str) -> Exchange:
-    """RFC 5802. The broker proves that it knows the user too: nobody else can pretend to be it.
+    """Authenticate by SCRAM (RFC 5802).
 
-    As in Kafka, SASLprep changes neither the name nor the password.
+    The broker also proves that it knows the user's credential, so nobody can impersonate the
+    broker. As in Kafka, SASLprep changes neither the name nor the password.
     """
     mechanism = scram.ScramMechanism[sasl_name.replace("-", "_")]
     nonce = secrets.token_hex(32)
@@ -177,8 +179,11 @@ def _scram(sasl_name: str, user: str, password: str) -> Exchange:
 
 
 def _bearer(token: str | Callable[[], str]) -> Exchange:
-    """RFC 7628, KIP-255. A response that is not empty explains a refusal. The client has to confirm
-    it before the broker ends the exchange."""
+    """Authenticate with a bearer token (RFC 7628, KIP-255).
+
+    A response that is not empty explains a refusal. The client has to confirm it before the broker
+    ends the exchange.
+    """
     value = token if isinstance(token, str) else token()
     if not value or not value.isascii() or not value.isprintable() or " " in value:
         raise ConfigError("a bearer token has to be text without blanks")

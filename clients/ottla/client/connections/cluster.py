@@ -70,7 +70,7 @@ class ClientContext:
         self._finish(has_failed=kind is not None)
 
     def _finish(self, *, has_failed: bool) -> None:
-        """Close the client. `has_failed`: an exception leaves the ``with`` statement."""
+        """Close the client. `has_failed` is true if an exception leaves the ``with`` statement."""
         raise NotImplementedError
 
 
@@ -144,7 +144,7 @@ class Cluster(ClientContext):
         return self.options.clock.now_ms()
 
     def control(self) -> Connection:
-        """A connection to any broker. NoClusterError: no broker responds."""
+        """Return a connection to any broker. Raises NoClusterError if no broker responds."""
         if self._control is not None:
             if not self._control.closed:
                 return self._control
@@ -194,7 +194,7 @@ class Cluster(ClientContext):
         return self.control().request(key, message, response_type)
 
     def connection(self, node_id: int) -> Connection:
-        """The connection for records to one broker. ConnectionLostError: it cannot be opened."""
+        """Return the connection for records to one broker, or raise ConnectionLostError."""
         found = self._connections.get(node_id)
         if found is not None and not found.closed:
             return found
@@ -220,7 +220,7 @@ class Cluster(ClientContext):
         return [function(item) for item in items]
 
     def fencing_epoch(self, leader_epoch: int) -> int:
-        """What a request names as the current leader epoch, given that of the metadata.
+        """Return the current leader epoch to name in a request, given the epoch in the metadata.
 
         Before Kafka 2.4, the metadata can keep an old epoch during a reassignment. The leader would
         reject every request that names it (KAFKA-9212).
@@ -255,11 +255,11 @@ class Cluster(ClientContext):
     def metadata(
         self, topics: Iterable[str] | None, *, create: bool = False, compare: bool = False
     ) -> MetadataResponse:
-        """Request the metadata of `topics` (None: all topics) once, and update the known brokers.
+        """Request the metadata of `topics`, or of all for None, once. Update the known brokers.
 
         With `create`, the cluster creates missing topics if its settings allow that. With
         `compare`, the response is the newest of a few brokers, unless they were just compared.
-        UnconfirmedError: leader epochs have fallen, and no other broker confirms that.
+        Raises UnconfirmedError if leader epochs have fallen and no other broker confirms that.
         """
         return self._metadata(topics, create=create, is_suspect=lambda _: compare)
 
@@ -275,7 +275,7 @@ class Cluster(ClientContext):
         )
 
     def confirm(self, topics: Iterable[str] | None = None, *, required: bool = True) -> None:
-        """Continue with the broker that has the newest metadata of `topics` (None: all topics).
+        """Continue with the broker that has the newest metadata of `topics`, or of all for None.
 
         Call this before reading the facts for a decision that cannot be undone. If `required`, all
         brokers are asked, and DeadlineError means that no majority responds. Otherwise a few are
@@ -292,7 +292,7 @@ class Cluster(ClientContext):
         self.retry("confirming the metadata", attempt)
 
     def confirm_once(self, topics: Iterable[str] | None) -> MetadataResponse:
-        """Like `confirm`, without retries. UnconfirmedError: no majority responds."""
+        """Confirm the metadata without retries. Raises UnconfirmedError if no majority responds."""
         request = _metadata_request(topics)
         view, absent = self._compare(request, self._ask_metadata(request), asks_all=True)
         if absent:
@@ -391,10 +391,10 @@ class Cluster(ClientContext):
     def topic(
         self, name: str, *, create: bool = False, wait_ms: int | None = None
     ) -> TopicDescription:
-        """The metadata of a topic. The cluster is asked only if the topic is not known yet.
+        """Return the metadata of a topic. The cluster is asked only if the topic is not known yet.
 
-        If the topic does not exist, wait at most `wait_ms` for its creation. ProtocolError: the
-        topic does not exist, or its name is illegal.
+        If the topic does not exist, wait at most `wait_ms` for its creation. Raises ProtocolError
+        if the topic does not exist, or if its name is illegal.
         """
         known = self.topics.get(name)
         if known is not None:
@@ -425,7 +425,7 @@ class Cluster(ClientContext):
             raise missing from None
 
     def leader(self, topic: str, partition: int) -> PartitionDescription | None:
-        """The known state of a partition, or None if the partition is not known."""
+        """Return the known state of a partition, or None if the partition is not known."""
         known = self.topics.get(topic)
         if known is None or not 0 <= partition < len(known.partitions):
             return None
@@ -462,7 +462,7 @@ class Cluster(ClientContext):
                 loyal_until_ms = self.now_ms() + LOYALTY_MS
 
     def may_retry(self, error: OttlaError) -> bool:
-        """Whether a retry may help."""
+        """Return whether a retry may help."""
         match error:
             case NoClusterError():
                 return self._was_connected
@@ -522,12 +522,12 @@ def describe_topic(topic: MetadataResponseTopic) -> TopicDescription:
 class Change:
     """One change, with all attempts to make it.
 
-    A connection may break after the broker did what was asked. The next try then gets an error,
-    such as "the topic exists already", that in truth reports a success.
+    A connection may break after the broker has made the change. The next attempt then gets an
+    error, such as "the topic exists already", that really means success.
     """
 
     def __init__(self, cluster: Cluster, done_code: ErrorCode) -> None:
-        """`done_code`: the error that a broker returns if the change was made before."""
+        """Begin a change. `done_code` is the error that means that it was made before."""
         self._cluster = cluster
         self._done_code = done_code
         self._is_response_lost = False
@@ -541,7 +541,7 @@ class Change:
             raise
 
     def was_made(self, code: int) -> bool:
-        """Whether `code` means that an earlier attempt made the change."""
+        """Return whether `code` means that an earlier attempt made the change."""
         return self._is_response_lost and code == self._done_code
 
 

@@ -42,7 +42,9 @@ SOFTWARE_NAME = "ottla-python"
 SOFTWARE_VERSION = __version__
 
 _SESSION_USED_PERCENT = 85
-"""When a client authenticates again. The rest of the session is for slow networks and clocks."""
+"""The share of a session after which a client authenticates again. The rest allows for slow
+networks and clocks.
+"""
 _API_VERSIONS_VERSION = 3  # the first version that names the client's software
 # Higher versions name topics by id, accept several groups in one request, or are for brokers. This
 # client needs none of these features.
@@ -59,8 +61,11 @@ _VERSION_MAX: dict[ApiKey, int] = {
     ApiKey.TXN_OFFSET_COMMIT: 5,
 }
 _PIPELINED_BYTES_MAX = 64 << 10
-"""A broker may not read while its response waits. The socket buffers must hold the requests in
-flight, or both sides would block in a write."""
+"""The most bytes of requests in flight in `request_all`.
+
+A broker may not read while its response waits. The socket buffers must hold the requests in flight,
+or both sides would block in a write.
+"""
 _HEADER_BYTES = 15  # with the frame's length, and without the client id
 _LENGTH = Struct(">i")
 _INT16 = Struct(">h")
@@ -95,12 +100,15 @@ class Connection:
         self.features: dict[str, int] = {}
         """The cluster's finalised features and their levels (KIP-584)."""
         self.serves_ottla_call: bool | None = None
-        """None until the first of Ottla's own calls finds out (administration/calls.py)."""
+        """Whether the broker serves OttlaCall. None until the first call (administration/calls.py).
+        """
 
     @classmethod
     def open(cls, address: Address, options: ClientOptions) -> Connection:
-        """Connect, negotiate API versions and authenticate. The message of a ConnectionLostError is
-        only the reason. AuthenticationError."""
+        """Connect, negotiate API versions and authenticate.
+
+        Raises AuthenticationError, or a ConnectionLostError whose message is only the reason.
+        """
         timeout_ms = options.connect_timeout_ms
         try:
             transport = options.network.connect(address.host, address.port, timeout_ms)
@@ -119,8 +127,10 @@ class Connection:
         return connection
 
     def version_of(self, key: ApiKey) -> int:
-        """The highest version of an API that both sides support. UnsupportedApiError: there is
-        none."""
+        """Return the highest version of an API that both sides support.
+
+        Raises UnsupportedApiError if there is none.
+        """
         spec = api_spec(key)
         served = self._served.get(key)
         if served is None:
@@ -134,7 +144,7 @@ class Connection:
         return version
 
     def serves(self, key: ApiKey, version: int) -> bool:
-        """Whether `send` may use this version, even if `version_of` chooses a lower one."""
+        """Return whether `send` may use this version, even if `version_of` chooses a lower one."""
         lowest, highest = self._served.get(key, (0, -1))
         return lowest <= version <= highest
 
@@ -159,8 +169,10 @@ class Connection:
         *,
         version_max: int | None = None,
     ) -> Response:
-        """Send a request and wait for the response. ConnectionLostError, UnsupportedApiError,
-        DecodeError."""
+        """Send a request and wait for the response.
+
+        Raises ConnectionLostError, UnsupportedApiError or DecodeError.
+        """
         version = None if version_max is None else min(self.version_of(key), version_max)
         pending = self.send(key, message, version=version, timeout_ms=timeout_ms)
         return self.receive(pending, response_type, timeout_ms)
@@ -172,7 +184,7 @@ class Connection:
         response_type: type[Response],
         version: int | None = None,
     ) -> list[Response]:
-        """Like `request` for each message, but 64 KiB of requests share one round trip."""
+        """Send each message and return the responses. 64 KiB of requests share one round trip."""
         responses: list[Response] = []
         waiting: deque[tuple[Pending, int]] = deque()
         waiting_bytes = 0
@@ -295,7 +307,7 @@ class Connection:
         self.features = {one.name: one.max_version_level for one in response.finalized_features}
 
     def _authenticate(self) -> None:
-        """Prove the client's identity, if it has one. Requests that are in flight stay so."""
+        """Prove the client's identity, if it has one. Requests in flight are not affected."""
         security = self.options.security
         if security is None or security.mechanism is None:
             return

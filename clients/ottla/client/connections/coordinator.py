@@ -35,7 +35,7 @@ class GroupCoordinatorLink:
     """
 
     def __init__(self, cluster: Cluster, group_id: str, kind: int = GROUP) -> None:
-        """`kind`: GROUP, or TRANSACTION if `group_id` is a transactional id."""
+        """Create a link. `kind` is GROUP, or TRANSACTION if `group_id` is a transactional id."""
         self.group_id = group_id
         self.subject = f"{_KINDS[kind]} '{group_id}'"
         self._kind = kind

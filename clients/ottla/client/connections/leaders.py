@@ -26,10 +26,9 @@ def ask_leaders(
 ) -> None:
     """Call `ask` with the id of each leader and its partitions that are not in `results` yet.
 
-    `ask` adds to `results`. If it raises a retriable error, it is called again, with
-    up-to-date leaders. `what` describes the operation in messages, for example "deleting records".
-
-    ProtocolError UNKNOWN_TOPIC_OR_PARTITION: the topic or the partition does not exist.
+    `ask` adds to `results`. If it raises a retriable error, it is called again with up-to-date
+    leaders. `what` describes the operation in messages, for example "deleting records". Raises
+    ProtocolError UNKNOWN_TOPIC_OR_PARTITION if a topic or a partition does not exist.
     """
     for topic in {topic for topic, _ in wanted}:
         cluster.topic(topic, wait_ms=0)
@@ -62,7 +61,7 @@ def ask_leaders(
 
 
 def indexes_by_topic(partitions: Iterable[TopicPartition]) -> dict[str, list[int]]:
-    """The partition indexes of each topic, in the given order."""
+    """Return the partition indexes of each topic, in the given order."""
     topics: dict[str, list[int]] = {}
     for topic, index in partitions:
         topics.setdefault(topic, []).append(index)

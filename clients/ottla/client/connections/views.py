@@ -36,19 +36,19 @@ class LeaderEpochs:
         self._rejected_since_ms: int | None = None
 
     def is_ahead_of(self, view: MetadataResponse) -> bool:
-        """Whether `view` has a lower epoch for some partition."""
+        """Return whether `view` has a lower epoch for some partition."""
         return any(reported < known for known, reported in self._pairs(view))
 
     def is_behind(self, view: MetadataResponse) -> bool:
-        """Whether `view` has a higher epoch for some partition."""
+        """Return whether `view` has a higher epoch for some partition."""
         return any(reported > known for known, reported in self._pairs(view))
 
     def equals(self, view: MetadataResponse) -> bool:
-        """Whether `view` has known partitions, and repeats their epochs."""
+        """Return whether `view` has known partitions, and repeats their epochs."""
         return {reported == known for known, reported in self._pairs(view)} == {True}
 
     def rejects(self, view: MetadataResponse, now_ms: int, *, is_confirmed: bool) -> bool:
-        """Whether the client waits for a better view than this one, which is the newest at hand.
+        """Return whether the client should wait for a better view than this, the newest it has.
 
         Epochs fall for good after `ottla recover`, and a lone survivor has no witnesses. Lower
         epochs are therefore accepted if other brokers confirm them, and otherwise after a while.
@@ -75,7 +75,7 @@ class LeaderEpochs:
                 }
 
     def _pairs(self, view: MetadataResponse) -> Iterator[tuple[int, int]]:
-        """The known and the reported epoch of each partition that has both."""
+        """Yield the known and the reported epoch of each partition that has both."""
         for topic in view.topics if view.cluster_id == self._cluster_id else ():
             epochs = self._topics.get(topic.name or "", {})
             for one in topic.partitions:
@@ -85,7 +85,7 @@ class LeaderEpochs:
 
 
 def newest(views: Mapping[Address, MetadataResponse]) -> Address:
-    """The broker with the newest view. Among equals, it is the first.
+    """Return the broker with the newest view, or the first of several with equal views.
 
     A broker that most views omit loses even with higher epochs: `ottla recover` may have left it
     behind.

@@ -29,7 +29,7 @@ _INTERVAL_MS: Final = 1_000
 _RESPONSE_FACTOR: Final = 4
 """A response may take this many times as long as a step of a connection."""
 _SAMPLE_MS: Final = 30_000
-"""Then the sample changes, since a whole sample may be cut off together with the control broker."""
+"""How long one sample is used. A whole sample may be cut off together with the control broker."""
 _AVOIDED_MS: Final = 10_000
 """How long a sample leaves out a broker that has failed."""
 
@@ -48,16 +48,19 @@ class Witnesses:
     def __init__(
         self, options: ClientOptions, connect: Callable[[Address, int], Connection], each: Each
     ) -> None:
-        """`connect` receives the time-out of each step in ms."""
+        """Begin without connections. `connect` receives the time-out of each step in ms."""
         self._options = options
         self._connect = connect
         self._each = each
         self._connections: dict[Address, Connection] = {}
         self._failed_ms: dict[Address, int] = {}
-        """In the order of the failures."""
+        """When each address last failed, in the order of the failures."""
         self._compared_ms: int | None = None
         self.step_ms = HURRIED_CONNECT_MS
-        """The wait for each step of a hurried connection. It is longer on a slow network."""
+        """The wait for each step of a new connection while another broker could serve instead.
+
+        It is longer on a slow network.
+        """
 
     @property
     def is_due(self) -> bool:
@@ -70,7 +73,7 @@ class Witnesses:
             self._connections.popitem()[1].close()
 
     def note_connection(self, duration_ms: int) -> None:
-        """A connection to some broker took this long to open."""
+        """Adapt `step_ms` to the time that a connection to some broker took to open."""
         self.step_ms = max(HURRIED_CONNECT_MS, 2 * duration_ms)
 
     def note_failure(self, address: Address) -> None:
@@ -81,12 +84,12 @@ class Witnesses:
         return address in self._failed_ms
 
     def by_promise(self, addresses: Iterable[Address]) -> list[Address]:
-        """Each address once. Those that have failed come last, and the latest failure very last."""
+        """Return each address once. Failed addresses come last, in the order of their failures."""
         unique, failed = dict.fromkeys(addresses), [*self._failed_ms]
         return [one for one in unique if one not in failed] + [a for a in failed if a in unique]
 
     def sample(self, addresses: Iterable[Address]) -> list[Address]:
-        """The witnesses of a routine comparison."""
+        """Return the witnesses of a routine comparison."""
         now_ms = self._options.clock.now_ms()
         able = [
             address
@@ -127,14 +130,14 @@ class Witnesses:
         needed = majority if asks_all else min(majority, SAMPLE_SIZE)
         if len(listed) < 2 or len(listed) - len(absent) >= needed:
             return best, views[best], []
-        if asks_all:  # they may only be slow
+        if asks_all:  # the absent brokers may only be slow
             self.step_ms = min(2 * self.step_ms, self._options.connect_timeout_ms)
         return best, views[best], absent
 
     def ask(
         self, addresses: Sequence[Address], request: MetadataRequest
     ) -> dict[Address, MetadataResponse]:
-        """The views of the witnesses that respond.
+        """Return the views of the witnesses that respond.
 
         The connections stay open until a call does not need them.
         """

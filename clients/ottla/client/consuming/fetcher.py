@@ -55,7 +55,10 @@ def fetch_request(
     isolation: IsolationLevel = IsolationLevel.READ_UNCOMMITTED,
     leader_epochs: Mapping[TopicPartition, int] | None = None,
 ) -> FetchRequest:
-    """A Fetch without a session. With `leader_epochs`, a leader of another epoch rejects it."""
+    """Return aFetch without a session.
+
+    With `leader_epochs`, a leader of another epoch rejects it.
+    """
     topics = defaultdict(list)
     for (topic, index), offset in offsets.items():
         leader_epoch = leader_epochs[topic, index] if leader_epochs else -1
@@ -90,19 +93,17 @@ class AbortedTransactions:
     __slots__ = ("_open", "_waiting")
 
     def __init__(self, aborted: Iterable[tuple[int, int]]) -> None:
-        """`aborted`: (producer id, first offset), in any order."""
+        """Begin with the `aborted` transactions as (producer id, first offset), in any order."""
         self._waiting = deque(sorted(aborted, key=lambda one: one[1]))
         self._open: set[int] = set()
         """Ids of the producers whose aborted transaction has begun and not ended yet."""
 
     def covers(self, header: BatchHeader, marker_key: Callable[[], bytes | None]) -> bool:
-        """Whether the next batch belongs to an aborted transaction. Call this for every batch,
-        markers included.
+        """Return whether the next batch belongs to an aborted transaction.
 
-        `marker_key` reads the key of a control batch's record. It returns None if compaction has
-        removed the record.
-
-        DecodeError: the key is not the key of a control record.
+        Call this for every batch, markers included. `marker_key` reads the key of a control batch's
+        record, and returns None if compaction has removed the record. Raises DecodeError if the key
+        is not the key of a control record.
         """
         while self._waiting and self._waiting[0][1] <= header.last_offset:
             self._open.add(self._waiting.popleft()[0])
@@ -163,10 +164,11 @@ class _InFlight:
 class Fetcher:
     """The assigned partitions and their fetches.
 
-    `reset`: where to continue if an offset no longer exists; with None that is an error. With
-    READ_COMMITTED the fetcher returns no record at or above the last stable offset, and none of an
-    aborted transaction. `unpack` replaces the decoding of batches. A `frugal` fetcher returns all
-    buffered records of a partition before it turns to another, and fetches only if none are left.
+    `reset` is where to continue if an offset no longer exists. If it is None, that is an error.
+    With READ_COMMITTED the fetcher returns no record at or above the last stable offset, and none
+    of an aborted transaction. `unpack` replaces the decoding of batches. A `frugal` fetcher returns
+    all buffered records of a partition before it turns to another, and fetches only if none are
+    left.
     """
 
     def __init__(
@@ -196,12 +198,14 @@ class Fetcher:
         self._active: set[TopicPartition] = set()
         """The partitions that have received records since the last check."""
         self._error: OttlaError | None = None
-        """Of one partition. It waits so that no records of others are dropped."""
+        """One partition's error, raised later so that no records of other partitions are dropped.
+        """
 
     def assign(self, starts: Mapping[TopicPartition, int]) -> None:
         """Replace the assignment; values are offsets or `OffsetSpec`s."""
         for partition in self._partitions.values():
-            partition.records = None  # they refer to the partition, so only a collection frees them
+            # The records refer to the partition, so only a garbage collection would free them.
+            partition.records = None
         self._partitions = {key: _Partition(key, start) for key, start in starts.items()}
         self._error = None
 
@@ -218,7 +222,7 @@ class Fetcher:
         return list(self._partitions)
 
     def positions(self) -> dict[TopicPartition, int]:
-        """The offset of the next record of each partition whose position is known."""
+        """Return the offset of the next record of each partition whose position is known."""
         return {
             key: partition.position
             for key, partition in self._partitions.items()
@@ -237,9 +241,9 @@ class Fetcher:
     def poll(self, max_records: int, wait_ms: int) -> list[ConsumerRecord]:
         """Return up to `max_records` records as soon as there are any, or none after `wait_ms`.
 
-        ProtocolError: an error that is not retriable, or an offset that no longer exists while
-        `reset` is None. DeadlineError: a partition could not be read for the client's whole
-        deadline. DecodeError: records are damaged. No error skips a record.
+        Raises ProtocolError for an error that is not retriable, or for an offset that no longer
+        exists while `reset` is None. Raises DeadlineError if a partition could not be read for the
+        client's whole deadline, and DecodeError if records are damaged. No error skips a record.
         """
         now_ms = self._cluster.now_ms()
         deadline_ms = now_ms + wait_ms
@@ -275,7 +279,7 @@ class Fetcher:
         except OttlaError as failure:
             if not records:
                 raise
-            self._error = failure  # the positions are behind `records` already
+            self._error = failure  # the positions have already moved past `records`
         return records
 
     def _take_into(self, records: list[ConsumerRecord], max_records: int) -> None:
@@ -518,7 +522,7 @@ class Fetcher:
                             record.value,
                             record.headers,
                         )
-            # Continue behind the batch: compaction may have removed its last records, and markers
+            # Continue after the batch: compaction may have removed its last records, and markers
             # and aborted records are skipped.
             partition.position = max(partition.position or 0, header.next_offset)
         if header is None:
@@ -526,7 +530,8 @@ class Fetcher:
 
 
 def first_key(data: memoryview, at: int, header: BatchHeader) -> bytes | None:
-    """The key of a batch's first record. None if the batch has no records or the record has no
-    key."""
+    """Return the key of a batch's first record. None if the batch has no records or the record has
+    no key.
+    """
     record = next(iter_records(data, at, header), None)
     return None if record is None else record.key

@@ -41,7 +41,7 @@ def encode_subscription(topics: Iterable[str]) -> bytes:
 
 
 def decode_subscription(data: bytes) -> list[str]:
-    """The topics of a subscription of any version; DecodeError."""
+    """Return the topics of a subscription of any version. Raises DecodeError."""
     version = _version(data)
     known = min(version, ConsumerProtocolSubscription.MAX_VERSION)
     return ConsumerProtocolSubscription.decode(data, known, _VERSION.size).topics
@@ -55,8 +55,10 @@ def encode_assignment(partitions: Iterable[TopicPartition]) -> bytes:
 
 
 def decode_assignment(data: bytes) -> list[TopicPartition]:
-    """The partitions of an assignment of any version. Empty data means no partitions.
-    DecodeError."""
+    """Return the partitions of an assignment of any version.
+
+    Empty data means no partitions. Raises DecodeError.
+    """
     if not data:
         return []
     known = min(_version(data), ConsumerProtocolAssignment.MAX_VERSION)
@@ -80,7 +82,7 @@ def _version(data: bytes) -> int:
 def assign_ranges(
     subscriptions: Mapping[str, Collection[str]], partition_counts: Mapping[str, int]
 ) -> dict[str, list[TopicPartition]]:
-    """Kafka's RangeAssignor: every subscriber of a topic gets consecutive partitions of it.
+    """Assign consecutive partitions of a topic to each subscriber, like Kafka's RangeAssignor.
 
     `subscriptions` maps member ids to topics. If the partitions do not divide evenly, the first
     members, by id, get one more. Topics without a count do not exist, and are left out.
@@ -119,7 +121,7 @@ def read_commits(
     *,
     require_stable: bool = False,
 ) -> dict[TopicPartition, tuple[int, str]]:
-    """Like `read_committed_offsets`, with the metadata of each commit."""
+    """Read offsets like `read_committed_offsets`, with the metadata of each commit."""
     topics: list[OffsetFetchRequestTopic] | None = None
     if partitions is not None:
         topics = [OffsetFetchRequestTopic(*topic) for topic in indexes_by_topic(partitions).items()]

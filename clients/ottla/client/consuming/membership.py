@@ -80,8 +80,11 @@ class Membership:
         heartbeat_ms: int = HEARTBEAT_MS,
         require_stable: bool = False,
     ) -> None:
-        """`require_stable`: wait with reading committed offsets while an open transaction may
-        change them."""
+        """Create a member that has not joined yet.
+
+        With `require_stable`, reading committed offsets waits while an open transaction may change
+        them.
+        """
         self.joined = False
         self.member_id = ""
         self.generation = -1
@@ -97,7 +100,7 @@ class Membership:
     def join(self) -> list[TopicPartition]:
         """Join the group and return the assigned partitions. This waits for the other members.
 
-        ProtocolError: the group refuses this member for good. DeadlineError.
+        Raises ProtocolError if the group refuses this member for good, or DeadlineError.
         """
         while True:
             assignment = self._cluster.retry(f"joining {self._link.subject}", self._join_and_sync)
@@ -128,7 +131,9 @@ class Membership:
             )
 
     def committed(self, partitions: Collection[TopicPartition]) -> dict[TopicPartition, int]:
-        """The group's committed offsets of these partitions. Partitions without one are absent."""
+        """Return the group's committed offsets of these partitions. Partitions without one are
+        absent.
+        """
         return self._cluster.retry(
             f"reading the offsets of {self._link.subject}",
             lambda: read_committed_offsets(
@@ -139,7 +144,8 @@ class Membership:
     def commit(self, offsets: Mapping[TopicPartition, int]) -> None:
         """Commit the offsets of the next records to read.
 
-        ClientError: the group has rebalanced, and other members may own these partitions.
+        Raises ClientError if the group has rebalanced, so that other members may own the
+        partitions.
         """
         topics: dict[str, list[OffsetCommitRequestPartition]] = defaultdict(list)
         for (topic, index), offset in offsets.items():
@@ -232,7 +238,7 @@ class Membership:
         return decode_assignment(sync.assignment)
 
     def _assignments(self, join: JoinGroupResponse) -> list[SyncGroupRequestAssignment]:
-        """The partitions of all members, which the leader of the group assigns."""
+        """Return the partitions of all members, which the leader of the group assigns."""
         subscriptions = {
             member.member_id: decode_subscription(member.metadata) for member in join.members
         }
@@ -249,7 +255,9 @@ class Membership:
         ]
 
     def _rebalancing(self, code: int) -> bool:
-        """Whether `code` means that the member has to join again. If so, `joined` becomes False."""
+        """Return whether `code` means that the member has to join again. If so, `joined` becomes
+        False.
+        """
         if code in _MEMBER_GONE:
             self.member_id, self.generation = "", -1
         elif code == ErrorCode.ILLEGAL_GENERATION:

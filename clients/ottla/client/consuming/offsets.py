@@ -31,9 +31,8 @@ def list_offsets(
 
     Each value of `wanted` is a time in ms or an `OffsetSpec`. With READ_COMMITTED the latest offset
     is the last stable offset. With `may_be_unknown`, the offset is None if a new leader has not
-    committed anything yet (KIP-207); otherwise that is retried.
-
-    ProtocolError UNKNOWN_TOPIC_OR_PARTITION: the topic or the partition does not exist.
+    committed anything yet (KIP-207); otherwise that is retried. Raises ProtocolError
+    UNKNOWN_TOPIC_OR_PARTITION if a topic or a partition does not exist.
     """
     found: dict[TopicPartition, ListedOffset] = {}
 

@@ -20,7 +20,7 @@ def set_demoted(
 ) -> None:
     """Demote or promote a broker, which may be stopped. The same change moves its leaderships.
 
-    ProtocolError: BROKER_ID_NOT_REGISTERED; INVALID_REQUEST below metadata.version 27.
+    Raises ProtocolError BROKER_ID_NOT_REGISTERED, or INVALID_REQUEST below metadata.version 27.
     """
     set_flag(admin, broker_id, DEMOTED, is_set=demoted, validate_only=validate_only)
 
@@ -37,7 +37,7 @@ def set_flag(
     is_set: bool,
     validate_only: bool = False,
 ) -> None:
-    """`broker_id` None: for the whole cluster."""
+    """Set or clear a flag of one broker, or of the whole cluster if `broker_id` is None."""
     change = (
         ConfigChange(flag.name, ConfigOperation.SET, "true")
         if is_set
@@ -47,7 +47,7 @@ def set_flag(
 
 
 def brokers_with_flag(admin: Admin, live_ids: Iterable[int], flag: ConfigSpec) -> set[int]:
-    """A broker whose settings cannot be read is left out."""
+    """Return the brokers that have the flag, except those whose settings cannot be read."""
     found = set()
     for broker_id in live_ids:
         with contextlib.suppress(OttlaError):

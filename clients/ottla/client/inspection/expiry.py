@@ -15,17 +15,23 @@ from ottla.core.errors import OttlaError
 
 @dataclass(slots=True)
 class Expiry:
-    """What is older than its retention at some time."""
+    """The data that is older than its retention at a given time."""
 
     records: dict[str, int] = field(default_factory=dict)
     """Numbers of offsets by topic, the largest first. They include gaps and transaction markers."""
     deleted_topics: list[str] = field(default_factory=list)
     is_complete: bool = True
-    """False if a partition has no leader, a request fails, or the user may not see a topic."""
+    """Whether the estimate covers everything.
+
+    It does not if a partition has no leader, a request fails, or the user may not see a topic.
+    """
 
 
 def expiry_at(admin: Admin, timestamp_ms: int) -> Expiry:
-    """It raises no OttlaError, since a user may confirm the time without any right to topics."""
+    """Estimate what has expired at `timestamp_ms`.
+
+    This raises no OttlaError, since a user may confirm the time without any right to topics.
+    """
     found = Expiry(is_complete=False)
     with contextlib.suppress(OttlaError):
         topics = admin.list_topics(internal=True)

@@ -21,10 +21,10 @@ class Logs:
     starts: Mapping[TopicPartition, int]
     ends: Mapping[TopicPartition, int]
     skipped: Mapping[TopicPartition, int] = field(default_factory=dict)
-    """For `lag_of`."""
+    """How many offsets at the end of each log do not count as lag (see `lag_of`)."""
 
     def lag(self, partition: TopicPartition, committed: int | None) -> int | None:
-        """None if nothing is committed, or if the partition does not exist."""
+        """Return the lag, or None if nothing is committed or the partition does not exist."""
         if committed is None or partition not in self.ends:
             return None
         skipped = self.skipped.get(partition, 0)
@@ -32,7 +32,10 @@ class Logs:
 
 
 def logs_of(admin: Admin, partitions: Iterable[TopicPartition]) -> Logs:
-    """Look up the start and end of each log. UNKNOWN_TOPIC_OR_PARTITION: use `existing` before."""
+    """Look up the start and end of each log.
+
+    Raises UNKNOWN_TOPIC_OR_PARTITION for a deleted topic, so filter with `existing` first.
+    """
     from ottla.client.inspection.log_ends import read_backlogs
     from ottla.client.model import OffsetSpec
 
@@ -65,9 +68,10 @@ class ResetTarget:
 def plan_reset(
     admin: Admin, logs: Logs, committed: Mapping[TopicPartition, int], to: ResetTarget
 ) -> dict[TopicPartition, int]:
-    """The new offset of each partition of `logs`. One outside the log becomes its start or end.
+    """Return the new offset of each partition of `logs`, limited to the log's start and end.
 
-    ConfigError: the offset is beyond the logs, and looks like a time."""
+    Raises ConfigError if the offset is beyond the logs and looks like a time.
+    """
     targets = logs.ends
     if to.earliest:
         targets = logs.starts

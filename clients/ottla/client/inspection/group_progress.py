@@ -53,7 +53,7 @@ class Progress:
     log_start: int | None = None
     log_end: int | None = None
     oldest_offset: int | None = None
-    """Of the oldest unread record. It is only known to a user who may read the topic."""
+    """The offset of the oldest unread record. Only a user who may read the topic learns it."""
     oldest_timestamp_ms: int | None = None
     cause: Cause | None = None
 
@@ -75,7 +75,7 @@ class Positions:
 
 
 def positions_of(admin: Admin, group: GroupDescription) -> Positions:
-    """The partitions for which the group has an offset or a member, in order."""
+    """Return the partitions for which the group has an offset or a member, in order."""
     members: dict[TopicPartition, list[str]] = {}
     for member in group.members:
         for key in member.partitions:
@@ -101,7 +101,7 @@ def positions_of(admin: Admin, group: GroupDescription) -> Positions:
 def positions_of_all(
     admin: Admin, groups: Iterable[GroupListing], topic: str | None = None
 ) -> list[Positions]:
-    """The positions of listed groups, in all topics or in one.
+    """Return the positions of listed groups, in all topics or in one.
 
     A group is left out if it was deleted meanwhile, or if the user may not see its members' topics.
     """
@@ -127,9 +127,10 @@ def positions_of_all(
 def progress_of(
     admin: Admin, positions: Positions, may_read: Callable[[str], bool] = lambda topic: True
 ) -> list[Progress]:
-    """The rows of one group with their lags, oldest records and causes.
+    """Return the rows of one group with their lags, oldest records and causes.
 
-    `may_read` selects the topics whose records are fetched."""
+    `may_read` selects the topics whose records are fetched.
+    """
     return _measure(admin, [positions], may_read, finds_oldest=True)[0]
 
 
@@ -138,12 +139,17 @@ def lags_of(
     groups: Sequence[Positions],
     may_read: Callable[[str], bool] = lambda topic: True,
 ) -> list[list[Progress]]:
-    """The rows of each group, without oldest records. Each log is looked up once for all groups."""
+    """Return the rows of each group, without oldest records. Each log is looked up once for all
+    groups.
+    """
     return _measure(admin, groups, may_read, finds_oldest=False)
 
 
 def total_lag(rows: Iterable[Progress]) -> tuple[int | None, bool]:
-    """The sum, or None if no lag is known; and whether it leaves out partitions without leader."""
+    """Return the total lag, and whether it leaves out partitions without a leader.
+
+    The total is None if no lag is known.
+    """
     rows = list(rows)
     lags = [row.lag for row in rows if row.lag is not None]
     return sum(lags) if lags else None, any(row.cause == "no leader" for row in rows)

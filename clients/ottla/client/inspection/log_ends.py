@@ -36,18 +36,18 @@ LEADER_MS_MAX: Final = 5_000
 """The wait for one response."""
 READING_MS_MAX: Final = 3_000
 READING_BYTES_MAX: Final = 32 * 1024 * 1024
-"""No fetch begins beyond these two. The markers that were not read then count as lag."""
+"""No fetch begins after this many bytes, or after READING_MS_MAX. Unread markers count as lag."""
 _PAUSES_MS: Final = (0, 100, 400)
-"""Before each attempt. They cover a change of the leader, not an outage."""
+"""The pause before each attempt. The pauses cover a change of the leader, not an outage."""
 _FETCH_BYTES: Final = 4 * 1024 * 1024
 _PARTITION_BYTES: Final = (32 * 1024, 256 * 1024, 1024 * 1024)
-"""In the first, second and later fetches."""
+"""The size limit for each partition in the first, the second and all later fetches."""
 
 
 def bounds_of(
     cluster: Cluster, partitions: Collection[TopicPartition]
 ) -> tuple[dict[TopicPartition, range], set[TopicPartition]]:
-    """The offsets of each log, and the partitions that exist but whose leader does not report."""
+    """Return the offsets of each log, and the existing partitions whose leader does not report."""
     found: dict[TopicPartition, range] = {}
     missing = set(partitions)
     silent: set[int] = set()
@@ -110,7 +110,9 @@ def _list_offsets(
 class Backlog:
     """What was read of the unread `offsets` of a partition.
 
-    At most EXACT_OFFSETS are read to their end. Of more, only the first records are read."""
+    A backlog of at most EXACT_OFFSETS is read to its end. In a larger one, only the first records
+    are read.
+    """
 
     offsets: range
     next_offset: int
@@ -128,7 +130,7 @@ class Backlog:
         )
 
     def oldest(self) -> tuple[int, int | None] | None:
-        """The offset and the time of the first unread record. The time is None if it has none."""
+        """Return the offset and the time of the first unread record. The time may be None."""
         first = self.offsets.start
         for header, batch in self.batches:
             if header.last_offset in self.skipped:
@@ -136,7 +138,7 @@ class Backlog:
             try:
                 records = iter_records(batch, 0, header)
                 found = next(((r.offset, r.timestamp) for r in records if r.offset >= first), None)
-            except OttlaError:  # it is damaged, or its codec is not installed
+            except OttlaError:  # the batch is damaged, or its codec is not installed
                 found = max(header.base_offset, first), header.max_timestamp
             if found is not None and found[0] < self.offsets.stop:
                 return found[0], found[1] if found[1] >= 0 else None

@@ -64,7 +64,10 @@ class StalledMember:
 def stalled_members(
     cluster: Cluster, groups: Iterable[tuple[GroupDescription, Sequence[Progress]]]
 ) -> list[StalledMember]:
-    """The stalled members of groups, given with their lags. It pauses once if it finds any."""
+    """Return the stalled members of groups, which are given with their lags.
+
+    If there are suspects, this pauses once and checks them again.
+    """
     suspects = []
     for group, rows in groups:
         lagging = {row.key for row in rows if row.lag}
@@ -114,7 +117,7 @@ def _look(
 def _ask(
     cluster: Cluster, broker_id: int, group: GroupDescription, members: Iterable[GroupMember]
 ) -> dict[Reading, Silence] | None:
-    """One broker's report on all partitions of the members. None unless it is complete."""
+    """Return one broker's report on all partitions of the members, or None if it is incomplete."""
     readings = [_reading(member, key) for member in members for key in member.partitions]
     report = {}
     for at in range(0, len(readings), _NAMES_PER_REQUEST):

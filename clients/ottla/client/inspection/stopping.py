@@ -22,9 +22,9 @@ _HIDDEN = Obstacle(
 
 
 def find_obstacles(admin: Admin, node_id: int) -> list[Obstacle]:
-    """The present reasons against a stop of a node, with all brokers of its machine.
+    """Return the present reasons against stopping a node with all brokers of its machine.
 
-    OttlaError if they cannot be determined.
+    Raises OttlaError if they cannot be determined.
     """
     voters = voter_states(admin.describe_quorum())
     brokers = admin.describe_cluster(include_fenced=True).brokers
@@ -53,7 +53,10 @@ def find_obstacles(admin: Admin, node_id: int) -> list[Obstacle]:
 
 
 def voter_states(quorum: QuorumDescription) -> list[VoterState]:
-    """Times are compared with the leader's own, since this machine's clock may differ."""
+    """Return the state of each voter.
+
+    Times are compared with the leader's own, since this machine's clock may differ.
+    """
     now_ms = max((one.last_fetch_timestamp_ms or 0 for one in quorum.voters), default=0)
     return [
         VoterState(one.node_id, now_ms - (one.last_fetch_timestamp_ms or 0), one.lag)

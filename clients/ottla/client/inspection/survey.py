@@ -29,7 +29,7 @@ _TOPICS_PER_REQUEST: Final = 1_000
 def topic_settings(
     admin: Admin, topics: Sequence[str], names: Sequence[str]
 ) -> dict[str, dict[str, str]]:
-    """Values by topic and name. Leaves out a topic that is refused to this user, or is deleted."""
+    """Return the values of settings by topic and name, omitting forbidden and deleted topics."""
     resources = [DescribeConfigsResource(ResourceKind.TOPIC, one, [*names]) for one in topics]
     found = {}
     for first in range(0, len(resources), _TOPICS_PER_REQUEST):
@@ -44,7 +44,7 @@ def topic_settings(
 def with_moves(
     topics: Iterable[TopicDescription], moves: Iterable[OngoingReassignment]
 ) -> list[TopicDescription]:
-    """The topics with the `adding_replicas` of their partitions."""
+    """Return the topics with the `adding_replicas` of their partitions."""
     by_topic: dict[str, dict[int, OngoingReassignment]] = {}
     for move in moves:
         by_topic.setdefault(move.topic, {})[move.index] = move
@@ -69,7 +69,10 @@ def _with_move(partition: PartitionDescription, move: OngoingReassignment) -> Pa
 
 
 def with_known_moves(admin: Admin, topics: Sequence[TopicDescription]) -> list[TopicDescription]:
-    """`with_moves` for a table. If the cluster does not list its moves, no replica is excused."""
+    """Apply `with_moves` for a table.
+
+    If the cluster does not list its moves, every replica that is out of sync counts as lagging.
+    """
     try:
         if any(one.under_replicated for topic in topics for one in topic.partitions):
             return with_moves(topics, admin.list_reassignments())
@@ -81,7 +84,7 @@ def with_known_moves(admin: Admin, topics: Sequence[TopicDescription]) -> list[T
 def partition_states(
     topics: Iterable[TopicDescription], settings: Mapping[str, Mapping[str, str]]
 ) -> Iterator[PartitionState]:
-    """`topics` come from `with_moves`, and `settings` from `topic_settings`."""
+    """Yield each partition's state, from the results of `with_moves` and `topic_settings`."""
     for topic in topics:
         minimum = int(settings.get(topic.name, {}).get(MIN_ISR) or 1)
         for one in topic.partitions:
@@ -90,7 +93,7 @@ def partition_states(
 
 
 def why_unseen(error: OttlaError) -> Reason:
-    """Why a request has shown nothing."""
+    """Return why a request has shown nothing."""
     code = error.code if isinstance(error, ProtocolError) else None
     if code is not None and code.name.endswith("_AUTHORIZATION_FAILED"):
         return Reason.RIGHTS
@@ -100,6 +103,9 @@ def why_unseen(error: OttlaError) -> Reason:
 
 
 def hosts_other_topics(admin: Admin, broker_id: int, known: Collection[str]) -> bool:
-    """Metadata silently omits topics that the user may not see. DescribeLogDirs does not."""
+    """Return whether the broker hosts topics that are not in `known`.
+
+    Metadata silently omits topics that the user may not see. DescribeLogDirs does not.
+    """
     directories = admin.describe_log_directories([broker_id])[broker_id]
     return any(topic not in known for one in directories for topic, _ in one.sizes)

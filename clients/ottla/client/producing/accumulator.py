@@ -104,8 +104,9 @@ class Batch:
         return self.builder.count
 
     def encode(self, compression: Compression, *, transactional: bool = False) -> bytearray:
-        """The bytes to send. They are encoded once, with the sequence number that the batch has
-        then."""
+        """Return the bytes to send. They are encoded once, with the sequence number that the batch
+        has then.
+        """
         if self.data is None:
             self.closed = True
             self.data = self.builder.build(
@@ -189,12 +190,12 @@ class Accumulator:
         return sum(len(queue) for queue in self._queues.values())
 
     def heads(self) -> Iterator[Batch]:
-        """The first batch of each partition."""
+        """Yield the first batch of each partition."""
         for queue in list(self._queues.values()):
             yield queue[0]
 
     def ready(self, now_ms: int, *, flushing: bool) -> list[Batch]:
-        """The batches that may be sent now, at most one per partition."""
+        """Return the batches that may be sent now, at most one per partition."""
         return [
             batch
             for batch in self.heads()
@@ -204,7 +205,7 @@ class Accumulator:
         ]
 
     def next_event_ms(self, now_ms: int, *, flushing: bool) -> int | None:
-        """Milliseconds until the next batch becomes ready by time alone; None if none will."""
+        """Return the ms until the next batch becomes ready by time alone, or None if none will."""
         waits = [
             max(
                 batch.retry_at_ms - now_ms,
@@ -289,7 +290,7 @@ class Partitioner:
         self._current: dict[str, int] = {}
 
     def choose(self, topic: TopicDescription, key: bytes | None) -> int:
-        """The index of the partition for a record. `topic` has at least one partition."""
+        """Return the index of the partition for a record. `topic` has at least one partition."""
         count = len(topic.partitions)
         if key is not None and (chosen := self._for_key(key, count)) is not None:
             return chosen

@@ -63,7 +63,7 @@ class TransactionRequests:
     """The requests of one transactional id."""
 
     def __init__(self, cluster: Cluster, transactional_id: str, timeout_ms: int) -> None:
-        """`timeout_ms`: how long the coordinator lets a transaction stay open."""
+        """Prepare the requests. `timeout_ms` is how long a transaction may stay open."""
         self.is_implicit = False
         """Whether the cluster has finalised transaction.version 2; known after `init`."""
         self._cluster = cluster
@@ -76,12 +76,10 @@ class TransactionRequests:
         self._link.forget()
 
     def init(self, former: ProducerIdentity | None = None) -> ProducerIdentity:
-        """Get a producer id, and an epoch that fences earlier producers. An open transaction is
-        aborted.
+        """Get a producer id and an epoch that fences earlier producers. Abort any open transaction.
 
-        `former`: this producer's own identity, if its epoch has to be raised (KIP-360).
-
-        PRODUCER_FENCED, INVALID_TRANSACTION_TIMEOUT.
+        `former` is this producer's own identity, if its epoch has to be raised (KIP-360). Raises
+        PRODUCER_FENCED or INVALID_TRANSACTION_TIMEOUT.
         """
         request = InitProducerIdRequest(self._transactional_id, self._timeout_ms)
         if former is not None:
@@ -149,10 +147,10 @@ class TransactionRequests:
         offsets: Mapping[TopicPartition, int],
         metadata: Mapping[TopicPartition, str] | None = None,
     ) -> None:
-        """Commit offsets that take effect when the transaction is committed. Call `add_group`
-        first.
+        """Commit offsets that take effect when the transaction is committed.
 
-        UNKNOWN_MEMBER_ID, ILLEGAL_GENERATION: the group has rebalanced.
+        Call `add_group` first. Raises UNKNOWN_MEMBER_ID or ILLEGAL_GENERATION if the group has
+        rebalanced.
         """
         topics: dict[str, list[TxnOffsetCommitRequestPartition]] = defaultdict(list)
         for (topic, index), offset in sorted(offsets.items()):

@@ -67,7 +67,7 @@ _FATAL_IN_PRODUCE = frozenset(
 
 
 def meaning_of_refusal(error: OttlaError) -> ClientError:
-    """What a coordinator's error, or a missed deadline, means for the transaction."""
+    """Return what a coordinator's error, or a missed deadline, means for the transaction."""
     if isinstance(error, FatalTransactionError | TransactionAbortableError):
         return error
     text = sentence(error)
@@ -82,7 +82,7 @@ def meaning_of_refusal(error: OttlaError) -> ClientError:
 
 
 def meaning_of_lost_records(error: OttlaError) -> ClientError:
-    """What a failed batch means for its transaction.
+    """Return what a failed batch means for its transaction.
 
     If a partition refuses the producer's epoch, the coordinator may have replaced that epoch after
     the transaction's time-out. The abort then shows whether the producer is fenced.

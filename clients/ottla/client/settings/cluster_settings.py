@@ -43,7 +43,7 @@ _TRUE: Final = ("1", "true", "yes")
 
 
 class ClusterSettings(TypedDict, total=False):
-    """The settings that are given. See the head of this module."""
+    """The settings that are given for a cluster. The module's docstring describes each key."""
 
     cluster: str
     bootstrap: str
@@ -64,12 +64,17 @@ _CREDENTIALS: Final = frozenset({"user", "password_file", "token_file"})
 
 
 def read_client_file(path: Path) -> ClusterSettings:
-    """The settings of the one cluster that a file describes. Empty if there is no such file."""
+    """Return the settings of the one cluster that a file describes, or none if it does
+    not exist.
+    """
     return _settings(_toml(path), path, "") if path.exists() else {}
 
 
 def read_clusters_file(path: Path) -> dict[str, ClusterSettings]:
-    """The settings of each cluster in a file, by name. ConfigError: the file has a fault."""
+    """Return the settings of each cluster in a file, by name.
+
+    Raises ConfigError if it is invalid.
+    """
     clusters: dict[str, ClusterSettings] = {}
     for name, table in _toml(path).items():
         if not isinstance(table, dict):
@@ -81,7 +86,7 @@ def read_clusters_file(path: Path) -> dict[str, ClusterSettings]:
 
 
 def from_variables(variables: Mapping[str, str]) -> ClusterSettings:
-    """The settings that environment variables have. Empty variables count as absent."""
+    """Return the settings that environment variables have. Empty variables count as absent."""
     found: dict[str, Any] = {
         key: value for key in KEYS if (value := variables.get(f"OTTLA_{key.upper()}"))
     }
@@ -94,8 +99,11 @@ def from_variables(variables: Mapping[str, str]) -> ClusterSettings:
 
 
 def merged(*layers: ClusterSettings) -> ClusterSettings:
-    """Each setting from the first layer that has it. But a password, token or key is never combined
-    with the user or certificate of an earlier layer: it belongs to another one."""
+    """Return each setting from the first layer that has it.
+
+    A password, token or key is never combined with the user or certificate of an earlier layer,
+    because it belongs to another identity.
+    """
     result: dict[str, Any] = {}
     for layer in layers:
         hidden: set[str] = set()
@@ -111,7 +119,7 @@ def merged(*layers: ClusterSettings) -> ClusterSettings:
 def security_of(
     settings: ClusterSettings, ask_password: Callable[[str], str], warn: Callable[[str], None]
 ) -> Security | None:
-    """The identity and the TLS context that `settings` describe. None: there are none.
+    """Return the identity and the TLS context that `settings` describe, or None without either.
 
     `ask_password` is called with the name of a user who has no password file.
     """
@@ -135,7 +143,8 @@ def security_of(
 
 
 def read_secret(path: str, warn: Callable[[str], None]) -> str:
-    """The one line of text in a file, without blank lines around it. No error shows any of it.
+    """Return the one line of text in a file, without blank lines around it. No error shows any of
+    it.
 
     `warn` is called if other users of this machine can read the file.
     """

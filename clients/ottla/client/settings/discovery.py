@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 DEFAULT_ADDRESSES: Final = ("127.0.0.1:9092", "127.0.0.1:9093", "127.0.0.1:9094")
 _FIRST_SECONDS_MAX: Final = 2.0
-"""A paused first broker delays each command by this time."""
+"""The wait for the first address. A paused first broker delays each command by this time."""
 _OTHER_SECONDS_MAX: Final = 5.0
 
 
@@ -51,7 +51,7 @@ def discover(addresses: Sequence[str], security: Security | None) -> Discovered 
 
 
 def accepts_connections(address: str) -> bool:
-    """Whether any program listens at ``host:port``."""
+    """Return whether any program listens at ``host:port``."""
     host, _, port = address.rpartition(":")
     with contextlib.suppress(OSError, ValueError, OverflowError):
         socket.create_connection((host, int(port)), timeout=1).close()

@@ -26,7 +26,7 @@ _PROVIDED: Final = re.compile(r"\$\{\w+:.*\}")
 
 
 def read_client_properties(path: str) -> tuple[str, SourceSecurity]:
-    """The bootstrap address, which may be empty, and the security. The password may be empty."""
+    """Return a file's bootstrap address and security. The address and the password may be empty."""
     text = read_text_file(path, fallback="latin-1")
     literal = parse_properties(text.replace("\\", "\\\\"))
     given = parse_properties(text)
@@ -44,7 +44,10 @@ def read_client_properties(path: str) -> tuple[str, SourceSecurity]:
 
 
 def _protocol(given: Mapping[str, str], has_address: bool) -> str:
-    """A guess could send a password without encryption."""
+    """Return the security protocol.
+
+    It is never guessed, which could send a password unencrypted.
+    """
     is_plain = has_address and not any(name.startswith(("sasl.", "ssl.")) for name in given)
     protocol = given.get("security.protocol", "PLAINTEXT" if is_plain else "").upper()
     if protocol not in _PROTOCOLS:
@@ -77,7 +80,7 @@ def _with_sasl(security: SourceSecurity, given: Mapping[str, str]) -> SourceSecu
 
 
 def tls_of(given: Mapping[str, str], folder: Path) -> SourceSecurity:
-    """The certificates and the key, as PEM. A relative path may also begin in `folder`."""
+    """Return the certificates and the key, as PEM. A relative path may also begin in `folder`."""
 
     def first(part: str, password: str, key_password: str | None, *names: str) -> str:
         for name in filter(given.get, names):

@@ -38,16 +38,16 @@ _UNREADABLE: Final = "its password is wrong or missing, or it is damaged"
 
 class Store(NamedTuple):
     certificates: str
-    """The key's own comes first."""
+    """The certificates in PEM. The key's own certificate comes first."""
     key: str = ""
     has_other_keys: bool = False
-    """`key` is the first of several."""
+    """Whether the store has further keys after `key`."""
     fits_password: bool = True
-    """False if the checksum of a JKS file contradicts the given password. Reading needs neither."""
+    """Whether the given password fits the checksum of a JKS file. Reading needs neither."""
 
 
 def is_store(path: str) -> bool:
-    """Whether the file is readable, and has one of Java's formats."""
+    """Return whether the file is readable, and has one of Java's formats."""
     try:
         with open(path, "rb") as file:
             start = file.read(len(_JKS))
@@ -57,7 +57,10 @@ def is_store(path: str) -> bool:
 
 
 def present(context: ssl.SSLContext, store: Store, name: str) -> None:
-    """Let `context` present the store's certificate. ConfigError begins with `name`."""
+    """Let `context` present the store's certificate.
+
+    Raises a ConfigError that begins with `name`.
+    """
     try:
         # Python's ssl loads a key only from a file.
         with secret_file((store.certificates + store.key).encode()) as path:
@@ -69,7 +72,10 @@ def present(context: ssl.SSLContext, store: Store, name: str) -> None:
 
 
 def read_store(path: str, password: str = "", key_password: str | None = None) -> Store:
-    """Without a `key_password`, only certificates are read. ConfigError names the file."""
+    """Read a key store. Without a `key_password`, only certificates are read.
+
+    Raises a ConfigError that names the file.
+    """
     try:
         with open(path, "rb") as file:
             data = file.read(FILE_BYTES_MAX)
@@ -103,7 +109,7 @@ def _pem(label: str, der: bytes) -> str:
 
 
 def _from_pem(text: str, key_password: str | None) -> Store:
-    """A value of a properties file has lost its line ends, so each block is written anew."""
+    """Read PEM text. Each block is rewritten, since a properties file loses a value's line ends."""
     certificates, key = "", ""
     for block in _BLOCK.finditer(text):
         label, has_headers = block[1], "Proc-Type:" in block[2]
@@ -120,7 +126,7 @@ def _from_pem(text: str, key_password: str | None) -> Store:
 
 
 def _from_pkcs12(data: bytes, password: str, wants_key: bool) -> Store:
-    """As in Java, a trust store does not trust the authorities in the chain of a key."""
+    """Read PKCS #12. As in Java, a trust store does not trust the authorities in a key's chain."""
     from cryptography.hazmat.primitives.serialization import Encoding, pkcs12
 
     found = pkcs12.load_pkcs12(data, password.encode() or None)
@@ -142,7 +148,7 @@ def _from_pkcs12(data: bytes, password: str, wants_key: bool) -> Store:
 
 
 def _chain(own: Certificate, others: list[Certificate]) -> list[Certificate]:
-    """`own` and the authorities above it. A store also has those of its other entries."""
+    """Return `own` and the authorities above it. `others` may also belong to other entries."""
     chain = [own]
     while chain[-1].issuer != chain[-1].subject:
         above = [one for one in others if one.subject == chain[-1].issuer and one not in chain]
@@ -159,8 +165,11 @@ def _key_text(key: PrivateKeyTypes) -> str:
 
 
 def _from_jks(data: bytes, password: str, key_password: str | None) -> Store:
-    """After the header and a count, each entry has a kind (1: key, 2: certificate), an alias and a
-    time. A key is followed by its chain. Only keys are encrypted. A checksum ends the file."""
+    """Read a JKS file.
+
+    After the header and a count, each entry has a kind (1 for a key, 2 for a certificate), an alias
+    and a time. A key is followed by its chain. Only keys are encrypted. A checksum ends the file.
+    """
     stream = io.BytesIO(data[len(_JKS) :])
 
     def take(size: int) -> bytes:
@@ -194,8 +203,11 @@ def _from_jks(data: bytes, password: str, key_password: str | None) -> Store:
 
 
 def _jks_key(der: bytes, password: str) -> bytes:
-    """`der` is a sequence of an algorithm and a string: a salt, the key XOR a chain of SHA-1
-    digests, and a digest that checks the password."""
+    """Decrypt a key of a JKS file.
+
+    `der` is a sequence of an algorithm and a string. The string has a salt, the key XOR a chain of
+    SHA-1 digests, and a digest that checks the password.
+    """
 
     def content(element: bytes) -> bytes:
         length_byte = element[1]  # above 0x80, it counts the further bytes of the length

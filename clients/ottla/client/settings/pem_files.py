@@ -24,7 +24,7 @@ def pair_fault(
     if_encrypted: str,
     password: str = "",
 ) -> str:
-    """The setting, the file and the cause for an `error` of `load_cert_chain`.
+    """Return the setting, the file and the cause for an `error` of `load_cert_chain`.
 
     `names` are the settings of the two files. `if_encrypted` is the remedy for an encrypted key.
     """

@@ -19,20 +19,20 @@ _OF_A_CLUSTER: Final = ("bootstrap.", "metadata.broker.", "security.", "sasl.", 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Redirect:
-    """One block of a test."""
+    """The test cluster that applies during one block of a test."""
 
     bootstrap: str
     access: Mapping[str, str]
     """The address and the identity, as settings of librdkafka."""
     variables: Mapping[str, str | None]
-    """The same for child processes. None removes a variable."""
+    """The address and the identity, as variables for child processes. None removes a variable."""
     start_offsets: Callable[[], Mapping[str, Sequence[int]]]
     """Returns `Cluster.start_offsets`. It may block."""
     connected: set[object] = field(default_factory=set)
     """Keeps the apps that use the cluster alive, so that the end of the block disconnects them."""
 
     def applied_to(self, config: Mapping[str, Any]) -> dict[str, Any]:
-        """An app's settings of librdkafka, with the address and the identity replaced."""
+        """Return an app's settings of librdkafka, with the address and the identity replaced."""
         kept = {name: one for name, one in config.items() if not name.startswith(_OF_A_CLUSTER)}
         # With a protocol in the settings, the app ignores the users that variables name.
         return {**kept, "security.protocol": "PLAINTEXT", **self.access}
@@ -48,7 +48,7 @@ leftovers: Final[weakref.WeakSet[object]] = weakref.WeakSet()
 _lock: Final = threading.Lock()
 _active: Final[list[Redirect]] = []
 _regular: Final[dict[str, str | None]] = {}
-"""The variables when no redirect applied."""
+"""The values that the variables had before any redirect applied."""
 _followers: Final[weakref.WeakValueDictionary[int, Follower]] = weakref.WeakValueDictionary()
 
 
@@ -57,7 +57,9 @@ def current() -> Redirect | None:
 
 
 def regular_variables() -> dict[str, str]:
-    """The environment without the changes of redirects, for apps with an address of their own."""
+    """Return the environment without the changes of redirects, for apps with an address of their
+    own.
+    """
     found: dict[str, str | None] = dict(os.environ)
     if (redirect := current()) is not None:
         for name, value in redirect.variables.items():
@@ -71,12 +73,12 @@ def watch(follower: Follower) -> None:
 
 
 def add(redirect: Redirect) -> None:
-    """Call `remove` later, also if a follower raises an error here."""
+    """Apply a redirect. The caller must `remove` it later, even if a follower raises here."""
     _change(lambda: _active.append(redirect))
 
 
 def remove(redirect: Redirect) -> None:
-    """Blocks on different threads can end in any order."""
+    """End a redirect. Blocks on different threads can end in any order."""
     _change(lambda: _active.remove(redirect))
 
 
@@ -101,7 +103,7 @@ def _set_variables(variables: Mapping[str, str | None]) -> None:
 
 
 def _notify() -> None:
-    with ExitStack() as calls:  # one follower's error must not leave the others behind
+    with ExitStack() as calls:  # One follower's error must not keep the others from being notified.
         for reference in _followers.valuerefs():
             if (follower := reference()) is not None:
                 calls.callback(follower._follow_redirect)

@@ -49,7 +49,7 @@ class Target:
     bootstrap: str
     security: Security | None = None
     is_local: bool = False
-    """Whether it was chosen as the cluster of the folder."""
+    """Whether the cluster was chosen because it is the folder's cluster."""
 
 
 def find_target(
@@ -59,9 +59,11 @@ def find_target(
     check_address: bool = True,
     only_shows: bool = False,
 ) -> Target:
-    """The target of a command with this `--bootstrap`. `data` is the folder that the command line
-    names, which comes before a cluster that variables name. With `check_address`, an
-    `address_conflict` of the folder's cluster raises ConfigError.
+    """Return the target of a command with this `--bootstrap`.
+
+    `data` is the folder that the command line names. It takes precedence over a cluster that
+    variables name. With `check_address`, an `address_conflict` of the folder's cluster raises
+    ConfigError.
 
     A command that `only_shows` uses the cluster that runs in place of the folder's stopped one,
     unless `data` or OTTLA_DATA names the folder.
@@ -147,7 +149,7 @@ def choose(
     local: ClusterSettings,
     named: Callable[[str], ClusterSettings],
 ) -> tuple[ClusterSettings, bool]:
-    """The settings in effect, and whether they are those of the local cluster."""
+    """Return the settings in effect, and whether they are those of the local cluster."""
     from ottla.client.settings.cluster_settings import merged
 
     name = options.get("cluster")
@@ -164,12 +166,12 @@ def choose(
 
 
 def data_folder() -> Path:
-    """The folder in which `ottla up` keeps its cluster."""
+    """Return the folder in which `ottla up` keeps its cluster."""
     return Path(os.environ.get("OTTLA_DATA") or DEFAULT_FOLDER)
 
 
 def local_settings(folder: Path) -> ClusterSettings:
-    """The settings of the cluster in a folder. Empty if there is none."""
+    """Return the settings of the cluster in a folder. They are empty if there is no cluster."""
     from ottla.client.settings.cluster_settings import CLIENT_FILE, read_client_file
 
     settings = read_client_file(folder / CLIENT_FILE)
@@ -184,7 +186,7 @@ def local_settings(folder: Path) -> ClusterSettings:
 
 
 def address_conflict(folder: Path) -> str | None:
-    """A message if the folder's cluster is stopped while another program listens at its address.
+    """Return a message if the folder's cluster is stopped and another program has its address.
 
     Local clusters have the same ports by default, and a copied folder has the same cluster id too.
     Only the processes show whether a client would reach this folder's cluster.
@@ -214,12 +216,12 @@ def _addresses_if_stopped(folder: Path) -> list[str]:
 
 
 def _has_locked_node(folder: Path) -> bool:
-    """Whether a node runs that was started by hand or in a container. Only its locks show that."""
+    """Return whether a node runs that was started by hand or in a container, as its locks show."""
     return any(map(is_locked, folder.glob("node-*/*/*lock")))
 
 
 def clusters_file() -> Path:
-    """The file of named clusters."""
+    """Return the path of the file of named clusters."""
     if chosen := os.environ.get("OTTLA_CLUSTERS_FILE"):
         return Path(chosen)
     folder = os.environ.get("XDG_CONFIG_HOME")
@@ -227,7 +229,7 @@ def clusters_file() -> Path:
 
 
 def named_cluster(name: str) -> ClusterSettings:
-    """The settings of a cluster in the file of named clusters. ConfigError: it is not there.
+    """Return the settings of a cluster in the file of named clusters, or raise ConfigError.
 
     A name with a slash can also be a folder with a client.toml, as `ottla deploy` writes it.
     """
@@ -254,7 +256,7 @@ def named_cluster(name: str) -> ClusterSettings:
 
 
 def cluster_names(incomplete: str) -> list[str]:
-    """The named clusters that begin with `incomplete`, for completion."""
+    """Return the named clusters that begin with `incomplete`, for completion."""
     from ottla.client.settings.cluster_settings import read_clusters_file
 
     try:

@@ -23,11 +23,14 @@ _REFUSALS = frozenset(
 
 
 class Delivery:
-    """Only the session that acquired a record can acknowledge it, so nothing here is retried."""
+    """The records of one response and their acknowledgements.
+
+    Only the session that acquired a record can acknowledge it, so nothing here is retried.
+    """
 
     def __init__(self, cluster: Cluster, session: ShareSession) -> None:
         self.undecided: dict[tuple[str, int, int], ShareRecord] = {}
-        """By (topic, partition, offset), in the order of their delivery."""
+        """The unacknowledged records by (topic, partition, offset), in the order of delivery."""
         self._cluster = cluster
         self._session = session
         self._ids: dict[TopicPartition, PartitionId] = {}
@@ -72,7 +75,7 @@ class Delivery:
     def _send(
         self, reports: Mapping[TopicPartition, Sequence[Acknowledgement]]
     ) -> set[TopicPartition]:
-        """Return the partitions that the leader has not confirmed."""
+        """Send acknowledgements. Return the partitions that the leader has not confirmed."""
         failed = set(reports)
         if not reports:
             return failed

@@ -41,8 +41,9 @@ class ShareFetcher:
     def acquire(self, max_records: int, wait_ms: int) -> Delivery | None:
         """Ask each leader once, until one has records. Wait at most `wait_ms` for new records.
 
-        ProtocolError: an error that is not retriable. DeadlineError: for the client's whole
-        deadline, every round had an error and no record. DecodeError: records are damaged.
+        Raises ProtocolError for an error that is not retriable, and DecodeError if records are
+        damaged. Raises DeadlineError if every round had an error and no record for the client's
+        whole deadline.
         """
         self._error = None
         leaders = self._by_leader()
@@ -60,7 +61,7 @@ class ShareFetcher:
             if delivery.undecided:
                 self._is_idle, self._failing_since_ms = False, None
                 return delivery
-            delivery.commit()  # the gaps, if there are any
+            delivery.commit()  # acknowledges the gaps, if there are any
         self._is_idle = True
         self._back_off(wait_ms)
         if not leaders and self._failing_since_ms is None:
@@ -72,7 +73,7 @@ class ShareFetcher:
             self._sessions.popitem()[1].close()
 
     def _by_leader(self) -> dict[int, dict[PartitionId, TopicPartition]]:
-        """The assigned partitions that have a leader."""
+        """Return the assigned partitions that have a leader, by leader id."""
         if self._cluster.stale:
             try:
                 self._cluster.refresh(self._membership.topics)

@@ -34,14 +34,14 @@ class ShareMembership:
         self.member_id = uuid_text(random_uuid(random.SystemRandom()))
         self.topics = list(topics)
         self.assignment: list[tuple[Uuid, int]] = []
-        """(topic id, partition)"""
+        """The assigned partitions, as (topic id, partition)."""
         self._cluster = cluster
         self._link = GroupCoordinatorLink(cluster, group_id)
         self._member_epoch = _JOIN_EPOCH
         self._next_heartbeat_ms = 0
 
     def join(self) -> None:
-        """Join the group, and wait for the first partitions. DeadlineError, ProtocolError.
+        """Join the group, and wait for the first partitions. Raises DeadlineError or ProtocolError.
 
         A coordinator assigns a partition only after it has stored the partition's first state. The
         next regular heartbeat would learn of that several seconds late.

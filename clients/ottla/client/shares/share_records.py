@@ -53,7 +53,10 @@ class Acknowledgement(NamedTuple):
 def acquired_records(
     partition: TopicPartition, data: memoryview, acquired: Sequence[AcquiredRecords]
 ) -> tuple[list[ShareRecord], list[Acknowledgement]]:
-    """The acquired records in `data`, and the gaps between them. DecodeError: `data` is damaged."""
+    """Return the acquired records in `data`, and the gaps between them.
+
+    Raises DecodeError if `data` is damaged.
+    """
     records: list[ShareRecord] = []
     gaps: list[Acknowledgement] = []
     rest = _records_in(partition, data)
