@@ -85,7 +85,10 @@ _NODE_HEADER: Final = (
 
 
 class ClusterFolder:
-    """Methods raise ConfigError or OSError. Those that write need `locked`."""
+    """The administrator's folder of a cluster.
+
+    Methods raise ConfigError or OSError. Call those that write only inside `locked`.
+    """
 
     def __init__(self, path: Path, now: datetime) -> None:
         self.path = path
@@ -100,13 +103,14 @@ class ClusterFolder:
 
     @contextlib.contextmanager
     def locked(self) -> Iterator[Plan]:
-        """The plan, which no other command changes meanwhile."""
+        """Lock the folder against other commands, and yield its plan."""
         if not self.exists():
             raise ConfigError(
                 f"there is no cluster in {self.path}; name the folder of 'ottla deploy init' with "
                 "--out"
             )
-        if self._authority.authority(NODE_AUTHORITY) is None:  # a new one would split the cluster
+        # A new authority would split the cluster.
+        if self._authority.authority(NODE_AUTHORITY) is None:
             raise ConfigError(f"{self._authority.path} has no authority; restore it from a copy")
         for folder in (self.path, self._authority.path):
             folder.chmod(0o700)  # a copy may have lost its modes
@@ -153,7 +157,7 @@ class ClusterFolder:
                 raise
 
     def has(self, chosen: Settings, environment: Path | None) -> bool:
-        """Whether the folder has these arguments of `create`."""
+        """Return whether the folder has the settings and environment that `create` would write."""
         files = {} if environment is None else _environment_files(environment)
         common, _ = self._read_settings()
         has_settings = chosen.items() <= common.items()
@@ -196,7 +200,9 @@ class ClusterFolder:
         replace_file(self.path / _TARGETS_FILE, targets, 0o644)
 
     def check_retention(self, plan: Plan) -> None:
-        """ConfigError if `write` can cost records that the present folders of the machines keep."""
+        """Raise ConfigError if `write` can lose records that the machines' present
+        settings keep.
+        """
         written = {}
         for file in self.path.glob(f"machines/*/{NODE_SETTINGS}"):
             with contextlib.suppress(ConfigError, ValueError):  # `install` refuses such a folder
@@ -247,7 +253,7 @@ class ClusterFolder:
         return by_machine
 
     def _read_settings(self) -> tuple[Settings, dict[str, Settings]]:
-        """The settings of all machines, and those of single ones by node.id."""
+        """Return the settings of all machines, and those of single machines by node.id."""
         file = self.path / SETTINGS
         try:
             table = parse_toml(read_text_file(file))
@@ -359,7 +365,10 @@ def _prometheus_targets(settings: Mapping[Machine, Settings]) -> bytes:
 
 
 def _environment_files(file: Path | None) -> dict[str, bytes]:
-    """The variables of a file, and the key files that they name, by their names in a folder."""
+    """Return the content of an environment file and of the key files that it names.
+
+    The keys of the result are paths inside a machine's folder.
+    """
     if file is None:
         return {ENVIRONMENT: b""}
     variables, files = parse_variables(read_text_file(file), str(file)), {}
@@ -377,7 +386,7 @@ def _environment_files(file: Path | None) -> dict[str, bytes]:
 
 
 def _flat(table: Mapping[str, Any], file: Path, prefix: str = "") -> dict[str, Any]:
-    """TOML reads a name with dots as nested tables, unless it has quotes."""
+    """Flatten nested tables into names with dots. TOML nests such names unless they are quoted."""
     flat: dict[str, Any] = {}
     for key, value in table.items():
         name = prefix + key

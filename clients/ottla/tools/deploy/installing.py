@@ -52,8 +52,9 @@ if IS_POSIX:
     import pwd
 
 USER_ID: Final = 60920
-"""The same on all machines, which may share an archive by NFS. Neither useradd nor systemd assigns
-this number."""
+"""The service's uid. It is equal on all machines, because they may share an archive by NFS. Neither
+useradd nor systemd assigns this number.
+"""
 _UNIT_FILE: Final = Path("/etc/systemd/system", UNIT)
 _DROP_IN: Final = Path(f"{_UNIT_FILE}.d", "10-program.conf")
 _STARTED: Final = CONFIG_FOLDER / "started"
@@ -68,7 +69,10 @@ Report = Callable[[str], None]
 def install(
     folder: MachineFolder, ignored: Collection[Check], wait_seconds: float, report: Report
 ) -> None:
-    """OttlaError: a check refuses the folder, or a broker does not become ready."""
+    """Install a machine's folder, and start or restart its node if necessary.
+
+    Raises OttlaError if a check refuses the folder, or if a broker does not become ready.
+    """
     with _locked():
         installed = _installed()
         _check(folder, installed, ignored)
@@ -101,7 +105,11 @@ def install(
 
 
 def uninstall(*, execute: bool) -> Manifest | None:
-    """Stop the node, and delete what `install` has written to /etc. None: nothing is installed."""
+    """Stop the node, and delete what `install` has written to /etc.
+
+    Returns the installed manifest, or None if nothing is installed. Changes nothing without
+    `execute`.
+    """
     with _locked():
         installed = _installed()
         if installed is None or not execute:
@@ -138,7 +146,7 @@ def _installed() -> Manifest | None:
 
 
 def _places(names: Collection[str]) -> dict[str, Path]:
-    """Where the files of a folder are installed."""
+    """Return the path at which each file of a machine's folder is installed."""
     kept = (name for name in names if name != PASSWORD)
     return {name: _UNIT_FILE if name == UNIT else CONFIG_FOLDER / name for name in kept}
 
@@ -199,7 +207,10 @@ def _edits_fault(new: Manifest, installed: Manifest | None) -> str | None:
 
 
 def _start_checksum(folder: MachineFolder, drop_in: str) -> bytes:
-    """It leaves out the certificates, which a node reads again while it runs."""
+    """Return a checksum of all that a node reads only when it starts.
+
+    It omits the certificates, which a node reads again while it runs.
+    """
     settings = [one for one in folder.settings.items() if one[0] not in CONTROLLER_ADDRESSES]
     files = [
         (name, value)
@@ -236,7 +247,10 @@ def _prepare_archive(archive: Path, user: pwd.struct_passwd, *, is_required: boo
 
 
 def _can_write(user: pwd.struct_passwd, folder: Path) -> bool:
-    """The service reaches a hidden folder without passing through its parents."""
+    """Return whether the service's user can write to a folder.
+
+    The service reaches a hidden folder without passing through its parents.
+    """
     start, path = (folder, ".") if is_hidden(folder) else (Path("/"), f"{folder}/.")
     groups = os.getgrouplist(USER, user.pw_gid)
     test = ["/bin/sh", "-c", 'test -w "$0"', path]
@@ -265,8 +279,11 @@ def _write_files(
 
 
 def _prepare_data(folder: MachineFolder, user: pwd.struct_passwd) -> None:
-    """Formatting stores only salted keys of the password. It is safe on a replaced disk too: with
-    auto-join, the controllers create a cluster only if all of them are empty."""
+    """Create the data folders, and format the metadata folder of a new controller.
+
+    Formatting stores only salted keys of the password. It is safe on a replaced disk too: with
+    auto-join, the controllers create a cluster only if all of them are empty.
+    """
     data = data_folders(folder.settings, folder.manifest.brokers)
     for one in data:
         _make_folder(one)
@@ -290,7 +307,7 @@ def _prepare_data(folder: MachineFolder, user: pwd.struct_passwd) -> None:
 
 
 def _make_folder(folder: Path) -> None:
-    """The service can enter each new folder, whatever root's umask is."""
+    """Create a folder and its parents so that the service can enter them, whatever the umask is."""
     if not folder.exists():
         _make_folder(folder.parent)
         folder.mkdir()
@@ -300,7 +317,10 @@ def _make_folder(folder: Path) -> None:
 def _wait_until_ok_to_stop(
     folder: MachineFolder, installed: Manifest | None, seconds: float, report: Report
 ) -> None:
-    """After an interrupted run, the installed files can name brokers that have never started."""
+    """Wait until all running brokers of this machine may stop. Raises OttlaError on a time-out.
+
+    After an interrupted run, the installed files can name brokers that have never started.
+    """
     running = folder.settings
     with contextlib.suppress(OSError, ValueError):
         running |= parse_toml((CONFIG_FOLDER / NODE_SETTINGS).read_text("utf-8"))
@@ -318,7 +338,7 @@ def _wait_until_ok_to_stop(
 
 
 def _read_back(folder: MachineFolder, drop_in: str, seconds: float, report: Report) -> None:
-    """OttlaError unless the files are in place, the service is enabled, and each broker runs."""
+    """Raise OttlaError unless the files are in place, the service is enabled and brokers run."""
     written = {file: folder.files[name] for name, file in _places(folder.files).items()}
     for file, data in {**written, _DROP_IN: drop_in.encode()}.items():
         if not file.is_file() or file.read_bytes() != data:

@@ -29,7 +29,9 @@ from ottla.tools.deploy.unit import server_options
 from ottla.tools.local.processes import check_settings
 
 VERSION: Final = 2
-"""Adds the field `brokers`. A file that does not need it has version 1, which all releases read."""
+"""The newest file version, which adds the field `brokers`. A file without that field has version 1,
+which all releases read.
+"""
 MANIFEST: Final = "machine.json"
 NODE_SETTINGS: Final = "node.toml"
 ENVIRONMENT: Final = "environment"
@@ -43,10 +45,10 @@ class Manifest:
     node_id: int
     host: str
     history: Sequence[str]
-    """An id for each change of the cluster's folder. The last one has written this folder."""
+    """An id for each change of the cluster's folder. The last change wrote this folder."""
     valid_from_timestamp_ms: int
     valid_until_timestamp_ms: int
-    """Of the certificate. A machine may lack the library that reads it."""
+    """When the certificate expires. A machine may lack the library that reads certificates."""
     checksums: Mapping[str, str]
     brokers: int = 1
 
@@ -66,7 +68,7 @@ class Manifest:
 
 @dataclass(frozen=True, slots=True)
 class MachineFolder:
-    """The content of the folder. `files` are by relative path."""
+    """The content of a machine's folder. The keys of `files` are relative paths."""
 
     manifest: Manifest
     files: Mapping[str, bytes]
@@ -77,7 +79,10 @@ class MachineFolder:
 
     @classmethod
     def read(cls, folder: Path) -> MachineFolder:
-        """ConfigError: it is no such folder, or was not copied whole."""
+        """Read a machine's folder.
+
+        Raises ConfigError if it is none, or if the copy is incomplete.
+        """
         if not (folder / MANIFEST).is_file():
             raise ConfigError(
                 f"{folder} has no {MANIFEST}; name this machine's copy of a folder in "
@@ -109,7 +114,7 @@ class MachineFolder:
         replace_file(folder / MANIFEST, to_json(self.manifest))
 
     def why_refused(self) -> str | None:
-        """Why the server would not start with these files. None: it accepts them."""
+        """Return why the server would not start with these files, or None if it accepts them."""
         with TemporaryDirectory() as scratch:
             self.write(Path(scratch))
             file = Path(scratch, NODE_SETTINGS)
@@ -136,7 +141,7 @@ def to_json(value: Any) -> bytes:
 
 
 def read_json(file: Path) -> dict[str, Any]:
-    """The fields that `to_json` has written."""
+    """Return the fields that `to_json` has written."""
     try:
         fields = dict(json.loads(file.read_bytes()))
         version = fields.pop("version")

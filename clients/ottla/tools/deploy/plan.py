@@ -32,9 +32,9 @@ CONFIG_FOLDER: Final = Path("/etc/ottla")
 DATA_FOLDER: Final = Path("/var/lib/ottla")
 HOST_CHARACTERS_MAX: Final = 253
 BROKERS_MAX: Final = 64
-"""On one machine, inclusive."""
+"""The most brokers on one machine, inclusive."""
 _RACKS_MIN: Final = 3
-"""The replication factor of internal topics."""
+"""The fewest racks, which equals the replication factor of internal topics."""
 
 FIRST_SETTINGS: Final[Settings] = {
     "default.replication.factor": 3,
@@ -45,10 +45,12 @@ FIRST_SETTINGS: Final[Settings] = {
     "ottla.healing.enable": True,
     "ottla.verified.email.required": True,
 }
-"""A new cluster's settings.toml begins with these, so a later release does not change them."""
+"""The first content of a new cluster's settings.toml. Since the values are written down, a later
+release does not change them.
+"""
 
 CONTROLLER_ADDRESSES: Final = ("controller.quorum.voters", "controller.quorum.bootstrap.servers")
-"""A running node learns the changes of these from the quorum, and needs no restart."""
+"""Settings whose changes need no restart, because a running node learns them from the quorum."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,7 +69,9 @@ class Machine:
 
     @property
     def folder_name(self) -> str:
-        """Without the colons of IPv6, which scp and rsync read as the end of a host name."""
+        """The host without the colons of IPv6, which scp and rsync read as the end of a
+        host name.
+        """
         return self.host.replace(":", "_")
 
 
@@ -80,7 +84,9 @@ class Plan:
     certificate_days: int
     machines: tuple[Machine, ...] = ()
     removed_ids: tuple[int, ...] = ()
-    """No further machine gets these by chance, since the cluster may still know them."""
+    """The ids of removed machines. No new machine gets one by chance, since the cluster may still
+    know them.
+    """
 
     def __post_init__(self) -> None:
         hosts: dict[int, str] = {}
@@ -115,9 +121,10 @@ class Plan:
         controllers: int = 0,
         brokers: Sequence[int] = (),
     ) -> Plan:
-        """The first `controllers` of the hosts get both roles. A known host stays as it is.
+        """Return the plan with further hosts. The first `controllers` of them get both roles.
 
-        `brokers` has a number for each host. If it is empty, a host runs as many as the others.
+        A known host stays as it is. `brokers` has a number for each host. If it is empty, a new
+        host runs as many brokers as the others.
         """
         if twice := first_duplicate(hosts):
             raise ConfigError(f"{twice} is named twice; --brokers runs several brokers on it")
@@ -173,9 +180,9 @@ class Plan:
         return replace(self, machines=machines, removed_ids=(*self.removed_ids, old.node_id))
 
     def node_settings(self, machine: Machine, chosen: Settings) -> dict[str, Any]:
-        """The node.toml of a machine, with the settings that the administrator has chosen.
+        """Return the node.toml of a machine, with the settings that the administrator has chosen.
 
-        Nodes bind all interfaces: on the machine itself, its name may lead to loopback.
+        Nodes bind all interfaces, because a machine may resolve its own name to loopback.
         """
         certificate, key = str(CONFIG_FOLDER / "node.pem"), str(CONFIG_FOLDER / "node.key")
         fixed = {
@@ -226,12 +233,15 @@ class Plan:
 
 
 def brokers_for_cores(cores: int) -> int:
-    """A broker's event loop fills one core. A quarter remains for threads and for the kernel."""
+    """Return how many brokers a machine with this many cores should run.
+
+    A broker's event loop fills one core. A quarter of the cores remains for threads and the kernel.
+    """
     return max(1, min(cores * 3 // 4, BROKERS_MAX))
 
 
 def check_racks(settings: Mapping[Machine, Settings]) -> None:
-    """ConfigError if a partition could get two replicas on one machine.
+    """Raise ConfigError if a partition could get two replicas on one machine.
 
     The controller spreads replicas over racks, and knows no machines. All brokers of a machine
     share a rack, so replicas are on different machines if each has a rack of its own.
@@ -251,7 +261,10 @@ def check_racks(settings: Mapping[Machine, Settings]) -> None:
 
 
 def parse_host(text: str) -> str:
-    """The one spelling of a DNS name or an IP address. ConfigError: others cannot connect to it."""
+    """Return the canonical spelling of a DNS name or an IP address.
+
+    Raises ConfigError if other machines cannot connect to it.
+    """
     host = text.strip().lower().removeprefix("[").removesuffix("]").removesuffix(".")
     if is_address(host):
         address = ip_address(host)
@@ -279,7 +292,10 @@ def parse_host(text: str) -> str:
 
 
 def data_folders(settings: Settings, brokers: int = 1) -> list[Path]:
-    """A further broker has a folder inside each log directory, which may be a disk of its own."""
+    """Return the data folders of all brokers of a machine.
+
+    Each further broker has a folder inside each log directory, which may be a disk of its own.
+    """
     logs = log_folders(settings)
     further = broker_ids(settings["node.id"], brokers)[1:] if brokers > 1 else ()
     return [
@@ -294,7 +310,7 @@ def log_folders(settings: Settings) -> list[Path]:
 
 
 def listener_addresses(settings: Settings, name: str, number: int = 0) -> list[Address]:
-    """Where broker `number` of a machine listens. The first is 0. `name` is that of a setting."""
+    """Return the addresses that the setting `name` gives to broker `number` (0 is the first)."""
     found = []
     for item in filter(None, _items(settings[name])):
         host, _, port = item.rpartition("://")[2].rpartition(":")
@@ -305,7 +321,7 @@ def listener_addresses(settings: Settings, name: str, number: int = 0) -> list[A
 
 
 def archive_folder(settings: Settings) -> Path | None:
-    """None: the archive is a bucket, or there is none."""
+    """Return the archive's folder, or None if the archive is a bucket or there is no archive."""
     url = str(settings.get(URL_SETTING, "")).removeprefix("file://")
     return None if not url or "://" in url or ";" in url else Path(url)
 
@@ -325,7 +341,10 @@ def _id_in_name(host: str) -> int | None:
 
 
 def _check_name(host: str, node_id: int) -> None:
-    """The name node-ID in a certificate proves which node calls."""
+    """Raise ConfigError if the host is named node-ID with another node's id.
+
+    That name in a certificate proves which node calls.
+    """
     if _id_in_name(host) not in (None, node_id):
         raise ConfigError(
             f"this machine gets node.id {node_id}, but a certificate with the name {host} could "

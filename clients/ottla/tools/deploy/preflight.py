@@ -25,7 +25,9 @@ from ottla.tools.deploy.unit import MEMORY_PERCENT, USER, is_hidden
 _MARKS: Final = ("meta.properties", "voter.mark")
 """The files in which a broker and a controller name the owner of a folder."""
 SERVER_COMMAND = (sys.executable, "-I", "-m", "ottla_server")
-"""The service runs as another user, so it does not depend on this user's packages or variables."""
+"""The command that starts the server. The service runs as another user, so the command ignores this
+user's packages and variables.
+"""
 _LINKS_MAX: Final = 40
 _MIB: Final = 1 << 20
 _BROKER_BYTES_MIN: Final = 256 * _MIB
@@ -34,7 +36,7 @@ _REPLICA_FOLDER: Final = re.compile(r".+-[0-9]{1,10}")
 
 
 def host_fault(host: str) -> str | None:
-    """A name belongs to this machine if one of its addresses can be bound."""
+    """Check that `host` names this machine, by binding one of its addresses."""
     try:
         found = socket.getaddrinfo(host, 0, type=socket.SOCK_STREAM)
     except OSError:
@@ -50,7 +52,10 @@ def host_fault(host: str) -> str | None:
 
 
 def age_fault(new: Manifest, installed: Manifest | None) -> str | None:
-    """An old folder would admit revoked machines again, and could shorten the retention."""
+    """Check that the folder is not older than the installed one.
+
+    An old folder would admit revoked machines again, and could shorten the retention.
+    """
     if not installed or new.checksums == installed.checksums:
         return None
     if installed.history[-1] in new.history:
@@ -77,7 +82,10 @@ def certificate_fault(manifest: Manifest, timestamp_ms: int) -> str | None:
 
 
 def disk_fault(used: Iterable[Path], wanted: Iterable[Path]) -> str | None:
-    """A node that starts without its data takes the place of its real disk in the cluster."""
+    """Check that the node's data is still in its folders, and that the new settings include them.
+
+    A node that starts without its data takes the place of its real disk in the cluster.
+    """
     kept = {one.resolve() for one in wanted}
     used = [*used]
     for folder in used:
@@ -97,7 +105,9 @@ def disk_fault(used: Iterable[Path], wanted: Iterable[Path]) -> str | None:
 
 
 def replicas_fault(logs: Iterable[Path], manifest: Manifest) -> str | None:
-    """A lower number of brokers must leave no replica behind. It may be the only copy."""
+    """Check that no broker that the folder omits still has a replica, which may be the
+    only copy.
+    """
     running = broker_ids(manifest.node_id, manifest.brokers)
     for log in logs:
         for folder in filter(Path.is_dir, sorted(log.glob("node.*"))):
@@ -127,7 +137,10 @@ def memory_fault(settings: Settings, brokers: int, machine_bytes: int) -> str | 
 
 
 def ports_fault(settings: Settings, running: int, brokers: int) -> str | None:
-    """A new broker that cannot listen would stop the `running` ones too."""
+    """Check that the ports of new brokers are free.
+
+    A new broker that cannot listen would stop the `running` brokers too.
+    """
     for number in range(running, brokers):
         for name in ("listeners", "internal.listener", "http.listener"):
             for address in filter(_is_in_use, listener_addresses(settings, name, number)):
@@ -140,7 +153,7 @@ def ports_fault(settings: Settings, running: int, brokers: int) -> str | None:
 
 
 def data_fault(folders: Sequence[Path], manifest: Manifest) -> str | None:
-    """A node gets only folders that are empty or its own."""
+    """Check that each data folder is empty or belongs to this node."""
     for folder in filter(Path.exists, folders):
         marks = [folder / name for name in _MARKS if (folder / name).is_file()]
         owner_id = _further_broker(folder, folders) or manifest.node_id
@@ -159,7 +172,10 @@ def data_fault(folders: Sequence[Path], manifest: Manifest) -> str | None:
 
 
 def archive_fault(archive: Path, data: Iterable[Path]) -> str | None:
-    """An empty mount point looks like an archive, but no other broker would see its files."""
+    """Check that the archive is a folder on another file system than the node's data and root.
+
+    An empty mount point looks like an archive, but no other broker would see its files.
+    """
     remedy = "mount the same shared folder there on every machine"
     if not archive.is_dir():
         return f"the archive {archive} is not a folder; {remedy}"
@@ -184,7 +200,7 @@ def server_fault() -> str | None:
 
 
 def program_folders() -> list[Path]:
-    """The outermost folders that the server's Python reads, with the links that lead there."""
+    """Return the outermost folders that the server's Python reads, and the links to them."""
     named = [*map(Path, (sys.prefix, sys.base_prefix, *sys.path[1:]))]
     link = Path(sys.executable)
     for _ in range(_LINKS_MAX):
@@ -214,7 +230,7 @@ def is_empty(folder: Path, but: Sequence[Path] = ()) -> bool:
 
 
 def _further_broker(folder: Path, folders: Sequence[Path]) -> int | None:
-    """The id in the name of a further broker's folder, which is inside one of `folders`."""
+    """Return the broker id of a folder node.ID inside one of `folders`, or None for any other."""
     found = _BROKER_FOLDER.fullmatch(folder.name)
     return int(found[1]) if found and folder.parent in folders else None
 

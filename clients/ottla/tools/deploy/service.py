@@ -30,9 +30,10 @@ _BROKER_ENDED: Final = re.compile(r"^error: broker \d+ ended with .*", re.MULTIL
 
 
 def run(*command: str, stdin: bytes = b"") -> str:
-    """The output of a program. OttlaError: it has failed."""
+    """Run a program, and return its output. Raises OttlaError if it fails."""
     environment = node_environment()
-    environment["PATH"] = f"{environment.get('PATH', '/usr/bin')}:/usr/sbin:/sbin"  # after `su`
+    # After `su`, PATH may lack the sbin folders.
+    environment["PATH"] = f"{environment.get('PATH', '/usr/bin')}:/usr/sbin:/sbin"
     try:
         done = subprocess.run(
             command, input=stdin, capture_output=True, env=environment, timeout=COMMAND_SECONDS_MAX
@@ -46,7 +47,7 @@ def run(*command: str, stdin: bytes = b"") -> str:
 
 
 def invocation() -> str | None:
-    """systemd's id of the present run of the node. None: the node does not run."""
+    """Return systemd's id of the node's present run, or None if the node does not run."""
     shown = run("systemctl", "show", "--property=MainPID,InvocationID", UNIT)
     state = dict(line.split("=", 1) for line in shown.splitlines())
     return None if state["MainPID"] == "0" else state["InvocationID"]
@@ -73,7 +74,7 @@ def accepts_connections(address: Address) -> bool:
 
 
 def absent_controllers(settings: Settings) -> list[Address]:
-    """The other controllers to which this machine cannot connect."""
+    """Return the other controllers to which this machine cannot connect."""
     voters = dict(one.split("@") for one in settings["controller.quorum.voters"])
     voters.pop(str(settings["node.id"]), None)
     return [one for one in map(_address, voters.values()) if not accepts_connections(one)]
@@ -88,8 +89,8 @@ def wait_for(
 ) -> str:
     """Wait until /health/`route` returns 200. Return why it does not, or an empty text.
 
-    All brokers with these `numbers` must return it in the same round. The first broker is 0.
-    OttlaError: the node has ended meanwhile.
+    All brokers with these `numbers` must return 200 in the same round. The first broker is 0.
+    Raises OttlaError if the node ends meanwhile.
     """
     deadline, first, is_reported = time.monotonic() + seconds, invocation(), False
     while reasons := _first_reasons(route, settings, numbers):
@@ -152,7 +153,8 @@ def _ended() -> OttlaError:
         log = "".join(one for one in causes if one not in log) + log
     state = "has ended"
     if re.search(r"^error: .* has the same node\.id", log, re.MULTILINE):
-        # It would retry until the other node restarts, and then take its place with an empty disk.
+        # The node would retry until the other node restarts, and then replace it with an empty
+        # disk.
         run("systemctl", "disable", "--now", UNIT)
         state = "is disabled, because another machine has its node.id"
     return OttlaError(f"the node {state}; these are the last lines of its log:\n{log.rstrip()}")

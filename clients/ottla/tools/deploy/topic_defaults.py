@@ -13,7 +13,7 @@ from ottla.tools.apply.model import BrokerDefaults
 
 
 def defaults_of(settings: Mapping[str, object]) -> dict[str, str]:
-    """The defaults of topics in a node's file. ConfigError: the node would refuse a value."""
+    """Return the topic defaults in a node's settings. Raises ConfigError for an invalid value."""
     found = {}
     for name, value in settings.items():
         if spec := TOPIC_DEFAULTS.get(name):
@@ -25,7 +25,10 @@ def defaults_of(settings: Mapping[str, object]) -> dict[str, str]:
 
 
 def loss_by_defaults(before: Mapping[str, str], after: Mapping[str, str]) -> str | None:
-    """How a topic can lose records. Some defaults affect only topics with settings of their own."""
+    """Return how a topic can lose records through the new defaults, or None if none can.
+
+    Some defaults affect only topics with settings of their own.
+    """
     for own in ({}, {"cleanup.policy": "compact,delete"}, {"retention.ms": "86400000"}):
         old, new = Layers({**before, **own}, {}), Layers({**after, **own}, {})
         if reason := loss(old, new, [BrokerDefaults({}, {})]):

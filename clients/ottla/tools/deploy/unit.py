@@ -15,14 +15,19 @@ from ottla.tools.deploy.plan import CONFIG_FOLDER, Settings, data_folders, writt
 UNIT: Final = "ottla.service"
 USER: Final = "ottla"
 MEMORY_PERCENT: Final = 90
-"""Several brokers divide this share of the machine. Without a limit, each would count on all."""
+"""The share of the machine's memory that several brokers divide. Without a limit, each broker would
+count on all of the memory.
+"""
 _HIDDEN: Final = ("/home", "/root", "/run/user", "/tmp", "/var/tmp")
 _READ_ONLY: Final = ("/usr", "/etc")
 _HEADER: Final = "# Written by 'ottla deploy'. Put changes into a drop-in: systemctl edit ottla"
 
 
 def unit_text(settings: Settings, brokers: int = 1) -> str:
-    """The node waits for its own disks, but not for the archive: it can serve without that."""
+    """Return the systemd unit of a node.
+
+    The node waits for its own disks, but not for the archive, because it can serve without one.
+    """
     writable = "".join(
         f"BindPaths=-{_quoted(folder)}\n"
         for folder in written_folders(settings)
@@ -75,7 +80,10 @@ WantedBy=multi-user.target
 
 
 def drop_in_text(command: Sequence[str], program_folders: Iterable[Path], brokers: int = 1) -> str:
-    """Of a home folder, the service sees only `program_folders`, even if the home is private."""
+    """Return the drop-in that names the server's command.
+
+    Inside a home folder, the service sees only `program_folders`, even if the home is private.
+    """
     words = [*command, "--config", f"{CONFIG_FOLDER}/node.toml", *server_options(brokers)]
     start = " ".join(map(_quoted, words))
     lines = [_HEADER, "[Service]", "ExecStart=", f"ExecStart={start}"]
@@ -84,7 +92,7 @@ def drop_in_text(command: Sequence[str], program_folders: Iterable[Path], broker
 
 
 def server_options(brokers: int) -> list[str]:
-    """A single broker needs no supervising process."""
+    """Return the server's options for this many brokers. A single broker needs no supervisor."""
     return ["--brokers", str(brokers)] if brokers > 1 else []
 
 

@@ -17,7 +17,7 @@ NAMING_FILES: Final = (
     "GOOGLE_APPLICATION_CREDENTIALS",
     "GOOGLE_SERVICE_ACCOUNT",
 )
-"""The machines need a copy of the file that such a variable names."""
+"""The variables that name a file. Each machine needs a copy of that file."""
 
 _LINE: Final = re.compile(
     r"""(?:export\s+)?([A-Za-z_]\w*)\s*=\s*
@@ -28,7 +28,7 @@ _LINE: Final = re.compile(
 
 
 def parse_variables(text: str, file_name: str) -> dict[str, str]:
-    """Nothing is expanded. A ConfigError names the line, and never shows a value."""
+    """Parse NAME=VALUE lines, and expand nothing. A ConfigError names the line, but no value."""
     variables = {}
     for number, line in enumerate(map(str.strip, text.split("\n")), 1):
         if not line or line.startswith("#"):
@@ -46,6 +46,6 @@ def parse_variables(text: str, file_name: str) -> dict[str, str]:
 
 
 def variables_text(variables: Mapping[str, str]) -> str:
-    """Text that systemd, a shell and `parse_variables` read alike."""
+    """Return text that systemd, a shell and `parse_variables` read alike."""
     escaped = {name: re.sub(r'["\\$`]', r"\\\g<0>", value) for name, value in variables.items()}
     return "".join(f'{name}="{value}"\n' for name, value in escaped.items())
