@@ -12,13 +12,19 @@ LAG_SETTING = "ottla.archive.lag.max.ms"
 
 
 def archive_url(archive: Path | str) -> str:
-    """A URL as it is, and a folder as an absolute path: each node runs in its own folder."""
+    """Return a URL unchanged, and a folder as an absolute path.
+
+    A relative path would not work, because each node runs in its own folder.
+    """
     text = str(archive).removeprefix("file://")
     return text if not text or _is_url(text) else str(Path(text).expanduser().absolute())
 
 
 def create_archive(url: str) -> None:
-    """Create the folder of a new archive. Brokers never do, since it may only be unmounted."""
+    """Create the folder of a new archive.
+
+    Brokers never create it, since a missing folder may only be unmounted.
+    """
     if url and not _is_url(url):
         try:
             Path(url).mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -27,8 +33,10 @@ def create_archive(url: str) -> None:
 
 
 def change_archive(old: str, new: str, cluster_id: str) -> None:
-    """Prepare `new` for a cluster that exists. It can only continue in a copy of its archive,
-    unless it has never written to that."""
+    """Prepare the archive `new` for an existing cluster.
+
+    Raises ConfigError if `new` is no copy of `old`, unless the cluster has never written to `old`.
+    """
     members = [] if _is_url(old) else [path.name for path in Path(old, "clusters").glob("*")]
     if not old or (members and cluster_id not in members):
         create_archive(new)

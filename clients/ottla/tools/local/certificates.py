@@ -24,7 +24,7 @@ _WRITE_SECONDS_MAX: Final = 60
 
 
 def write_certificates(folder: Path, node_ids: Sequence[int]) -> None:
-    """Create those that are missing, and renew those that expire soon. ConfigError."""
+    """Create missing certificates, and renew those that expire soon. Raises ConfigError."""
     python = python_with_libraries()
     if python is None:
         _write(folder, node_ids)

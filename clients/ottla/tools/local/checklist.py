@@ -122,7 +122,8 @@ def _initialize(facts: ClusterFacts) -> Iterator[Finding]:
         for broker_id, settings in facts.settings.items()
         if broker_id in facts.hosts and facts.hosts[broker_id].initializes
         if "controller" in settings.get("process.roles", "")
-        if settings.get("controller.quorum.auto.join.enable") != "true"  # it overrides the flag
+        # Auto-join overrides the flag.
+        if settings.get("controller.quorum.auto.join.enable") != "true"
     ]
     if ids:
         yield Finding(
@@ -163,7 +164,7 @@ def _metrics(facts: ClusterFacts) -> Iterator[Finding]:
 
 
 def _undelete(facts: ClusterFacts) -> Iterator[Finding]:
-    """Only controllers apply this setting."""
+    """Check ottla.topic.undelete.ms on the controllers, since only they apply it."""
     own = {i: s for i, s in facts.settings.items() if "controller" in s.get("process.roles", "")}
     yield from _setting(
         replace(facts, settings=own),
@@ -201,7 +202,8 @@ def _same_settings(facts: ClusterFacts) -> Iterator[Finding]:
     brokers: dict[str, dict[str, list[int]]] = {}
     for broker_id, settings in sorted(facts.settings.items()):
         own = dict(settings)
-        if (host := facts.hosts.get(broker_id)) is not None:  # a failover can apply these
+        # A controller failover can put these values into effect.
+        if (host := facts.hosts.get(broker_id)) is not None:
             own["min.insync.replicas"] = str(host.min_insync_replicas)
             own[UNCLEAN] = str(host.unclean_election).lower()
         for name, value in own.items():
@@ -218,7 +220,7 @@ def _same_settings(facts: ClusterFacts) -> Iterator[Finding]:
 @dataclass(frozen=True, slots=True)
 class Check:
     name: str
-    """As in the checklist."""
+    """The item's name in the checklist."""
     find: Callable[[ClusterFacts], Iterator[Finding]]
     is_required: bool = False
 
@@ -266,13 +268,19 @@ def with_checklist(diagnosis: Diagnosis, facts: ClusterFacts, *, is_production: 
 
 
 def lacks_required(diagnosis: Diagnosis) -> bool:
-    """Whether a hint contradicts "all is well". Any cluster may choose to have no backup."""
+    """Return whether a hint names a required item, which contradicts "all is well".
+
+    The backup does not count, because any cluster may choose to have none.
+    """
     names = {check.name for check in CHECKS if check.is_required} - {"backup"}
     return any(hint.check in names for hint in diagnosis.hints)
 
 
 def _fitting_checks(facts: ClusterFacts) -> tuple[Check, ...]:
-    """A cluster of `ottla up`, or on loopback, is for development. Most items do not fit it."""
+    """Return the checks that apply to this cluster.
+
+    A cluster of `ottla up`, or on loopback, is for development. Most checks do not apply to it.
+    """
     if not facts.nodes and not all(is_loopback(one.host) for one in facts.places.values()):
         return CHECKS
     names = {"backup", "same-settings"}

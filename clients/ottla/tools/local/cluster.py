@@ -71,7 +71,7 @@ _OUTPUT_LINES_SHOWN = 20
 _KILLED_LINE = "Killed by the command 'ottla kill'."
 # Name each file, since the folder of --data may also contain the user's own files.
 _IGNORED = "/.gitignore\n/cluster.*\n/node-*/\n/certs/\n/clients/\n/client.toml\n/prometheus.yml\n"
-_IGNORED_BEFORE = (  # of earlier releases
+_IGNORED_BEFORE = (  # Earlier releases wrote these.
     "/.gitignore\n/cluster.*\n/node-*/\n",
     "/.gitignore\n/cluster.*\n/node-*/\n/certs/\n/clients/\n/client.toml\n",
 )
@@ -111,8 +111,7 @@ class LocalCluster:
 
     @classmethod
     def load(cls, directory: Path) -> LocalCluster | None:
-        """The cluster of a folder, with the processes that still run. None: the folder has no
-        cluster."""
+        """Return the cluster of a folder with its running processes, or None if there is none."""
         require_posix()
         try:
             state = json.loads((directory / STATE_FILE).read_text(encoding="utf-8"))
@@ -149,8 +148,7 @@ class LocalCluster:
         return (directory / STATE_FILE).exists()
 
     def reload(self) -> None:
-        """Read what other commands have changed. Children of this process are still known as
-        such."""
+        """Read what other commands have changed. Keeps the handles of this process's children."""
         found = LocalCluster.load(self.directory)
         if found is None:
             raise ConfigError(f"the cluster in {self.directory} was deleted")
@@ -183,7 +181,7 @@ class LocalCluster:
 
     @property
     def security(self) -> Security | None:
-        """The identity with which clients may do everything. None: the cluster is open."""
+        """The identity with which clients may do everything, or None if the cluster is open."""
         return administrator(self.directory) if self.plan.secure else None
 
     def folder(self, node_id: int) -> Path:
@@ -193,7 +191,7 @@ class LocalCluster:
         return self.folder(node_id) / "server.log"
 
     def process(self, node_id: int) -> NodeProcess | None:
-        """The running process of a node, whoever started it."""
+        """Return the running process of a node, whoever started it, or None."""
         process = self._processes.get(node_id)
         if process is not None and process.is_alive():
             return process
@@ -212,11 +210,11 @@ class LocalCluster:
         return 2 * len(running) > len(self.plan.voters)
 
     def ended(self) -> list[int]:
-        """Nodes that were started here and ended although nobody stopped or killed them."""
+        """Return the nodes that were started here and ended without being stopped or killed."""
         return [node_id for node_id in list(self._processes) if self.process(node_id) is None]
 
     def hidden(self) -> list[int]:
-        """Nodes that run but cannot be signalled by this process, for example in a container."""
+        """Return the nodes that run but that this process cannot signal, as in a container."""
         return [
             node.node_id
             for node in self.plan.nodes
@@ -225,15 +223,14 @@ class LocalCluster:
         ]
 
     def log_directories(self, node_id: int) -> list[Path]:
-        """The folders with a node's records: in the node's folder, unless a setting names another
-        place."""
+        """Return a node's log directories. They are in its folder unless a setting moves them."""
         folder = self.folder(node_id).absolute()
         named = self.plan.node_settings(self.plan.node(node_id), folder)["log.dirs"]
         names = named.split(",") if isinstance(named, str) else named
         return [folder / name.strip() for name in names]
 
     def log_directories_elsewhere(self) -> list[Path]:
-        """Log directories outside the cluster's folder. `delete` does not remove them."""
+        """Return the log directories outside the cluster's folder, which `delete` leaves."""
         own = self.directory.absolute()
         return [
             path
@@ -252,7 +249,7 @@ class LocalCluster:
         )
 
     def check_ports_free(self) -> None:
-        """ConfigError: another program uses a port of a node that is stopped."""
+        """Raise ConfigError if another program uses a port of a stopped node."""
         for node in self.plan.nodes:
             if self.process(node.node_id) is None:
                 self._check_node_ports(node)
@@ -322,8 +319,7 @@ class LocalCluster:
         return node_id in self._initialised
 
     def mark_initialised(self) -> None:
-        """Record that every node has its data. If a folder is empty after that, its data is
-        lost."""
+        """Record that every node has its data. After that, an empty folder means lost data."""
         self._initialised = {node.node_id for node in self.plan.nodes}
         self.save()
 
@@ -333,8 +329,7 @@ class LocalCluster:
         timeout_seconds: float,
         on_wait: Callable[[], None] = lambda: None,
     ) -> None:
-        """Wait until `is_ready` returns True. OttlaError: a node has ended, or the time-out has
-        passed."""
+        """Wait until `is_ready` returns True. Raises OttlaError if a node ends or time is up."""
         deadline = time.monotonic() + timeout_seconds
         while not is_ready():
             for node_id in self.ended():
@@ -350,7 +345,7 @@ class LocalCluster:
             self.mark_initialised()
 
     def why_not_ready(self) -> str:
-        """Why the cluster is not ready, as reported by its first node that is not."""
+        """Return why the cluster is not ready, as its first unready node reports it."""
         for node in self.plan.nodes:
             if reasons := self.reasons(node.node_id):
                 return f"node {node.node_id} is not ready ({'; '.join(reasons)})"
@@ -362,7 +357,7 @@ class LocalCluster:
         return "its brokers do not know each other yet"
 
     def reasons(self, node_id: int) -> list[str]:
-        """Why a node is not ready; empty when it is."""
+        """Return why a node is not ready, or an empty list if it is ready."""
         # This imports the client, which `ottla down` and `ottla logs` do not need.
         from ottla.tools.local.readiness import why_broker_not_ready, why_not_ready
 
@@ -373,14 +368,14 @@ class LocalCluster:
         return why_broker_not_ready(self.plan.address(node_id), node_id, self.security)
 
     def why_all_ended(self) -> str | None:
-        """Why the nodes ended by themselves. None: somebody stopped them."""
+        """Return why the nodes ended by themselves, or None if somebody stopped them."""
         for node_id, process in self._processes.items():
             if process.exit_code():
                 return self.why_ended(node_id)
         return None
 
     def why_ended(self, node_id: int) -> str:
-        """One sentence with the last output of a node that has ended."""
+        """Return a sentence that explains why a node has ended, with its last output."""
         try:
             output = (self.folder(node_id) / "output.log").read_text("utf-8", "replace")
         except OSError:
@@ -525,13 +520,13 @@ class LocalCluster:
 
 
 def require_server() -> None:
-    """ConfigError: no server of this version is installed, here or apart."""
+    """Raise ConfigError unless a server of this version is installed, here or separately."""
     require_posix()
     server_python()
 
 
 def why_refused(plan: ClusterPlan, directory: Path) -> str | None:
-    """Why the server rejects the settings of `plan`. None: it accepts them."""
+    """Return why the server rejects the settings of `plan`, or None if it accepts them."""
     node = plan.nodes[0]
     if not (directory / CERTIFICATES / f"node-{node.node_id}.pem").exists():
         plan = replace(plan, secure=False)  # the first start creates the certificates

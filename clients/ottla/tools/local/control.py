@@ -45,7 +45,9 @@ LINE_BYTES_MAX: Final = 16 * 1024 * 1024
 SECONDS_MAX: Final = 60.0
 """How long a node may take to open its socket, and to respond."""
 _PARENT_BYTES_MAX: Final = 70
-"""Leaves space for the names of the folder and of a socket. macOS allows 103 bytes in all."""
+"""The longest path of the parent folder. It leaves space for the names of the folder and of a
+socket, since macOS allows 103 bytes in all.
+"""
 _POLL_SECONDS: Final = 0.01
 _READ_BYTES: Final = 64 * 1024
 
@@ -61,7 +63,10 @@ def folder_for_sockets() -> TemporaryFolder:
 
 
 def _resume_when_this_process_dies(pid: int) -> subprocess.Popen[bytes]:
-    """A paused node cannot notice the end of its test, and would stay for ever."""
+    """Start a process that resumes the paused node `pid` when this process dies.
+
+    A paused node cannot notice the end of its test, and would otherwise stay for ever.
+    """
     return subprocess.Popen(
         ["/bin/sh", "-c", f"read line; kill -CONT {pid}"],
         stdin=subprocess.PIPE,
@@ -90,7 +95,7 @@ class Control:
         self._cluster = cluster
         self._folder: Path | None = None
         self._temporary: TemporaryFolder | None = None
-        """None if the folder belongs to another process."""
+        """The folder's owner, or None if the folder belongs to another process."""
         self._kept: dict[str, Mapping[str, Any]] = {}
         self._started: dict[int, ProcessIdentity | None] = {}
         self._paused: dict[int, ProcessIdentity | None] = {}
@@ -145,11 +150,11 @@ class Control:
             self._exchange([node_id], {})
 
     def paused(self) -> set[int]:
-        """The nodes that were paused, and not resumed or started since. Any thread may ask."""
+        """Return the nodes that were paused, and not resumed or started since. Thread-safe."""
         return {n for n, process in self._paused.copy().items() if self._started.get(n) == process}
 
     def awake(self) -> list[int]:
-        """The nodes that run and are not paused."""
+        """Return the nodes that run and are not paused."""
         return [n for n in self._cluster().running() if self._paused.get(n) != self._identity(n)]
 
     def call(self, node_id: int, command: str, /, **arguments: Any) -> Any:
@@ -197,7 +202,10 @@ class Control:
         self._kept = kept
 
     def _exchange(self, node_ids: Iterable[int], request: Mapping[str, Any]) -> dict[int, Any]:
-        """The result of each node. A node that ends meanwhile has none."""
+        """Send a request to nodes, and return their results.
+
+        A node that ends meanwhile has none.
+        """
         line = json.dumps(request).encode() + b"\n"
         waiting = list(node_ids)
         for node_id in waiting:
@@ -218,7 +226,10 @@ class Control:
             sleep(_POLL_SECONDS)
 
     def _try_exchange(self, node_ids: Iterable[int], line: bytes) -> dict[int, Any]:
-        """Leaves out nodes that do not listen yet, that end, or that do not respond in time."""
+        """Send a line to each node once, and return the results.
+
+        Omits the nodes that do not listen yet, that end, or that do not respond in time.
+        """
         sent, results = {}, {}
         with contextlib.ExitStack() as sockets:
             for node_id in node_ids:
@@ -270,7 +281,7 @@ class HitCounter:
         return count if self._times is None else min(count, self._times)
 
     def take(self) -> bool:
-        """Count one hit. False: the fault is used up or over, and must not be applied."""
+        """Count one hit. Returns False if the fault is used up or over, and must not apply."""
         if self._times is not None and self._count >= self._times:
             return False
         try:

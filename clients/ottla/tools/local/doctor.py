@@ -28,10 +28,11 @@ from ottla.tools.local.reachability import (
 
 FREE_BYTES_LOW = 1 << 30
 SOME_TOPICS = "some topics"
-"""In `ClusterFacts.unread` if the user may not see every topic."""
+"""The entry of `ClusterFacts.unread` for a user who may not see every topic."""
 _UTILIZATION_HIGH = 0.7
 _RUNNING_MIN = 0.1
-"""Below this, a broker has next to no load, however long it waits for a core."""
+"""Below this share of running time, a broker has almost no load, however long it waits for a core.
+"""
 _LAG_MS_HIGH = 10
 _THROTTLES_SHOWN_MAX = 10
 _NOT_REGISTERED = (ProblemKind.UNKNOWN_QUORUM, ProblemKind.NO_QUORUM, ProblemKind.DUPLICATE_NODE_ID)
@@ -60,7 +61,7 @@ class AddressFacts:
 
     address: str
     broker_id: int | None
-    """The broker that advertises it; None for an address given by the user."""
+    """The broker that advertises the address, or None if the user gave the address."""
     error: str | None = None
     failure: DialFailure = DialFailure.OTHER
     """The kind of the error."""
@@ -82,7 +83,7 @@ class ReportedProblem:
     """What a node reports about itself (core/health/problems.py). Later releases can add kinds."""
 
     node: str
-    """Such as "node 2", or an address."""
+    """The node's name, such as "node 2", or its address."""
     kind: str
     cause: str
     remedy: str
@@ -90,7 +91,7 @@ class ReportedProblem:
 
 @dataclass(frozen=True, slots=True)
 class ClusterFacts:
-    """Everything observed."""
+    """Everything that was observed about a cluster."""
 
     nodes: Sequence[NodeFacts] = ()
     addresses: Sequence[AddressFacts] = ()
@@ -103,16 +104,16 @@ class ClusterFacts:
     silent_voters: Sequence[int] = ()
     """The controllers that do not respond to the active one."""
     places: Mapping[int, BrokerPlace] = field(default_factory=dict)
-    """By broker id."""
+    """The host and rack of each broker, by broker id."""
     has_archive: Mapping[int, bool] = field(default_factory=dict)
-    """By the id of each broker that has shown its ottla.archive.url."""
+    """Whether a broker has an archive, for each broker that has shown its ottla.archive.url."""
     loads: Mapping[int, BrokerLoad] = field(default_factory=dict)
-    """By the id of each broker that has reported its load."""
+    """The load of each broker that has reported it, by broker id."""
     settings: Mapping[int, Mapping[str, str]] = field(default_factory=dict)
-    """By the id of each broker that has shown them. Unset values and secrets are empty."""
+    """The settings of each broker that has shown them. Unset values and secrets are empty."""
     hosts: Mapping[int, HostReport] = field(default_factory=dict)
     topic_settings: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
-    """Only those that the checks need."""
+    """For each topic, only the settings that the checks need."""
     voter_hosts: Sequence[str] = ()
     has_quotas: bool | None = None
     stalled_members: Sequence[Finding] = ()
@@ -120,9 +121,11 @@ class ClusterFacts:
     unread: Sequence[str] = ()
     """What the checklist needs and the cluster has not shown, such as "broker 2"."""
     targets: Mapping[tuple[str, int], tuple[int, ...]] | None = None
-    """The target replicas of each moving partition. None: the cluster has not listed them."""
+    """The target replicas of each moving partition, or None if the cluster has not listed them."""
     throttled_brokers: Sequence[int | None] = ()
-    """The brokers with a throttled rate that was set at run time. None is the default of all."""
+    """The brokers with a throttled rate that was set at run time. The entry None is the
+    cluster-wide default.
+    """
     fenced_brokers: Mapping[int, str] = field(default_factory=dict)
     """The address of each broker that is registered and fenced."""
     unseen: Sequence[Unseen] = ()
@@ -158,7 +161,7 @@ class Diagnosis:
 
 
 def diagnose(facts: ClusterFacts, pause: Callable[[], None] = lambda: None) -> Diagnosis:
-    """All findings, causes before their consequences. `pause` is called for each partition."""
+    """Return all findings, causes before consequences. Calls `pause` for each partition."""
     findings = [*_nodes(facts), *_reported(facts), *_addresses(facts)]
     if any(address.error is None for address in facts.addresses):
         findings += [*_views(facts), *_fenced(facts), *_voters(facts), *_partitions(facts, pause)]
@@ -301,7 +304,7 @@ def _views(facts: ClusterFacts) -> Iterator[Finding]:
 
 
 def _fenced(facts: ClusterFacts) -> Iterator[Finding]:
-    """A fenced broker is a fault even without replicas. Local nodes have findings of their own."""
+    """Report fenced brokers, even those without replicas. Local nodes have their own findings."""
     explained = {f"node {node.node_id}" for node in facts.nodes}
     kinds = {kind.value for kind in (ProblemKind.BROKER_ISOLATED, *_NOT_REGISTERED)}
     explained |= {problem.node for problem in facts.problems if problem.kind in kinds}
@@ -368,7 +371,10 @@ def _partitions(facts: ClusterFacts, pause: Callable[[], None]) -> Iterator[Find
 
 
 def _unreachable_brokers(facts: ClusterFacts) -> frozenset[int]:
-    """The brokers that are stopped or serve no client. One that refuses this user does serve."""
+    """Return the brokers that are stopped or serve no client.
+
+    A broker that refuses only this user is not among them.
+    """
     failed = {
         address.broker_id
         for address in facts.addresses
@@ -458,7 +464,7 @@ def _shared_machines(facts: ClusterFacts, pause: Callable[[], None]) -> Iterator
 
 
 def _shared_racks(facts: ClusterFacts, pause: Callable[[], None]) -> Iterator[Finding]:
-    """Partitions with two replicas in one rack, although a rack without any could receive one."""
+    """Report partitions with two replicas in one rack, although another usable rack has none."""
     racks = {broker_id: place.rack for broker_id, place in facts.places.items() if place.rack}
     usable = {
         rack
@@ -483,7 +489,7 @@ def _shared_racks(facts: ClusterFacts, pause: Callable[[], None]) -> Iterator[Fi
 def _placements(
     facts: ClusterFacts, pause: Callable[[], None]
 ) -> Iterator[tuple[PartitionState, tuple[int, ...]]]:
-    """Each partition with the replicas that it has when its move has ended."""
+    """Yield each partition with the replicas that it will have when its move has ended."""
     for one in facts.partitions:
         if facts.targets is not None:
             yield one, facts.targets.get((one.topic, one.index), one.replicas)
@@ -504,7 +510,7 @@ def _start_or_check(
 
 
 def _stopped(facts: ClusterFacts, broker_ids: set[int], live: frozenset[int]) -> set[int]:
-    """A broker that reports a problem runs, even if it is fenced."""
+    """Return the brokers that do not run. A broker that reports a problem runs, even if fenced."""
     return {one for one in broker_ids - live if not _reports_problem(facts, one)}
 
 
@@ -513,7 +519,7 @@ def _reports_problem(facts: ClusterFacts, node_id: int) -> bool:
 
 
 def _brokers(broker_ids: Collection[int]) -> str:
-    """Such as "broker 1", or "brokers 1, 2 and 3"."""
+    """Return a text such as "broker 1", or "brokers 1, 2 and 3"."""
     names = [str(one) for one in sorted(broker_ids)]
     if len(names) < 2:
         return f"broker {''.join(names)}"
@@ -521,7 +527,7 @@ def _brokers(broker_ids: Collection[int]) -> str:
 
 
 def _named(partitions: Sequence[PartitionState]) -> str:
-    """Only the first partitions are named, and those of users' topics matter most."""
+    """Name the first few partitions. Those of users' topics come first, as they matter most."""
     names = [f"{p.topic}-{p.index}" for p in partitions]
     return named("partition", sorted(names, key=lambda name: name.startswith("_")))
 
@@ -537,14 +543,17 @@ def _archives(facts: ClusterFacts) -> Iterator[Finding]:
 
 
 def urgent_hints(facts: ClusterFacts) -> Iterator[Finding]:
-    """The hints that matter even beside findings. A stalled member is its client's problem."""
+    """Yield the hints that are shown even if there are findings.
+
+    A stalled member is only a hint, because it is its client's problem.
+    """
     yield from facts.stalled_members
     yield from load_hints(facts)
     yield from _leftover_throttles(facts)
 
 
 def _leftover_throttles(facts: ClusterFacts) -> Iterator[Finding]:
-    """These are hints, because an operator may keep a throttle on purpose."""
+    """Report throttles that no move uses. They are hints, since an operator may want them."""
     if facts.targets is None:
         return
     lists = {
@@ -576,7 +585,7 @@ def _leftover(owner: str, names: Sequence[str], option: str) -> Finding:
 
 
 def load_hints(facts: ClusterFacts) -> Iterator[Finding]:
-    """The brokers that were near their CPU limit for a minute. They are slow, but healthy."""
+    """Report the brokers that were near their CPU limit for a minute. They are slow but healthy."""
     for broker_id, load in sorted(facts.loads.items()):
         lacks_quota = load.quota_used >= _UTILIZATION_HIGH
         is_busy = load.utilization >= _UTILIZATION_HIGH and load.running >= _RUNNING_MIN

@@ -18,7 +18,7 @@ _POLL_SECONDS = 0.05
 
 @dataclass(frozen=True, slots=True)
 class Leaders:
-    """The active controller and the leader of each partition. None: there is no leader."""
+    """The active controller and the leader of each partition. An id is None if there is none."""
 
     controller_id: int | None = None
     partitions: Mapping[tuple[str, int], int | None] = field(default_factory=dict)

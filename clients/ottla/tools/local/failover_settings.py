@@ -22,4 +22,6 @@ LIBRDKAFKA: Final = {
     "topic.metadata.refresh.interval.ms": "3000",
 }
 PYTHON_PRODUCERS: Final = {"request_timeout_ms": "3000"}
-"""For kafka-python and aiokafka. Their consumers need a longer time-out to join a group."""
+"""Settings for producers of kafka-python and aiokafka. Their consumers need a longer time-out to
+join a group.
+"""

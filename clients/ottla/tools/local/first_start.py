@@ -12,8 +12,7 @@ from ottla.tools.local.folder_lock import LOCK_FILE
 
 
 def missing_folders(directory: Path) -> list[Path]:
-    """The folders that a start would create: `directory` and its missing parents, the deepest
-    first."""
+    """Return `directory` and its parents as far as they are missing, the deepest first."""
     directory = directory.absolute()
     return [path for path in (directory, *directory.parents) if not path.exists()]
 

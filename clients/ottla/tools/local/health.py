@@ -72,7 +72,7 @@ GROUPS_MAX = 1_000
 
 
 def active_controller(address: str, security: Security | None = None) -> int | None:
-    """The node that leads the controller quorum; None when the quorum has no leader.
+    """Return the node that leads the controller quorum, or None if the quorum has no leader.
 
     The controller that DescribeCluster and Metadata name is the broker to which clients send their
     requests. It need not be a controller at all.
@@ -130,7 +130,7 @@ class BrokerRow:
     replicas: int
     out_of_sync: int
     http: str | None = None
-    """``host:port`` of its health and metrics. None: it has none, or the address is unknown."""
+    """The ``host:port`` of the broker's health and metrics, or None if it has no known one."""
     demoted: bool = False
 
 
@@ -147,10 +147,10 @@ class ClusterStatus:
     records: Mapping[str, int]
     taken_at: float
     end_offsets: Mapping[tuple[str, int], int] = field(default_factory=dict)
-    """By topic and partition, for the partitions that have a leader."""
+    """The end offset of each partition that has a leader, by topic and partition."""
 
     def rates(self, earlier: ClusterStatus | None) -> dict[str, float]:
-        """Records per second by topic since `earlier`.
+        """Return the records per second of each topic since `earlier`.
 
         Only end offsets count, because retention and lost leaders change `records` too.
         """
@@ -172,7 +172,7 @@ def observe(
     internal: bool = False,
     security: Security | None = None,
 ) -> ClusterStatus:
-    """Request everything that the status shows. OttlaError: the cluster does not respond."""
+    """Request everything that the status shows. Raises OttlaError if no broker responds."""
     cluster = _describe_with_fenced(admin)
     controller_id = active_controller(bootstrap, security)
     everything = with_known_moves(admin, admin.list_topics(internal=True))
@@ -231,8 +231,11 @@ def _state(
     *,
     member: bool,
 ) -> str:
-    """The value of `BrokerRow.state`. If the process of a member is not found on this machine, it
-    may run in a container or may have died a moment ago. Connecting to it shows which."""
+    """Return the value of `BrokerRow.state`.
+
+    If the process of a member is not found on this machine, it may run in a container or may have
+    died a moment ago. Connecting to it shows which.
+    """
     if local is None or not any(node.node_id == broker_id for node in local.plan.nodes):
         return "up" if member else "fenced"
     if local.process(broker_id) is None:
@@ -241,7 +244,7 @@ def _state(
 
 
 def http_address_of(admin: Admin, broker_id: int, address: str) -> str | None:
-    """The HTTP address of a broker, from its settings. Clients reach the broker at `address`."""
+    """Return a broker's HTTP address from its settings. Clients reach the broker at `address`."""
     try:
         entries = admin.describe_configs(ConfigResource(ResourceKind.BROKER, str(broker_id)))
     except OttlaError:
@@ -269,7 +272,7 @@ def _published_address(url: str, broker_address: str) -> str | None:
 def _offsets(
     admin: Admin, topics: Sequence[TopicDescription], spec: OffsetSpec
 ) -> dict[tuple[str, int], int]:
-    """The offset of each partition that has a leader."""
+    """Return the offset of each partition that has a leader."""
     led = [
         (topic.name, partition.index)
         for topic in topics
@@ -320,7 +323,8 @@ def observe_for_doctor(
             facts = replace(facts, stalled_members=_stalled_members(admin))
     facts = _with_problems(facts, local, http_addresses, security)
     leader_id = None if quorum.unseen else quorum.leader_id
-    if leader_id is not None and leader_id not in facts.places:  # it has no broker that serves
+    # The active controller has no broker that serves clients.
+    if leader_id is not None and leader_id not in facts.places:
         facts = _with_report(facts, leader_id, report_of_node(source, leader_id, security))
     return _with_brokers(facts, security)
 
@@ -425,7 +429,8 @@ def _with_topics(facts: ClusterFacts, admin: Admin) -> ClusterFacts:
         settings = topic_settings(admin, [one.name for one in topics], [MIN_ISR, UNCLEAN, *LISTS])
         missing = {one.name for one in topics} - settings.keys()
         if missing and missing & {one.name for one in admin.list_topics(internal=True)}:
-            unseen.append(Unseen(SOME_TOPICS, Reason.RIGHTS))  # they were not just deleted
+            # The missing topics still exist, so the user lacks a right.
+            unseen.append(Unseen(SOME_TOPICS, Reason.RIGHTS))
     with contextlib.suppress(OttlaError):
         has_quotas = bool(admin.describe_quotas(QuotaEntity({})))
     is_whole = len(unseen) == len(facts.unseen)
@@ -441,7 +446,10 @@ def _with_topics(facts: ClusterFacts, admin: Admin) -> ClusterFacts:
 
 
 def _has_hidden_topics(admin: Admin, known: Collection[str], broker_ids: Iterable[int]) -> bool:
-    """Ottla before 0.5.0 and Apache Kafka do not know the question, but they list all logs."""
+    """Return whether the cluster has topics that this user may not see.
+
+    Ottla before 0.5.0 and Apache Kafka cannot report that, so their lists of logs are checked.
+    """
     cluster = admin.cluster
     is_hidden = cluster.retry(
         "checking rights", lambda: ask_whether_hidden(cluster.control(), Listing.TOPICS)
@@ -462,7 +470,7 @@ def _with_brokers(facts: ClusterFacts, security: Security | None) -> ClusterFact
     throttled: list[int | None] = []
     for broker_id, address in _responding_brokers(facts).items():
         if broker_id in facts.fenced_brokers:
-            continue  # it is a finding, and a client sends no request to it
+            continue  # A fenced broker is a finding already, and a client sends no request to it.
         with (
             _checking(f"the settings of broker {broker_id}", unseen),
             Admin(address, timeout_seconds=DIAL_SECONDS_MAX, security=security) as admin,
@@ -508,7 +516,10 @@ def _with_problems(
     http_addresses: Sequence[str],
     security: Security | None,
 ) -> ClusterFacts:
-    """A node that is not registered serves no clients, so only its HTTP port can report why."""
+    """Add the problems that the nodes report about themselves.
+
+    A node that is not registered serves no clients, so only its HTTP port can report why.
+    """
     responding = _responding_brokers(facts)
     addresses = {one.node_id: one.address for one in facts.nodes if one.process_alive}
     ports = {i: local.plan.http_address(i) for i in addresses} if local is not None else {}
@@ -577,13 +588,13 @@ def _dial(
 
 
 def _reason(text: str) -> str:
-    """The part in parentheses of "no cluster answers at X (connection refused): …"."""
+    """Return the part in parentheses of "no cluster answers at X (connection refused): …"."""
     opened, closed = text.find("("), text.find(")")
     return text[opened + 1 : closed] if 0 <= opened < closed else text
 
 
 def failure_of(reason: str) -> DialFailure:
-    """The kind of a failed connection, from the client's words for it."""
+    """Classify a failed connection by the text of the client's error."""
     match reason:
         case "the name does not resolve":
             return DialFailure.UNRESOLVED

@@ -35,11 +35,14 @@ SECONDS_MAX: Final = 3.0
 class Isolation:
     problem: ReportedProblem
     others: Sequence[BrokerDescription]
-    """The brokers to which the isolated one sends its clients."""
+    """The brokers to which the isolated broker sends its clients."""
 
 
 def isolation_at(address: str, security: Security | None) -> Isolation | None:
-    """None: the broker is not isolated, does not respond, or refuses this user."""
+    """Return what the isolated broker at `address` reports.
+
+    Returns None if the broker is not isolated, does not respond, or refuses this user.
+    """
     (parsed,) = parse_bootstrap(address)
     options = ClientOptions.make(SECONDS_MAX, security=security)
     try:
@@ -64,16 +67,16 @@ def isolation_at(address: str, security: Security | None) -> Isolation | None:
 
 
 def isolated_among_fenced(addresses: Iterable[str], security: Security | None) -> list[Isolation]:
-    """Ask the brokers that another one reports as fenced."""
+    """Return the isolated brokers among `addresses`, which another broker reports as fenced."""
     found = _isolated_among(addresses, security)
     remedy = "repair the network between this broker and the other nodes; it needs no restart"
     return [replace(one, problem=replace(one.problem, remedy=remedy)) for one in found]
 
 
 def check_others_are_down(address: str, bootstrap: str, security: Security | None) -> None:
-    """OttlaError: a controller confirms a broker other than the isolated one at `address`.
+    """Raise OttlaError if a controller confirms a broker other than the one at `address`.
 
-    The isolated broker cannot know that, but this client may reach both sides of the cut.
+    The isolated broker cannot know that, but this client may reach both sides of the network fault.
     """
     isolation = isolation_at(address, security)
     others = {*map(str, parse_bootstrap(bootstrap))} - {address}

@@ -46,12 +46,14 @@ _RESPONSE_SECONDS_MAX: Final = 60.0
 
 _lock = threading.Lock()
 _launchers: list[Launcher] = []
-"""The last one is in use. The others end with their last node."""
+"""All launchers. The last one is in use, and each other one ends with its last node."""
 
 
 class ForkedNode(NodeProcess):
-    """`tie` is the other end of the node's standard input. If the launcher ends first, the node is
-    known only by its identity, and has no exit code."""
+    """A node that the launcher has forked. `tie` is the other end of its standard input.
+
+    If the launcher ends first, the node is known only by its identity, and has no exit code.
+    """
 
     __slots__ = ("_exit_code", "_reports", "_tie")
 
@@ -70,7 +72,10 @@ class ForkedNode(NodeProcess):
         return self._exit_code
 
     def send(self, number: signal.Signals) -> bool:
-        """Like a child that is not reaped, the node counts as running until its report arrives."""
+        """Signal the node, and return whether it runs.
+
+        Like a child that is not reaped, the node counts as running until its exit code arrives.
+        """
         return super().send(number) or self.is_alive()
 
     def wait_ended(self, timeout_seconds: float) -> bool:
@@ -133,9 +138,10 @@ class Launcher:
         *,
         is_alone: bool = False,
     ) -> ForkedNode:
-        """Like `processes.start_node`. `is_alone`: no other node starts with this one.
+        """Fork a node, as `processes.start_node` would start it.
 
-        OttlaError: the launcher cannot fork.
+        `is_alone` means that no other node starts together with it. Raises OttlaError if the
+        launcher cannot fork.
         """
         request = {
             "name": f"ottla-node-{node_id}",
@@ -167,9 +173,9 @@ class Launcher:
 
 
 def shared_launcher() -> Launcher | None:
-    """The launcher of this process, which may still be importing. None: this system has none.
+    """Return this process's launcher, which may still be importing the server.
 
-    ServerMissing.
+    Returns None if this system has no launcher. Raises ServerMissing if no server is installed.
     """
     if (from_system := inherited_by_fork()) is None:
         return None

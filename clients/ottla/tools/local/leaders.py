@@ -27,7 +27,7 @@ from ottla.protocol.messages.metadata_response import MetadataResponse
 from ottla.tools.local.cluster import LocalCluster
 
 WAIT_SECONDS_MAX = 5.0
-"""For each wait and request. A replica may be damaged, or have much to copy."""
+"""The limit of each wait and request. A replica may be damaged, or have much to copy."""
 _POLL_SECONDS = 0.05
 
 Partitions = dict[tuple[str, int], PartitionDescription]
@@ -81,7 +81,7 @@ def _wait_for_brokers(
     options: ClientOptions,
     is_done: Callable[[Partitions], bool],
 ) -> Partitions:
-    """Wait until each broker's own view `is_done`, or the time is up. Return the last view."""
+    """Wait until `is_done` accepts each broker's metadata, or time is up. Return the last one."""
     deadline = time.monotonic() + WAIT_SECONDS_MAX
     partitions: Partitions = {}
     for address in parse_bootstrap(cluster.plan.bootstrap):

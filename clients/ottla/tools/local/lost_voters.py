@@ -19,7 +19,7 @@ _JOINING: Final = "joining"
 
 
 def lost_voters(cluster: LocalCluster) -> list[int]:
-    """The controllers that have lost their metadata.
+    """Return the controllers that have lost their metadata.
 
     A metadata.log.dir outside the cluster's folder may be a disk that is not mounted. Such a node
     reports that itself.
@@ -34,7 +34,7 @@ def lost_voters(cluster: LocalCluster) -> list[int]:
 
 
 def start_lost_voters(cluster: LocalCluster, *, tied: bool) -> None:
-    """Start each lost voter with --join. OttlaError if too few voters are left."""
+    """Start each lost voter with --join. Raises OttlaError if too few voters are left."""
     lost, voters = lost_voters(cluster), cluster.plan.voters
     if 2 * len(lost) >= len(voters):
         source = "brokers" if len(lost) == len(voters) else "controller"
@@ -51,7 +51,7 @@ def start_lost_voters(cluster: LocalCluster, *, tied: bool) -> None:
 
 
 def add_lost_voters(cluster: LocalCluster) -> list[int]:
-    """Make those controllers voters again, once the cluster runs. Returns their ids."""
+    """Make the joining controllers voters again, once the cluster runs. Returns their ids."""
     joining = [n for n in cluster.plan.voters if (cluster.folder(n.node_id) / _JOINING).exists()]
     for node in joining:
         lines = _mark(cluster, node.node_id).read_text("utf-8").splitlines()

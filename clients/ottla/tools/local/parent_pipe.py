@@ -39,7 +39,7 @@ def held(directory: Path) -> Iterator[None]:
 
 
 def tied_input(directory: Path) -> int | None:
-    """A descriptor for a node's standard input. None: no `ottla up` watches the cluster."""
+    """Return a descriptor for a node's standard input, or None if no `ottla up` is watching."""
     try:
         descriptor = os.open(directory / PIPE, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
     except OSError:

@@ -18,20 +18,24 @@ from ottla.protocol.extensions.registry_address import is_local_host
 
 PLAN_VERSION = 1
 SECURE_PLAN_VERSION = 2
-"""Of a secure cluster. Earlier releases refuse it: they would start it without access control."""
+"""The plan version of a secure cluster. Earlier releases refuse it, because they would start the
+cluster without access control.
+"""
 ADMINISTRATOR = "admin"
 CERTIFICATES = "certs"
-"""In the cluster's folder. `node-1.pem` and `node-1.key` belong to node 1."""
+"""The subfolder with the certificates. `node-1.pem` and `node-1.key` belong to node 1."""
 CERTIFIED_HOSTS = ("127.0.0.1", "localhost")
-"""The certificate of each node is valid for these."""
+"""The hosts for which the certificate of each node is valid."""
 BROKERS_MAX = 99
 INTERNAL_PORT_DISTANCE = 10_000
 RAFT_PORT_DISTANCE = 20_000
 HTTP_PORT_DISTANCE = 1_000
 EPHEMERAL_PORT_MIN = 32_768
-"""From here on, Linux gives ports to outgoing connections. macOS begins higher."""
+"""The first port that Linux assigns to outgoing connections. macOS begins higher."""
 _PORT_CYCLE = 25_000
-"""No two of the distances above differ by a multiple of this, so wrapped ports do not collide."""
+"""The step by which ports wrap around. No two of the distances above differ by a multiple of it, so
+wrapped ports do not collide.
+"""
 PORTS_PER_NODE = 4
 EVERYWHERE = ("", "0.0.0.0", "::", "[::]")
 """Hosts of a listener that is bound to all addresses of its machine."""
@@ -84,11 +88,11 @@ class ClusterPlan:
         raise ConfigError(f"there is no node {node_id}; the cluster has {known}")
 
     def address(self, node_id: int) -> str:
-        """``host:port`` where clients reach a node."""
+        """Return the ``host:port`` at which clients reach a node."""
         return f"127.0.0.1:{self.node(node_id).client_port}"
 
     def http_address(self, node_id: int) -> str | None:
-        """``host:port`` of a node's health and metrics. None: the node has no HTTP listener."""
+        """Return the ``host:port`` of a node's HTTP listener, or None if it has none."""
         listener = str(self.node_settings(self.node(node_id), Path()).get("http.listener", ""))
         host, _, port = listener.rpartition(":")
         if not port:
@@ -96,7 +100,7 @@ class ClusterPlan:
         return f"127.0.0.1:{port}" if host in EVERYWHERE else listener
 
     def schema_registry_url(self, node_id: int) -> str | None:
-        """None: the settings close the node's registry."""
+        """Return the URL of a node's schema registry, or None if the settings disable it."""
         address = self.http_address(node_id)
         if address is None or str(self.settings.get("http.api.enable")).lower() == "false":
             return None
@@ -109,7 +113,7 @@ class ClusterPlan:
         return f"https://{address}" if self.secure else None
 
     def node_settings(self, node: NodePlan, folder: Path) -> dict[str, Any]:
-        """The settings file of one node, as names and values."""
+        """Return the content of a node's settings file, as names and values."""
         voter = node in self.voters
         values: dict[str, Any] = {
             "node.id": node.node_id,
@@ -158,7 +162,7 @@ class ClusterPlan:
 
     @classmethod
     def from_json(cls, value: Mapping[str, Any]) -> ClusterPlan:
-        """The inverse of `to_json`; ConfigError for a newer or damaged description."""
+        """Read the result of `to_json`. Raises ConfigError if it is damaged or too new."""
         version = value.get("version")
         if version is None:
             raise ConfigError("the cluster's description is damaged: it has no version")
@@ -186,13 +190,12 @@ class ClusterPlan:
 
 
 def voter_count(brokers: int) -> int:
-    """The size of the controller quorum of a cluster of `brokers`."""
+    """Return the size of the controller quorum for this many brokers."""
     return 1 if brokers < 3 else 3
 
 
 def default_settings(brokers: int) -> dict[str, SettingValue]:
-    """The settings in which a cluster of `brokers` differs from Kafka's defaults for a single
-    node."""
+    """Return the settings in which a cluster of `brokers` differs from Kafka's defaults."""
     replication_factor = min(3, brokers)
     return {
         "default.replication.factor": replication_factor,
@@ -207,7 +210,7 @@ def default_settings(brokers: int) -> dict[str, SettingValue]:
 
 
 def _security_settings(node: NodePlan, certificates: Path) -> dict[str, Any]:
-    """The settings in which the node of a secure cluster differs."""
+    """Return the settings in which the node of a secure cluster differs."""
     certificate = str(certificates / f"node-{node.node_id}.pem")
     key = str(certificates / f"node-{node.node_id}.key")
     return {
@@ -223,8 +226,11 @@ def _security_settings(node: NodePlan, certificates: Path) -> dict[str, Any]:
 
 
 def plan_ports(brokers: int, first_port: int) -> tuple[NodePlan, ...]:
-    """Nodes 1… on consecutive client ports. HTTP ports are 1,000 higher, ports for traffic between
-    nodes are 10,000 and 20,000 higher, but wrap around below the ephemeral ports."""
+    """Plan nodes with ids from 1 on consecutive client ports.
+
+    HTTP ports are 1,000 higher. Ports for traffic between nodes are 10,000 and 20,000 higher, but
+    wrap around below the ephemeral ports.
+    """
     if not 1 <= brokers <= BROKERS_MAX:
         raise ConfigError(f"the number of brokers must be between 1 and {BROKERS_MAX}")
     last = first_port + brokers - 1 + HTTP_PORT_DISTANCE
@@ -244,14 +250,14 @@ def plan_ports(brokers: int, first_port: int) -> tuple[NodePlan, ...]:
 
 
 def _below_ephemeral(first_port: int) -> int:
-    """It leaves room for `BROKERS_MAX` ports, so that a cluster can grow."""
+    """Wrap a port to below the ephemeral range, with room to grow to `BROKERS_MAX` brokers."""
     while first_port + BROKERS_MAX > EPHEMERAL_PORT_MIN:
         first_port -= _PORT_CYCLE
     return first_port
 
 
 def plan_on_ports(ports: Sequence[int]) -> tuple[NodePlan, ...]:
-    """Nodes 1… on the given ports, `PORTS_PER_NODE` for each node."""
+    """Plan nodes with ids from 1 on the given ports, `PORTS_PER_NODE` for each node."""
     return tuple(
         NodePlan(index // PORTS_PER_NODE + 1, *ports[index : index + PORTS_PER_NODE])
         for index in range(0, len(ports), PORTS_PER_NODE)
@@ -259,7 +265,10 @@ def plan_on_ports(ports: Sequence[int]) -> tuple[NodePlan, ...]:
 
 
 def grown(plan: ClusterPlan, brokers: int, first_port: int) -> ClusterPlan:
-    """`plan` with more brokers. ConfigError: this would change the quorum or lose data."""
+    """Return `plan` with more brokers.
+
+    Raises ConfigError if the new number would change the quorum or lose data.
+    """
     have = len(plan.nodes)
     if brokers == have:
         return plan
@@ -274,13 +283,12 @@ def grown(plan: ClusterPlan, brokers: int, first_port: int) -> ClusterPlan:
 
 
 def moved(plan: ClusterPlan, first_port: int) -> ClusterPlan:
-    """`plan` on other ports; the nodes and their data stay."""
+    """Return `plan` on other ports. The nodes and their data stay."""
     return replace(plan, nodes=plan_ports(len(plan.nodes), first_port))
 
 
 def to_toml(values: Mapping[str, Any]) -> str:
-    """Flat TOML. The keys are quoted, since one of Kafka's names may be the beginning of
-    another."""
+    """Return flat TOML. Keys are quoted, since one Kafka name may be the prefix of another."""
     return "".join(f'"{name}" = {_toml(value)}\n' for name, value in values.items())
 
 

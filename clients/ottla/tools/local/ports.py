@@ -37,7 +37,10 @@ def port_is_free(port: int, host: str = "127.0.0.1") -> bool:
 
 
 def claim_ports(ports: Sequence[int]) -> bool:
-    """Claim all of `ports` or none. False: one is in use, or a live process claimed it recently."""
+    """Claim all of `ports` or none.
+
+    Returns False if a port is in use, or if a live process has claimed it recently.
+    """
     if any(port in _claimed or not port_is_free(port) for port in ports):
         return False
     try:
@@ -59,8 +62,11 @@ def _lock(ports: Sequence[int], *, release: bool = False) -> None:
 
 @cache
 def _claims_file() -> int | None:
-    """An empty file that this user's processes share, such as the workers of a test run. A lock on
-    byte N claims port N until the process ends. None: the machine offers no such file."""
+    """Open the empty file that this user's processes share, such as the workers of a test run.
+
+    A lock on byte N claims port N until the process ends. Returns None if the machine offers no
+    such file.
+    """
     require_posix()
     with contextlib.suppress(OSError):
         path = os.path.join(tempfile.gettempdir(), f"ottla-ports-{os.getuid()}")

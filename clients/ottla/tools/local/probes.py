@@ -16,7 +16,7 @@ def brokers_seen(
     security: Security | None = None,
     client_id: str = "ottla",
 ) -> set[int]:
-    """The brokers that the broker at `address` reports to clients. Empty if it does not respond."""
+    """Return the brokers that `address` reports to clients, or none if it does not respond."""
     try:
         options = ClientOptions.make(timeout_seconds, security=security)
         with Admin(address, options=replace(options, client_id=client_id)) as admin:
@@ -28,7 +28,7 @@ def brokers_seen(
 def cluster_at(
     address: str, timeout_seconds: float = 1.0, security: Security | None = None
 ) -> str | None:
-    """The id of the cluster that responds at `address`. None: there is none."""
+    """Return the id of the cluster that responds at `address`, or None if none responds."""
     try:
         with Admin(address, timeout_seconds=timeout_seconds, security=security) as admin:
             return admin.describe_cluster().cluster_id

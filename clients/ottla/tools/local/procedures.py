@@ -65,5 +65,5 @@ _BY_KIND: Final = {
 
 
 def for_kind(kind: str) -> str | None:
-    """The link for a value of `ProblemKind`. None for a kind that only a later release knows."""
+    """Return the link for a value of `ProblemKind`, or None for a kind of a later release."""
     return _BY_KIND.get(kind)

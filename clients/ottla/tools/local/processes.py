@@ -70,8 +70,7 @@ class NodeProcess:
         return self.identity.is_alive()
 
     def exit_code(self) -> int | None:
-        """The exit code of a child that has ended. None while it runs, or if it is not our
-        child."""
+        """Return the exit code, or None if the node runs or is not a child of this process."""
         return None if self.child is None else self.child.poll()
 
     def send(self, number: signal.Signals) -> bool:
@@ -105,10 +104,10 @@ class NodeProcess:
 
 
 def server_command() -> list[str]:
-    """The command that starts a node. It is isolated, so that no code of the user's project runs.
+    """Return the command that starts a node. Raises ServerMissing if no server is installed.
 
-    For a server in this environment, it names the folders in which this process finds Ottla and its
-    libraries. ServerMissing.
+    Python runs in isolated mode, so that no code of the user's project runs. For a server in this
+    environment, the command names the folders in which this process finds Ottla and its libraries.
     """
     if python := server_python():
         return [python, "-I", "-m", "ottla_server"]
@@ -125,7 +124,7 @@ def server_is_installed() -> bool:
 
 
 def check_settings(settings_file: Path, *options: str) -> str | None:
-    """Why the server rejects a settings file, in one sentence. None: it accepts the file."""
+    """Return a sentence on why the server rejects a settings file, or None if it accepts it."""
     checked = subprocess.run(
         [*server_command(), "--check", "--config", str(settings_file), *options],
         capture_output=True,
@@ -140,10 +139,10 @@ def check_settings(settings_file: Path, *options: str) -> str | None:
 
 
 def node_environment() -> dict[str, str]:
-    """The environment without a node's settings, which would take precedence over its file.
+    """Return the environment without node settings, which would override a node's file.
 
-    All nodes get the same settings, and listen on both loopback addresses. Variables say so,
-    because earlier releases ignore them.
+    Two added variables declare that all nodes get the same settings, and listen on both loopback
+    addresses. They are variables because earlier releases ignore unknown variables.
     """
     kept = {name: value for name, value in os.environ.items() if not name.startswith("OTTLA_")}
     return {**kept, "OTTLA_SETTINGS_SHARED": "true", "OTTLA_IPV6_LOOPBACK_ENABLE": "true"}

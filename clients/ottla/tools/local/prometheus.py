@@ -16,7 +16,7 @@ from ottla.tools.local.plan import CERTIFICATES, ClusterPlan
 PROMETHEUS_FILE: Final = "prometheus.yml"
 HEADER: Final = "# Written at every start of 'ottla up'. Delete this line to keep your changes.\n"
 ALERT_RULES: Final = Path(__file__).parents[4] / "deploy" / "prometheus" / "alerts.yml"
-"""Exists in a checkout of the repository, but not in an installed wheel."""
+"""The file of alert rules. It exists in a checkout of the repository, but not in a wheel."""
 
 
 def prometheus_config(plan: ClusterPlan, alert_rules: Path | None) -> str:

@@ -41,10 +41,10 @@ _OTHER_SIDE = (
 def explain_advertised(
     broker_id: int, address: str, failure: DialFailure, asked: Iterable[str]
 ) -> Explanation | None:
-    """Why the address that a broker advertises does not work here. None: no specific reason is
-    known.
+    """Explain why a broker's advertised address does not work here.
 
-    `asked` are the addresses that the user gave, to which the first connections were made.
+    Returns None if no specific reason is known. `asked` are the addresses that the user gave, to
+    which the first connections were made.
     """
     who = f"broker {broker_id} advertises {address}"
     host = _host(address)
@@ -84,7 +84,7 @@ def explain_advertised(
 
 
 def explain_given(address: str, failure: DialFailure) -> Explanation | None:
-    """The same for an address that the user gave."""
+    """Explain why an address from the user does not work. Returns None if no reason is known."""
     match failure:
         case DialFailure.UNRESOLVED:
             return Explanation(

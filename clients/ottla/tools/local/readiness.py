@@ -38,7 +38,7 @@ _NO_RESPONSE = "it does not answer"
 
 
 def why_not_ready(http_address: str, timeout_seconds: float = ANSWER_SECONDS_MAX) -> list[str]:
-    """The reasons that the node reports, as short sentences. Empty if it is ready."""
+    """Return the reasons that the node reports, as short sentences, or none if it is ready."""
     try:
         status, body = _get_ready(http_address, timeout_seconds)
     except (OSError, http.client.HTTPException):
@@ -53,7 +53,7 @@ def why_not_ready(http_address: str, timeout_seconds: float = ANSWER_SECONDS_MAX
 
 
 def problems_at(http_address: str, node: str) -> list[ReportedProblem] | None:
-    """The problems that a node reports on its HTTP port. None if no node responds there."""
+    """Return the problems that a node reports on its HTTP port, or None if no node responds."""
     try:
         _, body = _get_ready(http_address, ANSWER_SECONDS_MAX)
         return _problems(node, json.loads(body).get("problems", ()))
@@ -64,7 +64,7 @@ def problems_at(http_address: str, node: str) -> list[ReportedProblem] | None:
 def problems_of_broker(
     address: str, broker_id: int, security: Security | None = None
 ) -> list[ReportedProblem]:
-    """The problems that a broker reports to a client. Empty also if it reports nothing."""
+    """Return the problems that a broker reports to a client, or none if they are unknown."""
     report = report_of_node(address, broker_id, security)
     return [] if isinstance(report, Reason) else report
 
@@ -72,9 +72,10 @@ def problems_of_broker(
 def report_of_node(
     address: str, node_id: int, security: Security | None
 ) -> list[ReportedProblem] | Reason:
-    """The problems of the broker at `address` or of the active controller, or why they are unknown.
+    """Return the problems of the broker at `address` or of the active controller.
 
-    The request goes directly to `address`, since an isolated broker is not in its own metadata.
+    If they are unknown, returns the reason. The request goes directly to `address`, since an
+    isolated broker is not in its own metadata.
     """
     resource = DescribeConfigsResource(ResourceKind.BROKER, str(node_id), [PROBLEMS_SETTING])
     options = ClientOptions.make(ANSWER_SECONDS_MAX, security=security)
@@ -101,7 +102,7 @@ def _problems(node: str, listed: Iterable[Mapping[str, object]]) -> list[Reporte
 
 
 def printable(value: object) -> str:
-    """A node's text, without what would control the terminal."""
+    """Return a node's text with "?" for each character that could control the terminal."""
     return "".join(one if one.isprintable() else "?" for one in str(value))
 
 
@@ -119,7 +120,7 @@ def _get_ready(http_address: str, timeout_seconds: float) -> tuple[int, bytes]:
 def why_broker_not_ready(
     address: str, broker_id: int, security: Security | None = None
 ) -> list[str]:
-    """The same for a node without an HTTP port, from what clients see."""
+    """Return why a broker without an HTTP port is not ready, judged by what clients see."""
     try:
         with Admin(address, timeout_seconds=ANSWER_SECONDS_MAX, security=security) as admin:
             members = {one.broker_id for one in admin.describe_cluster().brokers if not one.fenced}

@@ -27,7 +27,7 @@ _POLL_SECONDS = 0.1
 
 @dataclass(slots=True)
 class Restarted:
-    """The result. Nodes that were stopped were started, the others were restarted."""
+    """The result of `restart`. Stopped nodes were started, and the others were restarted."""
 
     started: list[int] = field(default_factory=list)
     restarted: list[int] = field(default_factory=list)
@@ -91,9 +91,10 @@ def _start(cluster: LocalCluster, node_id: int) -> None:
 
 
 def _next(cluster: LocalCluster, remaining: Sequence[int], *, force: bool) -> int:
-    """The next node to restart, once all nodes are ready. The active controller comes last.
+    """Wait until all nodes are ready, and return the next to restart.
 
-    If one node does not become ready, it comes first: to restart it costs nothing and may help.
+    The active controller is last. If exactly one node does not become ready, it is first, because
+    its restart costs nothing and may help.
     """
     deadline = time.monotonic() + HEALTHY_SECONDS_MAX
     while not force:
@@ -147,7 +148,7 @@ def _left(remaining: Sequence[int]) -> str:
 
 @contextlib.contextmanager
 def _uninterrupted() -> Iterator[None]:
-    """Ctrl-C and SIGTERM wait until the node that was stopped is started again."""
+    """Delay Ctrl-C and SIGTERM until the block ends, so that a stopped node is started again."""
     seen: list[int] = []
     numbers = (signal.SIGINT, signal.SIGTERM)
     before = [signal.signal(number, lambda number, _: seen.append(number)) for number in numbers]

@@ -43,9 +43,9 @@ _PASSWORD_BYTES: Final = 24
 
 
 def write_secure_files(directory: Path, plan: ClusterPlan) -> None:
-    """Create what is missing, and renew certificates that expire within 60 days.
+    """Create the missing files, and renew certificates that expire within 60 days.
 
-    ConfigError: the folder of the certificates is damaged.
+    Raises ConfigError if the folder of the certificates is damaged.
     """
     write_certificates(directory / CERTIFICATES, [node.node_id for node in plan.nodes])
     password = administrator_password(directory)
@@ -67,7 +67,7 @@ def write_secure_files(directory: Path, plan: ClusterPlan) -> None:
 
 
 def administrator_password(directory: Path) -> str:
-    """The password of the administrator. The first call makes it."""
+    """Return the administrator's password. The first call creates it."""
     file = directory / PASSWORD_FILE
     file.parent.mkdir(mode=0o700, exist_ok=True)
     if not file.exists():
@@ -77,7 +77,7 @@ def administrator_password(directory: Path) -> str:
 
 
 def remove_secure_files(directory: Path) -> None:
-    """Delete all of it."""
+    """Delete the certificates, the administrator's password and the client settings."""
     for name in (CERTIFICATES, CLIENTS):
         if (directory / name).exists():
             shutil.rmtree(directory / name)
@@ -85,7 +85,7 @@ def remove_secure_files(directory: Path) -> None:
 
 
 def administrator(directory: Path) -> Security:
-    """The identity of the administrator, for clients in this process."""
+    """Return the administrator's identity, for clients in this process."""
     import ssl
 
     from ottla.client.security import Security
@@ -98,7 +98,7 @@ def administrator(directory: Path) -> Security:
 
 
 def librdkafka_settings(bootstrap: str, password: str, authority: str) -> dict[str, str]:
-    """The settings of a client with librdkafka, such as confluent-kafka."""
+    """Return the settings of a client that uses librdkafka, such as confluent-kafka."""
     return {
         "bootstrap.servers": bootstrap,
         "security.protocol": "SASL_SSL",
@@ -110,7 +110,7 @@ def librdkafka_settings(bootstrap: str, password: str, authority: str) -> dict[s
 
 
 def client_files(bootstrap: str, urls: str, password: str, authority: str) -> dict[str, str]:
-    """The content of each file with client settings, by its name. `urls` are the registry's."""
+    """Return the content of each client settings file, by name. `urls` lead to the registry."""
     java = _java_settings(bootstrap, password, authority)
     librdkafka = librdkafka_settings(bootstrap, password, authority)
     login = f"{ADMINISTRATOR}:{password}"
@@ -123,7 +123,8 @@ def client_files(bootstrap: str, urls: str, password: str, authority: str) -> di
         "admin.properties": _java_properties(java),
         "admin.json": json.dumps(librdkafka, indent=2) + "\n",
     }
-    if urls:  # in a file of their own, since librdkafka rejects settings that it does not know
+    # These settings get their own file, since librdkafka rejects settings that it does not know.
+    if urls:
         registry = {"url": urls, "basic.auth.user.info": login, "ssl.ca.location": authority}
         files[_REGISTRY_FILE] = json.dumps(registry, indent=2) + "\n"
     return files
@@ -142,7 +143,10 @@ def _java_settings(bootstrap: str, password: str, authority: str) -> dict[str, s
 
 
 def _java_registry_settings(urls: str, login: str, authority: str) -> dict[str, str]:
-    """Confluent's serializers use neither the login nor the trust store of their Kafka client."""
+    """Return the settings of Confluent's serializers.
+
+    They use neither the login nor the trust store of their Kafka client.
+    """
     return {
         "schema.registry.url": urls,
         "basic.auth.credentials.source": "USER_INFO",
@@ -153,7 +157,7 @@ def _java_registry_settings(urls: str, login: str, authority: str) -> dict[str, 
 
 
 def _java_properties(settings: Mapping[str, str]) -> str:
-    """Java reads these files in Latin-1, and a backslash begins an escape."""
+    """Return the text of a properties file. Java reads Latin-1, with backslash escapes."""
     text = _lines(settings).replace("\\", "\\\\")
     utf_16 = text.encode("utf-16-be")
     units = (int.from_bytes(utf_16[at : at + 2]) for at in range(0, len(utf_16), 2))

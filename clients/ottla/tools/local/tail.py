@@ -26,7 +26,7 @@ class Follower:
         self._open()
 
     def last_lines(self, count: int) -> list[str]:
-        """The last `count` whole lines that were not read yet. Earlier lines are skipped."""
+        """Return the last `count` whole lines that were not read yet, and skip earlier lines."""
         if self._file is None:
             return []
         last: deque[bytes] = deque(maxlen=count)
@@ -38,7 +38,7 @@ class Follower:
         return [line.rstrip(b"\n").decode("utf-8", "replace") for line in last]
 
     def read_lines(self) -> list[str]:
-        """Whole lines that were added since the last call."""
+        """Return the whole lines that were added since the last call."""
         lines = self._take()
         if self._is_rotated():
             lines += self._take()  # lines added between reading and rotation

@@ -27,7 +27,8 @@ class TemporaryFolder:
         self._lock: int | None = os.open(unpublished, os.O_CREAT | os.O_RDWR, 0o600)
         with contextlib.suppress(OSError):  # a file system without locks keeps its folders
             lock_file(self._lock)
-            unpublished.rename(self.path / _LOCK_NAME)  # only now, or it would look abandoned
+            # The file gets its name after it is locked, or the folder would look abandoned.
+            unpublished.rename(self.path / _LOCK_NAME)
         for other in self.path.parent.glob(f"{prefix}*"):
             if other != self.path:
                 _remove_if_abandoned(other)

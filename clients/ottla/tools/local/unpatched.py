@@ -15,7 +15,7 @@ from ottla.core.clock import SystemClock
 
 
 def monotonic() -> float:
-    """Seconds, in steps of 10 ms. freezegun stops `time.monotonic`, but not `os.times`."""
+    """Return seconds in steps of 10 ms. freezegun stops `time.monotonic`, but not `os.times`."""
     return os.times().elapsed
 
 
@@ -34,7 +34,7 @@ CLOCK: Final = RealClock()
 
 
 def connect(address: str | tuple[str, int], seconds: float) -> socket.socket:
-    """Connect to the path of a Unix socket, or to a host and port of IPv4. OSError.
+    """Connect to the path of a Unix socket, or to an IPv4 host and port. Raises OSError.
 
     The result has the base class of `socket.socket`, so it lacks `makefile` and `__enter__`.
     """
