@@ -18,7 +18,7 @@ Schema = avro_decoding.Reader
 
 
 def parse_schema(text: str, referenced: Iterable[str] = ()) -> Schema:
-    """Compile a schema after those whose types it uses. FormatError."""
+    """Compile a schema that may use the types of `referenced`. Raises FormatError if invalid."""
     references = {str(index): one for index, one in enumerate(referenced)}
     try:
         schema = formats.parse("AVRO", text.strip(), references)
@@ -29,7 +29,7 @@ def parse_schema(text: str, referenced: Iterable[str] = ()) -> Schema:
 
 
 def decode(data: bytes, schema: Schema) -> str:
-    """Return the value as JSON. FormatError."""
+    """Return an Avro value as JSON. Raises FormatError if it does not fit the schema."""
     try:
         return avro_decoding.decode(data, schema)
     except formats.InvalidValue as error:

@@ -22,9 +22,11 @@ _BELOW_MICROSECOND: Final = re.compile(r"[.,][0-9]{6}([0-9]+)")
 
 
 class Comparison:
-    """`sign` is =, !=, <, <=, >, >= or contains. Without a sign, every value is accepted.
+    """Compares values of records with a wanted value.
 
-    `text` is JSON, or else a string without its quotes. ConfigError: it has no order.
+    `sign` is =, !=, <, <=, >, >= or contains. Without a sign, every value is accepted. `text` is
+    JSON, or else a string without its quotes. Raises ConfigError if `sign` needs an order and
+    `text` has none.
     """
 
     def __init__(self, sign: str = "", text: str = "") -> None:
@@ -43,7 +45,10 @@ class Comparison:
             )
 
     def holds(self, values: list[Any], kind: str) -> bool:
-        """For all values of one path or header. `kind` is their format, as in `Shown`."""
+        """Return whether the values of one path or header meet the comparison.
+
+        `!=` must hold for all values, other signs for any. `kind` is their format, as in `Shown`.
+        """
         combine = all if self.sign == "!=" else any
         return bool(values) and combine(self.accepts(one, kind) for one in values)
 
@@ -86,7 +91,10 @@ class Comparison:
 
 
 def _number(value: Any) -> Decimal | None:
-    """Decimals, headers and Protobuf's 64-bit integers are strings. NaN has no order."""
+    """Return a value as a number, or None if it is no number or is NaN, which has no order.
+
+    Strings of digits count, since decimals, headers and Protobuf's 64-bit integers are strings.
+    """
     if isinstance(value, str):
         return Decimal(value) if _DIGITS.fullmatch(value) else None
     number = Decimal(value) if type(value) in (int, float, Decimal) else None
@@ -94,7 +102,7 @@ def _number(value: Any) -> Decimal | None:
 
 
 def _time(value: Any) -> tuple[datetime, str] | None:
-    """The time, and the digits of its fraction that `datetime` drops."""
+    """Parse a time. Return it with the digits of its fraction that `datetime` drops, or None."""
     if not isinstance(value, str) or not _DATE.match(value):
         return None
     try:

@@ -22,7 +22,9 @@ from ottla.tools.search.sieve import Sieve, folded, hex_bytes
 
 _SPACING: Final = re.compile(r" (?=[][{},:])|(?<=[][{},:]) ")
 _PATTERN_CHARACTERS_MAX: Final = 100
-"""A regular expression holds the GIL for its length times that of the text."""
+"""The most characters of a search that become a regular expression. Matching holds the GIL for a
+time proportional to the pattern's length times the text's length.
+"""
 
 
 class Candidate:
@@ -42,7 +44,7 @@ class Candidate:
         return self._value
 
     def documents(self) -> list[Any]:
-        """The value as JSON, with and without the names of its unions' branches."""
+        """Return the value as parsed JSON, with and without the names of its unions' branches."""
         if self._documents is None:
             text = self.value().source
             texts = (text, text.plain) if isinstance(text, WithBranches) else (text,)
@@ -61,10 +63,13 @@ class Part(NamedTuple):
 class Condition(ABC):
     @abstractmethod
     def test(self, candidate: Candidate) -> bool | None:
-        """None: the result depends on a value that cannot be decoded. `Not` keeps that."""
+        """Return whether a record matches.
+
+        Returns None if that depends on a value that cannot be decoded. `Not` preserves None.
+        """
 
     def narrow(self, sieve: Sieve) -> None:
-        """Add what the bytes of every matching record contain."""
+        """Add to `sieve` what the bytes of every matching record must contain."""
         return
 
     def marks(self, part: Part, text: str) -> Iterator[range]:
@@ -101,7 +106,7 @@ class Joined(Condition):
             one.narrow(own)
 
     def marks(self, part: Part, text: str) -> Iterator[range]:
-        """The conditions take turns, so that a limit on marks leaves some for each."""
+        """Yield the conditions' marks in turns, so that a limit on marks leaves some for each."""
         for turn in zip_longest(*(one.marks(part, text) for one in self.conditions)):
             yield from filter(None, turn)
 
@@ -197,7 +202,7 @@ class Key(Condition):
 
 
 class Contains(Condition):
-    """The key, the value or a header has this text, in any case."""
+    """Matches if the key, the value or a header contains a text, ignoring case."""
 
     def __init__(self, text: str) -> None:
         self._text = text
@@ -255,14 +260,14 @@ class Contains(Condition):
 
 
 def _scalar(shown: Shown) -> Any:
-    """A key or header for a comparison: its text, without the quotes of a JSON string."""
+    """Return the text of a key or header for a comparison, without a JSON string's quotes."""
     if shown.is_json and isinstance(value := parse(shown.source), str):
         return value
     return None if shown.kind == "null" else shown.text
 
 
 def _compared(comparison: Comparison, text: str, place: range) -> Iterator[range]:
-    """The part of an accepted value that the comparison is about."""
+    """Yield the parts of an accepted value that the comparison has matched."""
     if comparison.sign == "contains":
         for one in _occurrences(comparison.string, text[place.start : place.stop]):
             yield place[one.start : one.stop]
@@ -271,7 +276,7 @@ def _compared(comparison: Comparison, text: str, place: range) -> Iterator[range
 
 
 def _occurrences(wanted: str, text: str) -> Iterator[range]:
-    """In any case, with or without JSON's escapes."""
+    """Yield the places of `wanted` in `text`, ignoring case, with or without JSON's escapes."""
     escaped = (json.dumps(wanted, ensure_ascii=one)[1:-1] for one in (False, True))
     # The lower case of İ has two characters, which would shift every later place.
     text, *spellings = (
@@ -285,10 +290,10 @@ def _occurrences(wanted: str, text: str) -> Iterator[range]:
 
 
 def _squeezed(text: str) -> str:
-    """Without the spacing that JSON allows."""
+    """Return `text` without the optional spacing of JSON."""
     return _SPACING.sub("", " ".join(text.split()))
 
 
 def _is_unicode(text: str) -> bool:
-    """A command line passes bytes that are not UTF-8 as halves of surrogate pairs."""
+    """Return whether `text` has no surrogates. A command line passes invalid UTF-8 as those."""
     return not re.search("[\ud800-\udfff]", text)

@@ -36,22 +36,22 @@ NUMBER_HEADERS: Final = frozenset(
         *("x-original-partition", "x-original-offset", "x-original-timestamp"),
     }
 )
-"""Spring for Apache Kafka and Spring Cloud Stream write these as big-endian integers."""
+"""Headers that Spring for Apache Kafka and Spring Cloud Stream write as big-endian integers."""
 
 _BYTE_ORDER_MARK: Final = b"\xef\xbb\xbf"
 _SNIFFED_BYTES: Final = 2_048
 _MISSED: Final = "so a search can miss Avro and Protobuf records"
 _REFRESH_BURST: Final = 10
-"""Unknown ids that are looked up at once. After them, one a second is."""
+"""How many unknown ids are looked up without a pause. After that, the limit is one per second."""
 _REMEMBERED_MAX: Final = 1_000
 
 
 class Decoder:
-    """The decoder of one topic, for one thread.
+    """Decodes the records of one topic. Only one thread may use it.
 
-    `cluster` reads the registry's topic at the first need, into `schemas` if that is given.
-    `source` replaces that way to get schemas.
-    `schema_text` is an Avro schema for the values. ConfigError: it or `value_format` is not valid.
+    `cluster` reads the registry's topic when a schema is first needed, into `schemas` if that is
+    given. `source` is another way to get schemas. `schema_text` is an Avro schema for the values.
+    Raises ConfigError if `schema_text` or `value_format` is not valid.
     """
 
     def __init__(
@@ -98,13 +98,13 @@ class Decoder:
         return self._schemas.changes
 
     def versions(self) -> list[Version]:
-        """The registry's schemas. The user may lack the right to some of them."""
+        """Return the registry's schemas. The user may lack the right to some of them."""
         if self._next_refresh is None:
             self.refresh()
         return [] if self._fault else self._schemas.all_versions()
 
     def refresh(self) -> None:
-        """Get the schemas that are new."""
+        """Load the schemas that are new."""
         began, self._fault = time.monotonic(), None
         topic, changes = self._schemas.topic, self._schemas.changes
         self._is_incomplete = False
@@ -119,7 +119,8 @@ class Decoder:
             self.warning = f"the schemas of topic '{topic}' cannot be read, {_MISSED}: {error}"
             if not self._schemas.all_versions():
                 self._fault = self.warning
-        # Look-ups in vain take at most a tenth of the time. A useful one delays no other.
+        # Look-ups that find nothing use at most a tenth of the time. A useful look-up causes no
+        # pause.
         is_useful = self._schemas.changes != changes and not self._is_incomplete
         pause = 0.0 if is_useful else max(1.0, 10 * (time.monotonic() - began))
         earliest = began - _REFRESH_BURST
@@ -171,7 +172,8 @@ class Decoder:
         version = found if isinstance(found, Version) else None
         kind = version and version.content.kind
         reason = None
-        is_lacking = isinstance(found, str) and self._fault is None  # the right to the subject
+        # The user lacks the right to the subject.
+        is_lacking = isinstance(found, str) and self._fault is None
         if version and kind != "JSON":
             try:
                 return self._decode(data, framed, version)
@@ -237,12 +239,13 @@ class Decoder:
         return self._decode(data, framed, found)
 
     def _find(self, schema: int | str) -> Version | str | None:
-        """The schema, why the user cannot use it, or None if it is unknown."""
+        """Return the schema, or why the user cannot use it, or None if it is unknown."""
         if self._found_changes != self._schemas.changes or len(self._found) > _REMEMBERED_MAX:
             self._found, self._found_changes = {}, self._schemas.changes
         if schema in self._found:
             return self._found[schema]
-        # A schema is registered before its first record, so one more look settles an unknown id.
+        # A schema is registered before its first record, so one more refresh finds any id that
+        # exists.
         is_settled = True
         if self._next_refresh is None:
             self.refresh()
@@ -262,7 +265,7 @@ class Decoder:
 
 
 def _is_likely_id(schema: int | str) -> bool:
-    """Other binary data starts with the same bytes by chance."""
+    """Return whether a schema id is plausible. Other binary data can start like one by chance."""
     return isinstance(schema, int) and 0 < schema < 2**24
 
 
@@ -288,7 +291,7 @@ def _number(data: bytes, note: str | None = None) -> Shown:
 
 
 def _plain(data: bytes | None, wanted: str, note: str | None = None) -> Shown:
-    r"""In text, a byte that is not UTF-8 is shown like \xff."""
+    r"""Show bytes as text or hex. In text, a byte that is not UTF-8 is shown like \xff."""
     if data is None:
         return Shown("null", b"")
     if wanted == "hex" or (wanted == "auto" and b"\0" in data[:_SNIFFED_BYTES]):

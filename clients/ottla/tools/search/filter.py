@@ -21,11 +21,11 @@ from ottla.tools.search.sieve import Sieve
 
 CONDITION_CHARACTERS_MAX: Final = 16_384
 MARKS_MAX: Final = 200
-"""In one text."""
+"""The most matches that are marked in one text."""
 
 
 class Filter:
-    """A record matches if it meets all conditions that are not empty.
+    """The conditions of a search. A record matches if it meets all that are not empty.
 
     `key` is the whole key. `text` is a part of the key, the value or a header, in any case. Both
     are compared with the stored text and with what the decoder shows. In JSON, spacing and escapes
@@ -33,7 +33,7 @@ class Filter:
     in the value, and lead to `equals` if that is given. `expressions` are in the filter language,
     and `where` has the values of `ottla consume --where` (language.py).
 
-    ConfigError: a condition is not valid, or too long.
+    Raises ConfigError if a condition is not valid, or too long.
     """
 
     def __init__(
@@ -56,7 +56,7 @@ class Filter:
         self.too_large = 0
         """How many values were too large to follow the path in them."""
         self._schema_changes: int | None = None
-        """Those that the sieve knows."""
+        """The decoder's count of schema changes when the sieve was built."""
         self._key_bytes = key.encode(errors="surrogateescape")
         conditions: list[Condition] = []
         if key:
@@ -74,7 +74,7 @@ class Filter:
 
     @cached_property
     def sieve(self) -> Sieve | None:
-        """None if every record has to be decoded."""
+        """The test that rules out bytes without decoding, or None if all must be decoded."""
         if not self or self.decoder.is_unmarked:
             return None
         self._schema_changes = self.decoder.schema_changes
@@ -83,14 +83,14 @@ class Filter:
         return sieve
 
     def refresh(self) -> None:
-        """Call this before a scan of records that are newer than an earlier scan."""
+        """Load new schemas. Call this before scanning records newer than an earlier scan."""
         if self._schema_changes is not None:
             self.decoder.refresh()
             if self._schema_changes != self.decoder.schema_changes:
                 vars(self).pop("sieve", None)
 
     def key_partitions(self, count: int) -> set[int]:
-        """Where the default partitioners of Java and of librdkafka put the wanted key."""
+        """Return the partitions that Java's and librdkafka's default partitioners give the key."""
         key = self._key_bytes
         return {partition_for_key(key, count), zlib.crc32(key) % count} if key else set()
 
@@ -101,7 +101,7 @@ class Filter:
         return bool(result)
 
     def marks(self, part: Part, text: str) -> list[range]:
-        """The places that match in `text`, which shows `part`. They are in order and apart."""
+        """Return the places that match in `text`, which shows `part`, sorted and disjoint."""
         merged: list[range] = []
         for one in sorted(islice(self._all.marks(part, text), MARKS_MAX), key=lambda x: x.start):
             if merged and one.start <= merged[-1].stop:

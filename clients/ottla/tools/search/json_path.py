@@ -25,7 +25,10 @@ _SKIPPER: Final = json.JSONDecoder(parse_float=len, parse_int=len, object_pairs_
 
 
 def parse_path(text: str) -> tuple[Step, ...]:
-    """``[*]`` and ``[]`` are any item. ``["a.b"]`` is a name with a dot. ConfigError."""
+    """Parse a path into steps. Raises ConfigError if it is not valid.
+
+    ``[*]`` and ``[]`` select every item. ``["a.b"]`` is a name with a dot.
+    """
     rest = text.strip()
     rest = rest[1:] if rest[:1] == "$" and rest[1:2] in ("", ".", "[") else rest
     rest = rest if rest[:1] in ("", ".", "[") else "." + rest
@@ -78,7 +81,7 @@ def locate(text: str, steps: tuple[Step, ...], place: range | None = None) -> It
 
 
 def _members(text: str, start: int) -> dict[str, range] | list[range]:
-    """The places of the values in the object or list that begins at `start`."""
+    """Return the places of the values in the object or list that begins at `start`."""
     opening, stop = text[start : start + 1], start + 1
     places, names = [], []
     with contextlib.suppress(ValueError, RecursionError):  # the text is cut, or is not JSON

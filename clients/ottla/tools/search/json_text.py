@@ -14,7 +14,9 @@ from functools import lru_cache
 from typing import Any, Final
 
 PARSED_BYTES_MAX: Final = 1_100_000
-"""Inclusive, and above Kafka's default limit of a record. Parsing holds the GIL for up to 0.1 s."""
+"""The largest value that is parsed, inclusive. It is above Kafka's default limit of a record.
+Parsing holds the GIL for up to 0.1 s.
+"""
 NOT_JSON: Final = object()
 
 _TOKEN: Final = re.compile(r'"[^"\\]*(?:\\.[^"\\]*)*"|\{\s*\}|\[\s*\]|[][{},:]|[^][{},:"\s]+', re.S)

@@ -35,7 +35,7 @@ _WHERE: Final = re.compile(rf"((?>{QUOTED_NAME}|[^=<>])*+)(?:(?<![!~])==?\s*(.*)
 
 
 def parse_filter(text: str) -> Condition:
-    """ConfigError names the place of the fault."""
+    """Parse a filter. Raises ConfigError with the place of the mistake if it is not valid."""
     parser = _Parser(text)
     condition = parser.joined("or")
     if parser.rest:
@@ -46,7 +46,10 @@ def parse_filter(text: str) -> Condition:
 
 
 def parse_where(text: str) -> Condition:
-    """PATH or PATH=VALUE, where spaces and quotes need no care. Other text is a filter."""
+    """Parse PATH or PATH=VALUE, in which nothing needs quoting.
+
+    Other text is parsed as a filter.
+    """
     found = _WHERE.fullmatch(text)
     if found is None or not found[1].strip():
         return parse_filter(text)

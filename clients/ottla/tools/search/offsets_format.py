@@ -42,13 +42,13 @@ _KINDS: Final = {
 
 
 def decode_key(key: bytes) -> str:
-    """Return JSON. FormatError."""
+    """Return a record's key as JSON. Raises FormatError if it cannot be decoded."""
     kind = _kind(key)
     return json.dumps({"type": kind, **_decode(f"{kind}_key", key)}, ensure_ascii=False)
 
 
 def decode_value(key: bytes, value: bytes) -> str:
-    """Return JSON. FormatError."""
+    """Return a record's value as JSON. Raises FormatError if it cannot be decoded."""
     fields = _decode(f"{_kind(key)}_value", value)
     if fields.get("protocol_type") == "consumer":  # other protocols have their own formats
         for member in fields["members"]:

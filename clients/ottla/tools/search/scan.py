@@ -30,23 +30,27 @@ from ottla.tools.search.filter import Filter
 from ottla.tools.search.topic_log import Batch, Fetched, TopicLog, narrow
 
 STEP_BYTES: Final = 4 * 1024 * 1024
-"""The record with which a step's result reaches this size is its last."""
+"""The size limit of a step's result. The record that reaches it is the step's last."""
 PENDING_BYTES: Final = 8 * 1024 * 1024
-"""For the matches that all partitions keep. Each may keep one record, whatever its size."""
+"""The size limit of the pending matches of all partitions together. Each partition may keep one
+record, whatever its size.
+"""
 WINDOW_BYTES_MIN: Final = 64 * 1024
 WINDOW_BYTES_MAX: Final = 512 * 1024
-"""A broker copies a response for the console several times, and its other clients wait."""
+"""The largest window. A broker copies a response for the console several times, and its other
+clients wait meanwhile.
+"""
 WINDOW_FETCHES_MAX: Final = 4
 GROUP_BYTES: Final = 256 * 1024
-"""The sieve tests about so many unpacked bytes at once."""
+"""About how many decompressed bytes the sieve tests at once."""
 RUN_BATCHES: Final = 128
 UNFILTERED_SECONDS: Final = 10.0
-"""Without a filter, a step may take this long to keep the order of time."""
+"""How long a step without a filter may take, so that it can keep the order of timestamps."""
 _CODEC_POSITION: Final = ATTRIBUTES_POSITION + 1
 
 
 def size_of(record: ConsumerRecord) -> int:
-    """About how much memory a record needs, in bytes."""
+    """Estimate how much memory a record needs, in bytes."""
     headers = sum(len(name) + len(value or b"") + 100 for name, value in record.headers)
     return len(record.key or b"") + len(record.value or b"") + headers + 100
 
@@ -58,7 +62,7 @@ class _Partition:
     is_likely: bool
     """Whether the wanted key belongs here."""
     timestamp: float
-    """Of the place that was read last."""
+    """The timestamp at the place that was read last."""
     window_bytes: int
     pending: deque[ConsumerRecord] = field(default_factory=deque)
     """Matches that were not returned yet."""
@@ -96,7 +100,9 @@ class Scan:
 
     @property
     def left(self) -> int:
-        """Offsets that are not searched yet. Compaction and transactions make records fewer."""
+        """The number of offsets left to search. With compaction or transactions, it exceeds the
+        number of records.
+        """
         return sum(len(self._rest(one)) for one in self._partitions)
 
     @property
@@ -110,10 +116,10 @@ class Scan:
     def step(
         self, limit: int, seconds: float = 1.0, bytes_max: int = STEP_BYTES
     ) -> list[ConsumerRecord]:
-        """Return the next matches: up to `limit` and `bytes_max`, or those found within `seconds`.
+        """Return the next matches: up to `limit` and `bytes_max`, or those found in `seconds`.
 
-        Every step makes progress. It overruns its time by at most one window or one record.
-        DecodeError: a batch is unreadable. The matches before it are returned first.
+        Every step makes progress. It overruns its time by at most one window or one record. Raises
+        DecodeError at an unreadable batch, after the matches before it have been returned.
         """
         deadline = time.monotonic() + (seconds if self._wanted else UNFILTERED_SECONDS)
         queue = [self._entry(n) for n, one in enumerate(self._partitions) if self._rest(one)]
@@ -143,7 +149,7 @@ class Scan:
         return records
 
     def _entry(self, number: int) -> tuple[bool, float, bool, int]:
-        """The least entry is next."""
+        """Return a partition's entry in the heap. The partition with the least entry is next."""
         one = self._partitions[number]
         timestamp = one.pending[0].timestamp if one.pending else one.timestamp
         timestamp = -timestamp if self._backwards else timestamp
@@ -193,7 +199,10 @@ class Scan:
         partition.window_bytes = min(WINDOW_BYTES_MAX, partition.window_bytes * 4)
 
     def _sample(self, partition: _Partition, batch: Batch) -> None:
-        """Decode one value. The sieve drops records whose schema is unknown without a warning."""
+        """Decode one value, so that an unknown schema causes a warning.
+
+        The sieve drops records with an unknown schema silently.
+        """
         partition.is_sampled = True
         if self._wanted is None or self._wanted.sieve is None:
             return
@@ -214,7 +223,10 @@ class Scan:
         return fetched.offsets, fetched.batches
 
     def _last_window(self, partition: _Partition) -> tuple[range, list[Batch]]:
-        """The last batches of what is unread, in reverse. Compaction leaves gaps of any length."""
+        """Fetch the last unread batches, and return their offsets and the batches in reverse.
+
+        The window's width is a guess, because compaction leaves gaps of any length.
+        """
         unread = partition.unread
         width = min(len(unread), math.ceil(partition.window_bytes / partition.bytes_per_offset))
         while True:
@@ -302,6 +314,6 @@ class Scan:
 
 @cache
 def _joinable_codecs() -> set[Compression]:
-    """The codecs whose library reads several frames as one. Raw snappy has no frames."""
+    """Return the codecs whose library reads several frames as one. Raw snappy has no frames."""
     codecs = set(Compression) - {Compression.SNAPPY}
     return {one for one in codecs if decompress(compress(b"a", one) * 2, one) == b"aa"}

@@ -28,7 +28,7 @@ READ_SECONDS: Final = 3.0
 
 _Texts = tuple[tuple[str, str], ...]
 Decode = Callable[[bytes], str]
-"""Turns a payload into JSON text. FormatError."""
+"""A function that turns a payload into JSON text, or raises FormatError."""
 
 
 class TopicNotReadable(FormatError):
@@ -51,7 +51,7 @@ class Schemas:
     def __init__(self, topic: str = "_schemas") -> None:
         self.topic = topic
         self.changes = 0
-        """Grows whenever the schemas may have changed."""
+        """A counter that grows whenever the schemas may have changed."""
         self._lock = threading.RLock()
         self._forget(b"")
 
@@ -64,9 +64,11 @@ class Schemas:
         self._unkeyed = RegistryState()
         """Schemas in records without a valid key. No registry serves them, but they decode."""
         self._compiled: dict[tuple[str, str, _Texts], Decode | FormatError] = {}
-        """By kind, text and referenced texts: a version can come to mean another schema."""
+        """The compiled schemas by kind, text and referenced texts. A version is no key, because it
+        can later mean another schema.
+        """
         self._referenced: dict[Content, _Texts] = {}
-        """Valid until the next change."""
+        """The texts that each schema refers to. The cache is valid until the next change."""
 
     @property
     def is_full(self) -> bool:
@@ -74,7 +76,7 @@ class Schemas:
 
     @contextlib.contextmanager
     def state(self) -> Iterator[RegistryState]:
-        """The state does not change inside the block."""
+        """Yield the registry's state, which does not change inside the block."""
         with self._lock:
             yield self._state
 
@@ -85,7 +87,10 @@ class Schemas:
         records: Iterable[tuple[int, bytes | None, bytes | None]],
         next_offset: int,
     ) -> None:
-        """Replay what a log returned for the place `asked`. Another log replaces all schemas."""
+        """Replay the records that a log returned for the place `asked`.
+
+        If `log_id` names another log than before, all earlier schemas are dropped.
+        """
         with self._lock:
             if asked[0] != self.place[0] or asked[1] > self.place[1]:
                 return  # another thread has found a new log
@@ -97,9 +102,9 @@ class Schemas:
             self.place = (log_id, max(next_offset, self.place[1]))
 
     def refresh(self, cluster: Cluster) -> bool:
-        """Read the schemas that are new from the topic. Return whether that was all of them.
+        """Read the new schemas from the topic. Return whether that was all of them.
 
-        FormatError: the topic does not exist, or this client may not read it.
+        Raises FormatError if the topic does not exist, or if this client may not read it.
         """
         try:
             if failure := cluster.refresh([self.topic]).get(self.topic):
@@ -123,7 +128,7 @@ class Schemas:
         )
 
     def find(self, schema: int | str) -> list[Version]:
-        """The versions that have this id or GUID."""
+        """Return the versions that have this id or GUID."""
         with self._lock:
             if isinstance(schema, str):
                 return self._state.with_guid(schema)
@@ -134,14 +139,14 @@ class Schemas:
             return [*self._unkeyed.all_versions(), *self._state.all_versions()]
 
     def referenced_texts(self, content: Content) -> dict[str, str]:
-        """LookupError."""
+        """Return the texts that a schema refers to. Raises LookupError if one is missing."""
         with self._lock:
             with contextlib.suppress(LookupError):
                 return self._unkeyed.referenced_texts(content)
             return self._state.referenced_texts(content)
 
     def decoder(self, version: Version) -> Decode:
-        """FormatError."""
+        """Return the decoding function of a schema. Raises FormatError if it cannot be used."""
         compiled, content = self._compiled, version.content
         with self._lock:
             if len(self._referenced) > COMPILED_MAX:
@@ -168,7 +173,7 @@ class Schemas:
                 if len(compiled) > COMPILED_MAX:
                     del compiled[next(iter(compiled))]
         if isinstance(found, FormatError):
-            # A new one, since the remembered one would collect tracebacks.
+            # Raise a new error, since the cached error would collect tracebacks.
             raise type(found)(f"schema {version.id} cannot be used: {found}")
         return found
 
@@ -196,7 +201,7 @@ class Schemas:
 
 
 class SchemaSource:
-    """How one user gets schemas: here from their topic, with the user's client."""
+    """Loads schemas for one user. This class reads their topic with the user's client."""
 
     def __init__(self, cluster: Cluster | None) -> None:
         self._cluster = cluster
@@ -204,23 +209,24 @@ class SchemaSource:
     def refresh(self, schemas: Schemas) -> bool:
         """Add the new schemas, and return whether that was all of them.
 
-        FormatError: there are none for this user. OttlaError: they cannot be read at the moment.
+        Raises FormatError if there are none for this user, and OttlaError if they cannot be read at
+        the moment.
         """
         if self._cluster is None:
             raise schemas.no_right()
         return schemas.refresh(self._cluster)
 
     def readable(self, versions: Sequence[Version]) -> Version | None:
-        """One of the versions that the user may read."""
+        """Return one of `versions` that the user may read, or None."""
         return versions[0]
 
     def unknown(self, schemas: Schemas, schema: int | str) -> str:
-        """Why `refresh` has not added the schema with this id or GUID."""
+        """Return why `refresh` has not added the schema with this id or GUID."""
         return f"topic '{schemas.topic}' has no schema with id {schema}"
 
 
 def schema_key(value: object) -> bytes | None:
-    """The key that belongs to the value of a record of the registry's topic."""
+    """Return the key that belongs to the value of a record of the registry's topic."""
     match value:
         case {"subject": str(subject), "version": int(version)}:
             key = {"keytype": "SCHEMA", "subject": subject, "version": version, "magic": 1}

@@ -21,7 +21,10 @@ class FormatError(Exception):
 
 @dataclass(slots=True)
 class Shown:
-    """Texts can contain control characters. The page or the terminal has to make them harmless."""
+    """A decoded key, value or header.
+
+    Its texts can contain control characters, which the page or the terminal must escape.
+    """
 
     kind: Kind
     """What the bytes were read as. "Kafka" is a record of an internal topic."""
@@ -49,14 +52,14 @@ class Shown:
         return self.data.hex(" ") if self.kind == "hex" else self.source
 
     def line(self, characters_max: int) -> tuple[str, bool]:
-        """The start of `text`, and whether it is cut."""
+        """Return the start of `text`, and whether it is cut."""
         if self.is_json:
             return _cut(formatted(self.source, indent=False), characters_max)
         whole = self.data[: characters_max + 1].hex(" ") if self.kind == "hex" else self.source
         return _cut([whole], characters_max)
 
     def indented(self, characters_max: int) -> tuple[str, bool]:
-        """Like `line`, with indented JSON and hex as a dump."""
+        """Return the start of the content and whether it is cut, with JSON indented, hex dumped."""
         if self.is_json:
             return _cut(formatted(self.source, indent=True), characters_max)
         return _cut(_hex_lines(self.data) if self.kind == "hex" else [self.source], characters_max)

@@ -32,7 +32,7 @@ Test = Callable[[bytes], object]
 
 WORD_CHARACTERS_MAX: Final = 24
 WORDS_MAX: Final = 8
-"""Of one text. The longest are used."""
+"""The most words that are taken from one text. The longest words are used."""
 
 _SEPARATOR: Final = re.compile(r'\\(?:u[0-9a-f]{0,4}|x[0-9a-f]{0,2}|.)?|[][{},:"\s\0-\x1f]', re.I)
 _RUN: Final = re.compile(r"[\0-\x7f]+|[^\0-\x7f]+")
@@ -44,7 +44,7 @@ _EXPONENT: Final = re.compile(rb"e(?<=[0-9]e)[-+]?[0-9]+[\s,}\]]")
 
 
 def folded(text: str) -> str:
-    """Lower case. Unlike `casefold`, it keeps ß, so each character has few spellings."""
+    """Return `text` in lower case. Unlike `casefold`, this keeps ß, which limits the spellings."""
     return text.lower().replace("ς", "σ")
 
 
@@ -71,7 +71,10 @@ class _Text:
 
 
 class Sieve:
-    """`versions` are the registry's schemas. Without a requirement, everything passes."""
+    """Tests whether bytes can contain a match. Without a requirement, all bytes pass.
+
+    `versions` are the registry's schemas.
+    """
 
     def __init__(self, versions: Sequence[Version]) -> None:
         self._texts: list[_Text] = []
@@ -82,7 +85,11 @@ class Sieve:
         self._names_protobuf = _schema_finder([x for x in versions if x.content.kind == "PROTOBUF"])
 
     def require(self, text: str, *, may_be_binary: bool = False) -> None:
-        """`may_be_binary`: the text may be in a header, or in a field shown as number or as hex."""
+        """Require `text` in the bytes.
+
+        With `may_be_binary`, the text may be in a header, or in a field shown as a number or as
+        hex.
+        """
         literals = []
         if may_be_binary:
             if data := hex_bytes(text):
@@ -92,7 +99,7 @@ class Sieve:
         self._texts.append(_Text(self._words(text, may_be_binary), literals, False))
 
     def require_value(self, text: str) -> None:
-        """A value inside JSON is the string `text`, or the JSON value that `text` spells."""
+        """Require a value inside JSON: the string `text`, or the JSON value that `text` spells."""
         value = parse(text)
         if type(value) in (int, Decimal):  # 12.50 may be written as 12.5 or as 1.25e1
             digits = re.fullmatch(r"-?([0-9]+(?:\.[0-9]*[1-9])?)\.?0*", text.strip())
@@ -172,7 +179,7 @@ def _one_of(literals: Iterable[bytes]) -> bytes:
 
 
 def _schema_finder(versions: Sequence[Version]) -> Test:
-    """Finds the id or GUID of any of these schemas, before a key or value or in a header."""
+    """Return a test that finds these schemas' ids or GUIDs, in a prefix or in a header."""
     if not versions:
         return lambda data: False
     guids = (hex_bytes(one.guid.replace("-", "")) for one in versions)
@@ -182,7 +189,10 @@ def _schema_finder(versions: Sequence[Version]) -> Test:
 
 
 def _any_of(first: bytes, literals: set[bytes], shared: int) -> Test:
-    """Finds `first` before a literal. Literals are grouped by their first `shared` bytes."""
+    """Return a test that finds `first` followed by one of `literals`.
+
+    The literals are grouped by their first `shared` bytes.
+    """
     ends: dict[bytes, list[bytes]] = defaultdict(list)
     for one in sorted(literals):
         ends[one[:shared]].append(one[shared:])

@@ -54,7 +54,9 @@ _LENGTH_MIN: Final = HEADER_SIZE - LENGTH_OVERHEAD
 
 @dataclass(slots=True)
 class Fetched:
-    """`batches` have the readable records of `offsets`, which may begin before the wanted one."""
+    """The result of a fetch. `batches` have the readable records of `offsets`, which may begin
+    before the requested offset.
+    """
 
     batches: list[Batch]
     offsets: range
@@ -62,10 +64,14 @@ class Fetched:
 
 
 class TopicLog:
-    """For one thread. ProtocolError: the topic does not exist, or the user may not read it."""
+    """Reads one topic. Only one thread may use it.
+
+    Raises ProtocolError if the topic does not exist, or if the user may not read it.
+    """
 
     batch_bytes_max = DECOMPRESSED_BYTES_MAX
-    """Of one decompressed batch. Beyond it, or beyond `headers_max`, reading raises TooLarge."""
+    """The largest decompressed batch. Beyond it, or beyond `headers_max`, reading raises TooLarge.
+    """
     headers_max: int | None = None
 
     def __init__(
@@ -82,9 +88,9 @@ class TopicLog:
         self._cluster = cluster
 
     def ranges(self, indexes: Sequence[int]) -> dict[int, range]:
-        """The offsets that can be read in each partition."""
+        """Return the offsets that can be read in each partition."""
         starts = self._look_up(indexes, OffsetSpec.EARLIEST)
-        # In this order, records that arrive meanwhile are not taken for an open transaction.
+        # In this order, records that arrive meanwhile are not mistaken for an open transaction.
         ends = written = self._look_up(indexes, OffsetSpec.LATEST, IsolationLevel.READ_UNCOMMITTED)
         if self.isolation is IsolationLevel.READ_COMMITTED:
             ends = self._look_up(indexes, OffsetSpec.LATEST)
@@ -93,10 +99,10 @@ class TopicLog:
         return {index: range(starts[index] or 0, ends[index] or 0) for index in indexes}
 
     def positions(self, position: Position, ranges: Mapping[int, range]) -> dict[int, int]:
-        """Where `position` is in each partition. A place outside the log becomes its start or end.
+        """Return the offset of `position` in each partition, limited to the log's start and end.
 
         A partition that a cursor lacks is new, and is read from its start. A negative shift counts
-        from the end. ConfigError: an offset beyond the logs looks like a time.
+        from the end. Raises ConfigError if an offset beyond the logs looks like a time.
         """
         found: Mapping[int, int | None]
         if position.cursor is not None:
@@ -119,13 +125,13 @@ class TopicLog:
         }
 
     def record(self, index: int, offset: int) -> ConsumerRecord | None:
-        """None if the offset has no record that can be read."""
+        """Return the record at an offset, or None if no readable record is there."""
         if offset not in self.ranges([index])[index]:
             return None
         return next(self.read(index, range(offset, offset + 1)), None)
 
     def read(self, index: int, offsets: range) -> Iterator[ConsumerRecord]:
-        """Yield the records in a part of a result of `ranges`."""
+        """Yield the records at `offsets`, which must be a part of a result of `ranges`."""
         while offsets:
             fetched = self.fetch(index, offsets, _READ_BYTES if len(offsets) > 1 else 1)
             for batch in fetched.batches:
@@ -151,7 +157,7 @@ class TopicLog:
         return split_batches(memoryview(found.records), offsets, aborted, passes)
 
     def unpack(self, batch: Batch) -> bytes:
-        """The records of a batch, decompressed."""
+        """Return the records of a batch, decompressed."""
         header = read_header(batch)
         try:
             return decompress(batch[HEADER_SIZE:], header.compression, self.batch_bytes_max)
@@ -216,7 +222,7 @@ class TopicLog:
         return {index: one.offset for (_, index), one in found.items()}
 
     def _request(self, index: int, offset: int, bytes_max: int) -> PartitionData:
-        """Return records, or OFFSET_OUT_OF_RANGE."""
+        """Fetch from an offset. The result has records, or the error OFFSET_OUT_OF_RANGE."""
         subject = partition_subject(self.topic, index)
         found: dict[TopicPartition, PartitionData] = {}
 
@@ -258,7 +264,7 @@ def split_batches(
     while at <= last_start:
         length, magic, attributes = unpack(data, at)
         if magic != MAGIC or length < _LENGTH_MIN:
-            read_header(data, at)  # raises
+            read_header(data, at)  # This call raises DecodeError.
         at += length + LENGTH_OVERHEAD
         bounds.append(at)
         flags |= attributes
@@ -305,7 +311,10 @@ def narrow(numbers: range, passes: Callable[[range], bool], backwards: bool) -> 
 def _record_bounds(
     plain: bytes, header: BatchHeader, offsets: range
 ) -> tuple[Sequence[int], range]:
-    """Where each record begins and the last ends, and the numbers of the records in `offsets`."""
+    """Return the byte positions between records, and the numbers of the records in `offsets`.
+
+    The positions include the start of the first record and the end of the last.
+    """
     bounds = array("I", [0])
 
     def offset_of(number: int) -> int:
