@@ -6,8 +6,10 @@ from typing import NamedTuple
 
 
 class Address(NamedTuple):
-    """An address to bind or to connect to. An empty host binds every interface. Text has [] around
-    IPv6."""
+    """An address to bind or to connect to.
+
+    An empty host binds every interface. The text form has brackets around an IPv6 host.
+    """
 
     host: str
     port: int

@@ -16,11 +16,11 @@ from typing import Final
 from ottla.core.checks import check
 
 VARIABLE: Final = "CHECK_OTTLA_STATE"
-"""It does not begin with OTTLA_, because those variables are settings."""
+"""The variable that turns the mode on. It lacks the prefix OTTLA_, which marks settings."""
 
 is_on = os.environ.get(VARIABLE) == "1"
 
 
 def compare(subject: object, kept: object, computed: object) -> None:
-    """Raises InvariantError if the state that `subject` has kept is stale."""
+    """Raise InvariantError if the state that `subject` has kept is stale."""
     check(kept == computed, "stale state", subject=subject, kept=kept, computed=computed)

@@ -30,11 +30,11 @@ class Clock(Protocol):
     """The clock of a component. The simulator and unit tests use their own."""
 
     def now_ms(self) -> int:
-        """Monotonic milliseconds from an arbitrary start."""
+        """Return monotonic milliseconds from an arbitrary start."""
         ...
 
     def timestamp_ms(self) -> int:
-        """Wall time, milliseconds since 1970-01-01 UTC."""
+        """Return the wall time, in milliseconds since 1970-01-01 UTC."""
         ...
 
 
@@ -51,7 +51,7 @@ class SystemClock:
 
 
 class ManualClock:
-    """A clock that changes only when it is told to."""
+    """A clock that changes only when a caller advances or sets it."""
 
     __slots__ = ("_now_ms", "_timestamp_ms")
 
@@ -80,11 +80,13 @@ class ClusterTime(NamedTuple):
 
     timestamp_ms: int
     has_majority: bool = False
-    """Whether it comes from the clocks of a majority of several controllers."""
+    """Whether the time comes from the clocks of a majority of several controllers."""
     jump_ms: int = 0
-    """How far an unconfirmed clock is ahead of `timestamp_ms`. Negative: behind."""
+    """How far an unconfirmed clock is ahead of `timestamp_ms`. It is negative if the clock is
+    behind.
+    """
     wait_ms: int = 0
-    """The running time after which that clock is accepted."""
+    """The running time after which the unconfirmed clock is accepted."""
 
 
 class _Received(NamedTuple):
@@ -128,13 +130,13 @@ class ClusterClock:
         self._agreeing_ms = range(0) if self._received.is_overruled else agreeing_ms
 
     def time(self) -> ClusterTime | None:
-        """The cluster's current time; None until this node has received one."""
+        """Return the cluster's current time, or None until this node has received one."""
         if (received := self._received) is None:
             return None
         return received.time._replace(timestamp_ms=self._cluster_ms(received))
 
     def offset_ms(self) -> int:
-        """How far the machine's clock is ahead of the cluster's time."""
+        """Return how far the machine's clock is ahead of the cluster's time."""
         received = self._received
         return 0 if received is None else self.machine.timestamp_ms() - self._cluster_ms(received)
 
@@ -173,7 +175,10 @@ class ClusterClock:
 
 
 class Jump(NamedTuple):
-    """After the real time `timestamp_ms` (exclusive), the clock is `ahead_ms` ahead in all."""
+    """A jump of a test's clock.
+
+    After the real time `timestamp_ms` (exclusive), the clock is `ahead_ms` ahead in total.
+    """
 
     timestamp_ms: int
     ahead_ms: int
@@ -205,26 +210,29 @@ class MovedClock(SystemClock):
         self.ahead_ms = jumps[-1].ahead_ms if jumps else 0
 
     def shown_at(self, timestamp_ms: int) -> int:
-        """What this clock showed at a real time."""
+        """Return what this clock showed at a real time."""
         count = bisect_left(self._jumps, timestamp_ms, key=lambda jump: jump.timestamp_ms)
         return timestamp_ms + (self._jumps[count - 1].ahead_ms if count else 0)
 
 
 def client_timestamp_ms(clock: Clock) -> int:
-    """The current wall time of clients, identity providers and certificate authorities."""
+    """Return the current wall time of clients, identity providers and certificate authorities."""
     real = clock.real if isinstance(clock, MovedClock) else clock
     return real.estimate_ms() if isinstance(real, ClusterClock) else real.timestamp_ms()
 
 
 def expiry_timestamp_ms(clock: Clock) -> int:
-    """The time that has surely come, including a test's jumps. Only it may cause a deletion."""
+    """Return a time that has certainly been reached, including a test's jumps.
+
+    Only this time may cause a deletion.
+    """
     if isinstance(clock, MovedClock):
         return expiry_timestamp_ms(clock.real) + clock.ahead_ms
     return clock.expiry_ms() if isinstance(clock, ClusterClock) else clock.timestamp_ms()
 
 
 def cluster_clock_of(clock: Clock) -> ClusterClock | None:
-    """The part of a node's clock that receives the cluster's time."""
+    """Return the part of a node's clock that receives the cluster's time."""
     real = clock.real if isinstance(clock, MovedClock) else clock
     return real if isinstance(real, ClusterClock) else None
 

@@ -15,7 +15,7 @@ class OttlaError(Exception):
 
 
 class ErrorWithAdvice(OttlaError):
-    """`problem` is the message without its advice, for a caller that gives other advice."""
+    """An error with advice. `problem` is the message without it, for a caller with other advice."""
 
     def __init__(self, *args: object, problem: str = "") -> None:
         super().__init__(*args)
@@ -217,7 +217,7 @@ RETRIABLE = frozenset(
 
 
 def code_name(code: int) -> str:
-    """The name of an error code, or its number if it is unknown."""
+    """Return the name of an error code, or its number if it is unknown."""
     try:
         return ErrorCode(code).name
     except ValueError:
@@ -247,8 +247,8 @@ class ProtocolError(OttlaError):
 class RecordsRefused(ProtocolError):
     """A batch is refused because of some of its records (KIP-467).
 
-    `record_errors`: (index in the batch, from 0; what is wrong with the record), in ascending
-    order.
+    `record_errors` has the index in the batch (from 0) and the fault of each such record, in
+    ascending order.
     """
 
     def __init__(

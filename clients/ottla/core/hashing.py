@@ -7,13 +7,13 @@ from collections.abc import Callable
 from typing import TypeAlias
 
 KeyPartitioner: TypeAlias = Callable[[bytes, int], int | None]
-"""Returns the partition for a key and a number of partitions. None: any partition."""
+"""Returns the partition for a key and a number of partitions, or None for any partition."""
 
 _INT_MIN = -(2**31)
 
 
 def java_string_hash(text: str) -> int:
-    """Java's ``String.hashCode``: signed 32 bits over UTF-16 code units (java.lang.String)."""
+    """Return Java's ``String.hashCode``: signed 32 bits over UTF-16 code units."""
     value = 0
     encoded = text.encode("utf-16-be", "surrogatepass")
     for high, low in zip(encoded[::2], encoded[1::2], strict=True):
@@ -22,16 +22,16 @@ def java_string_hash(text: str) -> int:
 
 
 def coordinator_partition(name: str, partition_count: int) -> int:
-    """The partition of ``__consumer_offsets`` or ``__transaction_state`` that owns `name`.
+    """Return the partition of ``__consumer_offsets`` or ``__transaction_state`` that owns `name`.
 
-    Kafka's ``Utils.abs(hashCode) % partitions``, where the minimum value maps to 0.
+    This is Kafka's ``Utils.abs(hashCode) % partitions``, where the minimum value maps to 0.
     """
     value = java_string_hash(name)
     return (0 if value == _INT_MIN else abs(value)) % partition_count
 
 
 def murmur2(data: bytes) -> int:
-    """Kafka's 32-bit murmur2 (seed 0x9747b28c), unsigned."""
+    """Return Kafka's 32-bit murmur2 (seed 0x9747b28c), unsigned."""
     length = len(data)
     multiplier = 0x5BD1E995
     value = (0x9747B28C ^ length) & 0xFFFFFFFF
@@ -51,11 +51,13 @@ def murmur2(data: bytes) -> int:
 
 
 def partition_for_key(key: bytes, partition_count: int) -> int:
-    """The partition that Kafka's default partitioner chooses for a key."""
+    """Return the partition that Kafka's default partitioner chooses for a key."""
     return (murmur2(key) & 0x7FFFFFFF) % partition_count
 
 
 def librdkafka_partition_for_key(key: bytes, partition_count: int) -> int | None:
-    """The partition that librdkafka's default, `consistent_random`, chooses for a key. It treats an
-    empty key like none."""
+    """Return the partition that librdkafka's default, `consistent_random`, chooses for a key.
+
+    Returns None for an empty key, which librdkafka treats like no key.
+    """
     return zlib.crc32(key) % partition_count if key else None

@@ -20,12 +20,12 @@ _TOPIC_NAME = re.compile(r"[a-zA-Z0-9._-]+")
 
 
 def uuid_text(value: Uuid) -> str:
-    """22 characters of URL-safe base64, as Kafka prints a UUID."""
+    """Return a UUID as Kafka prints it: 22 characters of URL-safe base64."""
     return base64.urlsafe_b64encode(value)[:22].decode("ascii")
 
 
 def uuid_from_text(text: str) -> Uuid:
-    """The inverse of `uuid_text`. ValueError: the text is not a UUID."""
+    """Parse the result of `uuid_text`. Raises ValueError if the text is not a UUID."""
     try:
         value = base64.urlsafe_b64decode(text + "==")
     except (binascii.Error, ValueError) as error:
@@ -36,8 +36,10 @@ def uuid_from_text(text: str) -> Uuid:
 
 
 def random_uuid(source: random.Random) -> Uuid:
-    """A random UUID. Like Kafka's, its text does not start with '-', so that it can be a CLI
-    argument."""
+    """Return a random UUID.
+
+    Like Kafka's, its text does not start with '-', so that it can be a CLI argument.
+    """
     while True:
         value = source.randbytes(16)
         if value != NIL_UUID and not uuid_text(value).startswith("-"):
@@ -45,7 +47,7 @@ def random_uuid(source: random.Random) -> Uuid:
 
 
 def topic_name_fault(name: str) -> str | None:
-    """Why `name` is not a legal topic name. None: it is legal (Kafka's Topic.validate)."""
+    """Return why `name` is not a legal topic name, or None if it is (Kafka's Topic.validate)."""
     if not name:
         return "the name is empty"
     if name in (".", ".."):
@@ -58,5 +60,5 @@ def topic_name_fault(name: str) -> str | None:
 
 
 def topic_name_collision_key(name: str) -> str:
-    """Two topics whose names have the same key cannot coexist: in metric names, '.' equals '_'."""
+    """Return a key that no two topics may share, because '.' equals '_' in metric names."""
     return name.replace(".", "_")

@@ -10,17 +10,20 @@ from typing import Final
 
 
 class Level:
-    """Plain numbers. Most features share theirs, so an enum would print the wrong names."""
+    """The level of each feature, as plain numbers.
+
+    Most features share their level with others, so an enum would print the wrong names.
+    """
 
     # 0.1.0
     FIRST: Final = 25
-    """A cluster without a record of its level."""
+    """The level of a cluster that has no record of its level."""
 
     # 0.2.0
     ACCESS_CONTROL: Final = 26
     """Users, access control entries and delegation tokens."""
     ADDRESS_QUOTAS: Final = 26
-    """Also quotas for users with long names."""
+    """Quotas for addresses, and for users with long names."""
     BOUNDED_LISTS: Final = 26
     """A setting's list has a limit, also if a change appends to it."""
     FEATURE_LEVELS: Final = 26
@@ -67,7 +70,7 @@ class Level:
     CASELESS_EMAILS: Final = 28
     """The cut-off of an email address ignores case."""
     HEALING: Final = 28
-    """Also drained brokers, and new brokers that are filled."""
+    """Healing, drained brokers, and the filling of new brokers."""
     MIRRORS: Final = 28
     PRODUCER_ID_RANGES: Final = 28
     """Every controller can raise the counter of producer ids to a drawn range."""
@@ -76,12 +79,12 @@ class Level:
 
     # 0.5.0
     ASSIGNMENT_INTERVALS: Final = 29
-    """These settings change at run time."""
+    """The assignment intervals of groups can change at run time."""
     CONTINUED_EPOCHS: Final = 29
     """Leader epochs continue those of a deleted topic of the same name."""
     EVEN_PLACEMENT: Final = 29
     GOALS: Final = 29
-    """Also moves with their own rate."""
+    """Goals of operators, and moves with their own rate."""
     LAST_LEADER: Final = 29
     """A partition without a leader remembers its last one."""
     MANIFESTS: Final = 29

@@ -9,12 +9,12 @@ ID_STEP: Final = 1_000
 
 
 def broker_ids(node_id: int, brokers: int) -> range:
-    """The first broker is the node itself."""
+    """Return the ids of a node's brokers. The first broker is the node itself."""
     return range(node_id, node_id + brokers * ID_STEP, ID_STEP)
 
 
 def machine_of_node(node_id: int, hosts: Mapping[int, str]) -> set[int]:
-    """A node, and the brokers that stop with it. `hosts` has the host of each broker.
+    """Return a node and the brokers that stop with it. `hosts` has the host of each broker.
 
     The host alone does not decide: the nodes of `ottla up` share one, and stop separately.
     """

@@ -69,11 +69,11 @@ class CertificateFolder:
         return self.path / f"{name}.{ending}"
 
     def names(self) -> list[str]:
-        """The names of all certificates, in alphabetical order."""
+        """Return the names of all certificates, in alphabetical order."""
         return sorted(file.stem for file in self.path.glob("*.pem"))
 
     def certificate(self, name: str) -> x509.Certificate | None:
-        """The certificate of a name. None: it has none."""
+        """Return the certificate of a name, or None if it has none."""
         file = self.file(name, "pem")
         data = _read(file)
         if data is None:
@@ -86,7 +86,7 @@ class CertificateFolder:
             ) from None
 
     def key(self, name: str) -> ec.EllipticCurvePrivateKey | None:
-        """The private key of a name. None: it has none."""
+        """Return the private key of a name, or None if it has none."""
         file = self.file(name, "key")
         data = _read(file)
         if data is None:
@@ -100,7 +100,7 @@ class CertificateFolder:
         return key
 
     def key_or_new(self, name: str) -> ec.EllipticCurvePrivateKey:
-        """The private key in the file of this name. If there is no file, a new key is stored."""
+        """Return the private key of a name. If it has no key file, a new key is stored."""
         key = self.key(name)
         if key is None:
             key = new_key()
@@ -109,7 +109,7 @@ class CertificateFolder:
         return key
 
     def authority(self, name: str) -> Authority | None:
-        """An authority. None: it has no certificate yet."""
+        """Return the authority with this name, or None if it has no certificate yet."""
         certificate = self.certificate(name)
         if certificate is None:
             return None
@@ -137,7 +137,7 @@ class CertificateFolder:
         self._write(self.file(name, "pem"), data, 0o644)
 
     def serials(self, name: str) -> set[int]:
-        """The serial numbers of the current and the earlier certificates of a name."""
+        """Return the serial numbers of the current and the earlier certificates of a name."""
         current = self.certificate(name)
         return self._noted(name) | (set() if current is None else {current.serial_number})
 

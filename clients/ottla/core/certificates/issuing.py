@@ -36,7 +36,7 @@ class Kind(StrEnum):
 
 
 _AUTHORITIES: Final = {Kind.NODE: NODE_AUTHORITY, Kind.CLIENT: CLIENT_AUTHORITY}
-"""What an authority signs, and the name of its files."""
+"""The file name of the authority that signs each kind of certificate."""
 _COMMON_NAMES: Final = {Kind.NODE: "Ottla nodes", Kind.CLIENT: "Ottla clients"}
 
 
@@ -47,7 +47,7 @@ class Issued:
     name: str
     kind: Kind
     names: tuple[str, ...]
-    """The DNS names and IP addresses for which it is valid."""
+    """The DNS names and IP addresses for which the certificate is valid."""
     expires: datetime
 
 
@@ -97,9 +97,9 @@ def create(
 def would_create(
     folder: CertificateFolder, nodes: Sequence[NodeNames], clients: Sequence[str]
 ) -> list[str]:
-    """The names of the files that `create` would make.
+    """Return the names of the files that `create` would make.
 
-    ConfigError: a certificate exists already, or another node has the same `node.id`.
+    Raises ConfigError if a certificate exists already, or if another node has the same `node.id`.
     """
     _check_new(folder, nodes, clients)
     missing = [name for name in _AUTHORITIES.values() if folder.certificate(name) is None]
@@ -150,7 +150,7 @@ def revoke(
 ) -> None:
     """Revoke all certificates that these nodes and clients have had, and delete their files.
 
-    ConfigError: a name has no certificate. Without `execute`, nothing is written.
+    Raises ConfigError if a name has no certificate. Without `execute`, nothing is written.
     """
     with folder.locked():
         kinds = {one.name: one.kind for one in certificates(folder) if one.kind in _AUTHORITIES}
@@ -185,8 +185,10 @@ def _write_lists(folder: CertificateFolder, added: Mapping[Kind, set[int]], now:
 
 
 def certificates(folder: CertificateFolder) -> list[Issued]:
-    """The authorities, the nodes and the clients. Certificates of other authorities are left
-    out."""
+    """Return the certificates of the authorities, the nodes and the clients.
+
+    Certificates that other authorities have signed are left out.
+    """
     found = []
     for kind, name in _AUTHORITIES.items():
         authority = folder.certificate(name)
@@ -202,7 +204,7 @@ def _describe(name: str, kind: Kind, certificate: x509.Certificate) -> Issued:
 
 
 def _issued(folder: CertificateFolder, kind: Kind) -> dict[str, x509.Certificate]:
-    """The certificates of nodes or of clients by name."""
+    """Return the certificates of nodes or of clients by name."""
     authority = folder.certificate(_AUTHORITIES[kind])
     found = {}
     for name in folder.names():
@@ -218,7 +220,7 @@ def _issued(folder: CertificateFolder, kind: Kind) -> dict[str, x509.Certificate
 def _check_new(
     folder: CertificateFolder, nodes: Sequence[NodeNames], clients: Sequence[str]
 ) -> None:
-    """ConfigError: a certificate exists already, or another node has the same `node.id`."""
+    """Raise ConfigError if a certificate exists, or if another node has the same `node.id`."""
     for name in (*(node.names[0] for node in nodes), *clients):
         if folder.file(name, "pem").exists():
             raise ConfigError(

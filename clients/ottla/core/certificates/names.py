@@ -41,12 +41,12 @@ class NodeNames:
 
 
 def identity(node_id: int) -> str:
-    """The name in its certificate that proves which node it is."""
+    """Return the name in a certificate that proves which node owns it."""
     return f"node-{node_id}"
 
 
 def parse_node(text: str) -> NodeNames:
-    """Parse ``[ID=]NAME[,NAME…]``. ValueError says what is wrong."""
+    """Parse ``[ID=]NAME[,NAME…]``. Raises a ValueError that explains what is wrong."""
     given, equals, rest = text.rpartition("=")
     names = tuple(name.strip() for name in rest.split(","))
     for name in names:
@@ -69,7 +69,7 @@ def parse_node(text: str) -> NodeNames:
 
 
 def parse_client(text: str) -> str:
-    """Parse the name of a client. ValueError says what is wrong."""
+    """Parse the name of a client. Raises a ValueError that explains what is wrong."""
     name = text.strip()
     if not _CLIENT.fullmatch(name):
         raise ValueError(f"'{name}' is not a name of letters, digits and the characters . _ @ -")
@@ -78,7 +78,10 @@ def parse_client(text: str) -> str:
 
 
 def first_duplicate(names: Sequence[str]) -> str | None:
-    """The first name that occurs twice, if any. Some file systems ignore case, so this does too."""
+    """Return the first name that occurs twice, or None.
+
+    Case is ignored, as in some file systems.
+    """
     seen: set[str] = set()
     for name in names:
         if name.lower() in seen:
@@ -92,7 +95,7 @@ def is_dns_name(name: str) -> bool:
 
 
 def is_address(name: str) -> bool:
-    """Whether a name is an IP address."""
+    """Return whether a name is an IP address."""
     try:
         ip_address(name)
     except ValueError:

@@ -41,7 +41,7 @@ def new_key() -> ec.EllipticCurvePrivateKey:
 def new_authority(
     name: str, key: ec.EllipticCurvePrivateKey, now: datetime, valid: timedelta
 ) -> Authority:
-    """An authority that signs itself and may sign certificates, but no further authorities."""
+    """Create a self-signed authority that may sign certificates, but no further authorities."""
     subject = _subject(name)
     extensions = (
         x509.Extension(x509.BasicConstraints.oid, True, x509.BasicConstraints(True, 0)),
@@ -60,7 +60,9 @@ def node_certificate(
     now: datetime,
     valid: timedelta,
 ) -> x509.Certificate:
-    """The certificate of a node, which accepts connections and opens connections to others."""
+    """Issue the certificate of a node, which accepts connections and opens connections to
+    others.
+    """
     names = tuple(names)
     alternatives = x509.SubjectAlternativeName(
         x509.IPAddress(ip_address(name)) if is_address(name) else x509.DNSName(name)
@@ -82,7 +84,7 @@ def client_certificate(
     now: datetime,
     valid: timedelta,
 ) -> x509.Certificate:
-    """The certificate of a client, which only opens connections."""
+    """Issue the certificate of a client, which only opens connections."""
     extensions = _end_extensions(key, authority, ExtendedKeyUsageOID.CLIENT_AUTH)
     return _issue(_subject(name), key, extensions, authority, now, valid)
 
@@ -90,14 +92,14 @@ def client_certificate(
 def renewed(
     certificate: x509.Certificate, authority: Authority, now: datetime, valid: timedelta
 ) -> x509.Certificate:
-    """The same certificate with a new serial number and a new end. Its key stays."""
+    """Reissue a certificate with a new serial number and a new expiry. Its key stays the same."""
     key = certificate.public_key()
     assert isinstance(key, ec.EllipticCurvePublicKey)
     return _issue(certificate.subject, key, certificate.extensions, authority, now, valid)
 
 
 def renewed_authority(authority: Authority, now: datetime, valid: timedelta) -> Authority:
-    """The same authority with a new end. What it has signed stays valid, since its key stays."""
+    """Reissue an authority with a new expiry. Its key stays, so what it has signed stays valid."""
     old = authority.certificate
     public = authority.key.public_key()
     certificate = _sign(
@@ -109,7 +111,10 @@ def renewed_authority(authority: Authority, now: datetime, valid: timedelta) -> 
 def revocation_list(
     authority: Authority, revoked: Mapping[int, datetime], number: int, now: datetime
 ) -> x509.CertificateRevocationList:
-    """The list of serial numbers with their times of revocation. It ends with the authority."""
+    """Sign a list of serial numbers with their times of revocation.
+
+    It expires with the authority.
+    """
     identifier = x509.AuthorityKeyIdentifier.from_issuer_public_key(authority.key.public_key())
     builder = (
         x509.CertificateRevocationListBuilder()
@@ -126,7 +131,7 @@ def revocation_list(
 
 
 def names_of(certificate: x509.Certificate) -> list[str]:
-    """The DNS names and IP addresses in a certificate."""
+    """Return the DNS names and IP addresses in a certificate."""
     try:
         found = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     except x509.ExtensionNotFound:
@@ -142,7 +147,7 @@ def _issue(
     now: datetime,
     valid: timedelta,
 ) -> x509.Certificate:
-    """Sign a certificate that ends with its authority at the latest."""
+    """Sign a certificate that expires with its authority at the latest."""
     issuer = authority.certificate
     end = min(now + valid, issuer.not_valid_after_utc)
     return _sign(subject, key, extensions, issuer.subject, authority.key, now, end)
@@ -178,7 +183,7 @@ def _subject(name: str) -> x509.Name:
 def _end_extensions(
     key: ec.EllipticCurvePublicKey, authority: Authority, *uses: x509.ObjectIdentifier
 ) -> tuple[x509.Extension[x509.ExtensionType], ...]:
-    """The extensions of every certificate that signs no others."""
+    """Return the extensions of every certificate that signs no others."""
     identifier = x509.AuthorityKeyIdentifier.from_issuer_public_key(authority.key.public_key())
     return (
         x509.Extension(x509.BasicConstraints.oid, True, x509.BasicConstraints(False, None)),

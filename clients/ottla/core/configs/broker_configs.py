@@ -138,7 +138,7 @@ ASSIGNMENT_INTERVALS: Final[Mapping[str, ConfigSpec]] = {
     )
     for kind in ("consumer", "share", "streams")
 }
-"""By the kind of group."""
+"""The setting of the assignment interval for each kind of group."""
 DEMOTED: Final = boolean_config(
     "ottla.broker.demoted",
     "The broker leads a partition only if no other in-sync replica can.",
@@ -259,7 +259,7 @@ CLUSTER_WIDE_ONLY: Final = frozenset(
 
 
 def broker_configs_fault(values: Mapping[str, str], *, of_one_broker: bool) -> str | None:
-    """The first fault of settings changed at run time, alone and together. None: there is none."""
+    """Return the first fault of settings changed at run time, alone or together, or None."""
     for name, value in values.items():
         config = RUN_TIME_BROKER_CONFIGS.get(name)
         if config is None:

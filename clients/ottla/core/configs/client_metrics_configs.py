@@ -38,7 +38,7 @@ SELECTORS: Final = frozenset(
 
 
 def match_entries(value: str) -> list[tuple[str, str]]:
-    """(selector, expression) of a `match`. ValueError says in one sentence what is wrong."""
+    """Parse a `match` into (selector, expression) pairs. Raises ValueError with one sentence."""
     entries = []
     for entry in split_list(value):
         parts = [part.strip() for part in entry.split("=")]
@@ -90,7 +90,7 @@ CLIENT_METRICS_CONFIGS: Final[Mapping[str, ConfigSpec]] = {config.name: config f
 
 
 def client_metrics_configs_fault(values: Mapping[str, str]) -> str | None:
-    """The first fault of a subscription's settings. None: there is none."""
+    """Return the first fault of a subscription's settings, or None if there is none."""
     for name, value in values.items():
         config = CLIENT_METRICS_CONFIGS.get(name)
         if config is None:

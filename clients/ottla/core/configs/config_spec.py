@@ -53,11 +53,17 @@ class ConfigSpec:
     find_fault: Callable[[str], str | None]
     minimum: int | None = None
     maximum: int | None = None
-    """Inclusive bounds of whole numbers. None: only the bound of the type applies."""
+    """The inclusive upper bound of a whole number, as `minimum` is the lower one.
+
+    If a bound is None, only the bound of the type applies.
+    """
 
     def fault(self, value: str) -> str | None:
-        """Why `value` is not allowed, in one sentence that names the allowed values. None: it is
-        allowed. The sentence begins as Kafka's does, because programs match that text."""
+        """Return why `value` is not allowed, or None if it is allowed.
+
+        The sentence names the allowed values. It begins as Kafka's does, because programs match
+        that text.
+        """
         if (found := self.find_fault(value)) is None:
             return None
         return (
@@ -66,8 +72,10 @@ class ConfigSpec:
         )
 
     def canonical(self, value: str) -> str:
-        """`value` in the form in which it is stored and reported. A value that is not allowed in
-        any form is returned unchanged."""
+        """Return `value` in the form in which it is stored and reported.
+
+        A value that is not allowed in any form is returned unchanged.
+        """
         try:
             text = _CANONICAL[self.config_type](value)
         except ValueError:
@@ -76,7 +84,7 @@ class ConfigSpec:
 
 
 def length_fault(name: str, value: str) -> str | None:
-    """Why `value` is too long for a setting. None: it is not."""
+    """Return why `value` is too long for a setting, or None if it is not."""
     if len(value) <= VALUE_CHARACTERS_MAX:
         return None
     return (
@@ -86,7 +94,7 @@ def length_fault(name: str, value: str) -> str | None:
 
 
 def shown(text: str) -> str:
-    """`text` as messages quote it: shortened if it is long."""
+    """Return `text` as messages quote it, shortened if it is long."""
     if len(text) <= _SHOWN_CHARACTERS_MAX:
         return text
     return f"{text[:_SHOWN_CHARACTERS_MAX]}… ({len(text)} characters)"
@@ -97,14 +105,14 @@ def _boolean_text(value: str) -> str:
 
 
 def _whole_number_text(value: str) -> str:
-    """Java accepts the digits of all scripts, but no underscores."""
+    """Normalize a whole number. Java accepts the digits of all scripts, but no underscores."""
     if "_" in value:
         raise ValueError(value)
     return str(int(value.strip()))
 
 
 def _number_text(value: str) -> str:
-    """The number as Java's Double.toString writes it. Java also accepts a suffix f or d."""
+    """Return the number as Java's Double.toString writes it. Java also accepts a suffix f or d."""
     text = value.strip()
     if "_" in text:
         raise ValueError(value)
@@ -119,7 +127,7 @@ def _number_text(value: str) -> str:
 
 
 def _list_text(value: str) -> str:
-    """The list without duplicate entries."""
+    """Return the list without duplicate entries."""
     entries = split_list(value)
     if value.strip() and not entries:
         raise ValueError(value)
@@ -139,7 +147,7 @@ _CANONICAL: Final[dict[ConfigType, Callable[[str], str]]] = {
 def number_fault(
     parse: Callable[[str], float], minimum: float | None, maximum: float | None
 ) -> Callable[[str], str | None]:
-    """Both bounds are inclusive."""
+    """Return a function that finds the fault of a number. Both bounds are inclusive."""
 
     def find(value: str) -> str | None:
         try:
@@ -242,8 +250,10 @@ def boolean_config(
 def default_only_config(
     name: str, config_type: ConfigType, default: str, documentation: str
 ) -> ConfigSpec:
-    """A setting of a feature that Ottla lacks. Only its default is allowed, which does not need the
-    feature."""
+    """Declare a setting of a feature that Ottla lacks.
+
+    Only its default is allowed, which does not need the feature.
+    """
 
     def find(value: str) -> str | None:
         return None if value.strip() == default else f"'{shown(value)}' has no effect here"
@@ -268,5 +278,5 @@ def list_config(
 
 
 def split_list(value: str) -> list[str]:
-    """The entries of a list setting. Empty text has no entries."""
+    """Return the entries of a list setting. Empty text has no entries."""
     return [entry.strip() for entry in value.split(",") if entry.strip()]

@@ -52,7 +52,10 @@ _BY_DURATION: Final = (
 
 
 def reset_duration_ms(value: str) -> int | None:
-    """The duration in a value such as `by_duration:PT1H`, at most LONG_MAX; None for other text."""
+    """Return the duration in a value such as `by_duration:PT1H`, or None for other text.
+
+    The result is at most LONG_MAX.
+    """
     found = re.fullmatch(_BY_DURATION, value)
     if found is None:
         return None
@@ -79,7 +82,7 @@ def _tags_fault(value: str) -> str | None:
 
 
 def _number(name: str, default: int, documentation: str, *, minimum: int = 1) -> ConfigSpec:
-    """A whole number whose default a broker sets with the same name after `group.`."""
+    """Declare a whole number whose default is the broker's setting `group.` plus the same name."""
     return int_config(name, default, documentation, minimum=minimum, broker_setting=f"group.{name}")
 
 
@@ -213,7 +216,7 @@ GROUP_CONFIGS: Final[Mapping[str, ConfigSpec]] = {config.name: config for config
 
 
 def group_configs_fault(values: Mapping[str, str]) -> str | None:
-    """The first fault of a group's settings, alone and together. None: there is none."""
+    """Return the first fault of a group's settings, alone or together, or None."""
     for name, value in values.items():
         config = GROUP_CONFIGS.get(name)
         fault = (
@@ -233,8 +236,9 @@ def group_configs_fault(values: Mapping[str, str]) -> str | None:
 
 
 def effective_group_configs(*layers: Mapping[str, str]) -> dict[str, str]:
-    """Every setting with the value that applies. `layers` are in order of precedence, the highest
-    first."""
+    """Return every setting with the value that applies. `layers` are in order of precedence, the
+    highest first.
+    """
     return {
         name: next((layer[name] for layer in layers if name in layer), config.default)
         for name, config in GROUP_CONFIGS.items()

@@ -51,8 +51,10 @@ class OnRestore(Enum):
 
     USE_NEW_DEFAULT = auto()
     KEEP_OLD_DEFAULT = auto()
-    """The old default becomes the topic's own value. For settings that decide which records are
-    deleted or accepted."""
+    """The old default becomes the topic's own value.
+
+    This is for settings that decide which records are deleted or accepted.
+    """
 
 
 class OnMirror(Enum):
@@ -110,7 +112,7 @@ _STRATEGY_PACKAGE: Final = "io.confluent.kafka.serializers.subject."
 
 
 def _schema_configs(part: str) -> tuple[ConfigSpec, ...]:
-    """The settings with which a topic demands a schema for the `part` "key" or "value"."""
+    """Return the settings with which a topic demands a schema for the `part` "key" or "value"."""
 
     def strategy_fault(value: str) -> str | None:
         is_known = value.strip().removeprefix(_STRATEGY_PACKAGE) in SUBJECT_STRATEGIES
@@ -573,7 +575,7 @@ TOPIC_CONFIGS: Final[Mapping[str, ConfigSpec]] = {one.spec.name: one.spec for on
 
 
 def topic_config_fault(name: str, value: str) -> str | None:
-    """Why a topic cannot have this setting, for people. None: it can."""
+    """Return why a topic cannot have this setting, as a sentence for people, or None if it can."""
     config = TOPIC_CONFIGS.get(name)
     if config is None:
         return f"Unknown topic config name: {shown(name)}"
@@ -581,7 +583,7 @@ def topic_config_fault(name: str, value: str) -> str | None:
 
 
 def canonical_topic_configs(values: Mapping[str, str]) -> dict[str, str]:
-    """The settings in the form in which they are stored and reported."""
+    """Return the settings in the form in which they are stored and reported."""
     return {
         name: TOPIC_CONFIGS[name].canonical(value) if name in TOPIC_CONFIGS else value
         for name, value in values.items()
@@ -589,7 +591,7 @@ def canonical_topic_configs(values: Mapping[str, str]) -> dict[str, str]:
 
 
 def topic_configs_fault(values: Mapping[str, str]) -> str | None:
-    """The first fault of a topic's settings, alone and together."""
+    """Return the first fault of a topic's settings, alone or together, or None."""
     for name, value in values.items():
         fault = topic_config_fault(name, value)
         if fault is not None:
@@ -605,7 +607,7 @@ def topic_configs_fault(values: Mapping[str, str]) -> str | None:
 
 
 def is_tiered(values: Mapping[str, str]) -> bool:
-    """Whether a topic's own settings turn tiered storage on."""
+    """Return whether a topic's own settings turn tiered storage on."""
     return _is_true(values, REMOTE_STORAGE_ENABLE)
 
 
@@ -620,11 +622,14 @@ _LOCAL_PREFIXES: Final = (
     "remote.",
     "unclean.",
 )
-"""Only for names that are not declared here: a mirror's source may have more settings."""
+"""The prefixes of local settings that are not declared here. A mirror's source may have some."""
 
 
 def is_followed(setting: str) -> bool:
-    """Whether a mirror link owns the setting. Each cluster chooses how it protects its replicas."""
+    """Return whether a mirror link owns the setting.
+
+    Each cluster chooses for itself how it protects its replicas.
+    """
     declared = TOPIC_SETTINGS.get(setting)
     if declared is None:
         return not setting.startswith(_LOCAL_PREFIXES)
@@ -632,7 +637,7 @@ def is_followed(setting: str) -> bool:
 
 
 def topic_change_fault(before: Mapping[str, str], after: Mapping[str, str]) -> str | None:
-    """Why a topic with the settings `before` cannot receive those of `after`. None: it can."""
+    """Return why a topic's settings cannot change from `before` to `after`, or None if they can."""
     if is_tiered(before) and not is_tiered(after) and not _is_true(after, _DELETE_ON_DISABLE):
         return (
             f"turning {REMOTE_STORAGE_ENABLE} off deletes the records that only the archive has, "
@@ -643,8 +648,10 @@ def topic_change_fault(before: Mapping[str, str], after: Mapping[str, str]) -> s
 
 
 def _tiered_fault(values: Mapping[str, str]) -> str | None:
-    """Only a topic's own values are compared. A longer local retention by a default has no
-    effect."""
+    """Return the fault of a tiered topic's settings, or None.
+
+    Only the topic's own values are compared. A longer local retention from a default has no effect.
+    """
     if "compact" in split_list(values.get("cleanup.policy", "")):
         return f"a compacted topic cannot be tiered; turn {REMOTE_STORAGE_ENABLE} off"
     for name in ("retention.ms", "retention.bytes"):
@@ -659,8 +666,9 @@ def _tiered_fault(values: Mapping[str, str]) -> str | None:
 
 
 def effective_topic_configs(*layers: Mapping[str, str]) -> dict[str, str]:
-    """Every setting with the value that applies. `layers` are in order of precedence, the highest
-    first."""
+    """Return every setting with the value that applies. `layers` are in order of precedence, the
+    highest first.
+    """
     return {
         name: next((layer[name] for layer in layers if name in layer), config.default)
         for name, config in TOPIC_CONFIGS.items()
@@ -668,7 +676,9 @@ def effective_topic_configs(*layers: Mapping[str, str]) -> dict[str, str]:
 
 
 def topic_defaults(broker_settings: Mapping[str, str]) -> dict[str, str]:
-    """The defaults of topics that a broker's settings define, by the topics' names for them."""
+    """Return the defaults of topics that a broker's settings define, by the topics' names
+    for them.
+    """
     return {
         config.name: broker_settings[config.broker_setting]
         for config in TOPIC_CONFIGS.values()

@@ -46,16 +46,22 @@ class PartitionState:
 
 
 def lagging_replicas(partition: Replication) -> list[int]:
-    """The replicas that should be in sync and are not. With any, it is under-replicated."""
+    """Return the replicas that should be in sync and are not.
+
+    If there are any, the partition is under-replicated.
+    """
     isr, adding = partition.isr, partition.adding_replicas
     return [one for one in partition.replicas if one not in isr and one not in adding]
 
 
 def required_in_sync(partition: Assignment, min_insync_replicas: int) -> int:
-    """The smallest ISR that accepts writes with acks=all."""
+    """Return the size of the smallest ISR that accepts writes with acks=all."""
     return min(min_insync_replicas, len(partition.replicas) - len(partition.adding_replicas))
 
 
 def is_voter_absent(silent_ms: int | None) -> bool:
-    """`silent_ms` is None if the voter has never responded to this active controller."""
+    """Return whether a voter is absent.
+
+    `silent_ms` is None if the voter has never responded to this active controller.
+    """
     return silent_ms is None or silent_ms > VOTER_SILENT_MS

@@ -10,7 +10,7 @@ from ottla.core.errors import DecodeError
 from ottla.core.text.typed_json import from_json
 
 HOST_SETTING: Final = "ottla.host"
-"""A broker reports it as JSON to a DescribeConfigs that asks for this name alone."""
+"""A broker returns its `HostReport` as JSON to a DescribeConfigs that asks for this name alone."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -19,10 +19,13 @@ class HostReport:
     volatile_directories: tuple[str, ...]
     """Data folders in memory, or in the writable layer of a container."""
     initializes: bool
-    """The process was started with --initialize."""
+    """Whether the process was started with --initialize."""
     min_insync_replicas: int
     unclean_election: bool
-    """Both are from the node's own file. DescribeConfigs reports those of the active controller."""
+    """This field and `min_insync_replicas` come from the node's own file.
+
+    DescribeConfigs reports the values of the active controller instead.
+    """
 
     def encode(self) -> str:
         return json.dumps(asdict(self))

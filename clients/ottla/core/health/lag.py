@@ -11,18 +11,22 @@ from __future__ import annotations
 from typing import Final, Protocol
 
 EXACT_OFFSETS: Final = 1_000
-"""Inclusive."""
+"""The largest lag (inclusive) in which markers and aborted records do not count."""
 _KEPT_OFFSETS: Final = 4 * EXACT_OFFSETS
-"""The high watermark may be this far below the log end, minus EXACT_OFFSETS."""
+"""How many recent offsets are remembered.
+
+The high watermark may be this far below the log end, minus EXACT_OFFSETS.
+"""
 
 
 def lag_of(
     committed_offset: int, log_start_offset: int, log_end_offset: int, skipped: int = 0
 ) -> int:
-    """The lag, never negative. `skipped` is `SkippedOffsets.before(log_end_offset)`.
+    """Return the lag, which is never negative.
 
-    The committed offset may be outside the log, if records or the whole topic were deleted. The
-    position is then the nearest offset in the log. Offsets that compaction has emptied count.
+    `skipped` is `SkippedOffsets.before(log_end_offset)`. The committed offset may be outside the
+    log, if records or the whole topic were deleted. The position is then the nearest offset in the
+    log. Offsets that compaction has emptied count.
     """
     offsets = log_end_offset - min(max(committed_offset, log_start_offset), log_end_offset)
     if offsets > EXACT_OFFSETS:
@@ -31,7 +35,7 @@ def lag_of(
 
 
 def age_text(age_ms: int) -> str:
-    """'12 s', '4 min', '3 h' or '2 d'. A record from the future has the age 0."""
+    """Format an age as '12 s', '4 min', '3 h' or '2 d'. A record from the future has the age 0."""
     seconds = max(0, age_ms) // 1_000
     for unit, length in (("d", 86_400), ("h", 3_600), ("min", 60)):
         if seconds >= 2 * length:
@@ -40,7 +44,7 @@ def age_text(age_ms: int) -> str:
 
 
 class Batch(Protocol):
-    """ottla.record.batch.BatchHeader."""
+    """The part of `ottla.record.batch.BatchHeader` that this module uses."""
 
     base_offset: int
     producer_id: int
@@ -71,7 +75,7 @@ class SkippedOffsets:
         """The offsets of each producer's open transaction."""
 
     def note(self, header: Batch, *, is_abort: bool) -> None:
-        """Note the next batch. One that is not part of a transaction may be left out."""
+        """Note the next batch. A batch that is not part of a transaction may be left out."""
         if not (header.is_transactional or header.is_control):
             return
         end = header.next_offset
@@ -95,7 +99,10 @@ class SkippedOffsets:
         self._base = min(self._base, offset)
 
     def before(self, end_offset: int) -> int:
-        """The last EXACT_OFFSETS below `end_offset`. The highest bit is `end_offset - 1`."""
+        """Return the skipped offsets among the last EXACT_OFFSETS below `end_offset`, as bits.
+
+        The highest bit stands for `end_offset - 1`.
+        """
         shift = end_offset - EXACT_OFFSETS - self._base
         if not self._skipped or shift <= -EXACT_OFFSETS:
             return 0

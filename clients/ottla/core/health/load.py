@@ -18,7 +18,7 @@ class ClientLoad:
     user: str
     client_id: str
     share: float
-    """Of the event loop's time."""
+    """The client's share of the event loop's time."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,16 +29,16 @@ class BrokerLoad:
     running: float
     """The fraction of the time in which the event loop used a core."""
     waiting: float
-    """The fraction in which the loop had work, but got no core."""
+    """The fraction of the time in which the loop had work, but got no core."""
     quota_used: float
-    """The fraction of its CPU quota that the container used. 0: there is no quota."""
+    """The fraction of its CPU quota that the container used, or 0 if there is no quota."""
     lag_ms: float
     clients: tuple[ClientLoad, ...] = ()
-    """The busiest first."""
+    """The load of clients, the busiest first."""
 
     @property
     def utilization(self) -> float:
-        """From 0 to 1: of the event loop or of the quota, whichever is nearer to its limit."""
+        """The utilization of the event loop or of the quota, whichever is higher, from 0 to 1."""
         return min(1.0, max(self.running + self.waiting, self.quota_used))
 
     def encode(self) -> str:
@@ -46,7 +46,7 @@ class BrokerLoad:
 
     @classmethod
     def decode(cls, text: str) -> BrokerLoad | None:
-        """None if the text is no report. Fields of later releases are ignored."""
+        """Decode a report, or return None for other text. Fields of later releases are ignored."""
         try:
             found = json.loads(text)
             names = ("seconds", "running", "waiting", "quota_used", "lag_ms")

@@ -16,12 +16,15 @@ from ottla.core.health.problems import named
 
 VOTER_SILENT_MS_MAX: Final = 1_000
 VOTER_LAG_MAX: Final = 100
-"""Entries, inclusive. A healthy voter of a busy quorum lacks a few at any moment."""
+"""The most entries that a current voter may lack (inclusive).
+
+A healthy voter of a busy quorum lacks a few at any moment.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class VoterState:
-    """One voter as the active controller sees it. None: it has not responded so far."""
+    """One voter as the active controller sees it. Its values are None until it has responded."""
 
     node_id: int
     silent_ms: int | None
@@ -41,7 +44,8 @@ class Obstacle:
     reason: str
     partitions: tuple[str, ...] = ()
     is_permanent: bool = False
-    """Waiting does not help: there are too few replicas or voters even though all are in sync."""
+    """Whether waiting cannot help: there are too few replicas or voters although all are in sync.
+    """
 
     def __str__(self) -> str:
         if not self.partitions:
@@ -57,7 +61,7 @@ def obstacles_to_stop(
     voters: Sequence[VoterState] | None,
     machine: Collection[int] = (),
 ) -> list[Obstacle]:
-    """The reasons against a stop of this node. Empty if it may stop.
+    """Return the reasons against a stop of this node. The list is empty if the node may stop.
 
     `live_brokers` are neither fenced nor stopping. `voters` is None if no controller is active.
     The brokers of `machine` stop together with the node, so their replicas cannot replace its own.
@@ -78,7 +82,7 @@ def obstacles_to_stop(
 def _of_partition(
     node_id: int, partition: PartitionState, live: Collection[int], machine: Collection[int]
 ) -> tuple[str, bool] | None:
-    """The reason, and whether it is permanent."""
+    """Return a partition's reason against the stop and whether it is permanent, or None."""
     if node_id not in partition.replicas:
         return None
     if partition.leader_id is None:
@@ -113,7 +117,10 @@ def _of_partition(
 def _without_leader(
     node_id: int, partition: PartitionState, live: Collection[int]
 ) -> tuple[str, bool] | None:
-    """No replica is known to be complete, so the election may need each live one."""
+    """Return the reason against the stop for a partition without a leader, or None.
+
+    No replica is known to be complete, so the election may need each live replica.
+    """
     if node_id not in live:
         return None
     if partition.replicas == (node_id,):

@@ -18,11 +18,11 @@ PROBLEMS_SETTING: Final = "ottla.problems"
 """A broker reports its problems as JSON to a DescribeConfigs that asks for this name."""
 _REPORTED_MAX: Final = 50
 _REPORT_BYTES_MAX: Final = 32_767
-"""A string of every version of Kafka's protocol."""
+"""The longest string that every version of Kafka's protocol can carry."""
 
 
 class ProblemKind(Enum):
-    """The values are the label `kind` of the metric."""
+    """The kinds of problems. Their values are the label `kind` of the metric."""
 
     DIRECTORY_MISSING = "directory_missing"
     """Partitions wait for a log directory that this broker lacks, or a disk is not mounted."""
@@ -34,7 +34,7 @@ class ProblemKind(Enum):
     SCRUB_OVERDUE = "scrub_overdue"
     """No scrub of a folder has finished for two intervals, or the last one left something out."""
     BYTES_SET_ASIDE = "bytes_set_aside"
-    """A start has cut bytes off a log that were no unfinished write."""
+    """A start has cut bytes off a log that were not an unfinished write."""
     COMPACTION_WAITS = "compaction_waits"
     """A leader has kept expired tombstones or markers for another replica for a long time."""
     HEALING_BLOCKED = "healing_blocked"
@@ -136,8 +136,11 @@ _WARNINGS: Final = frozenset(
 
 @dataclass(frozen=True, slots=True)
 class Problem:
-    """`cause` and `remedy` are clauses for people: lower case, without a final full stop. The
-    remedy names the command that helps."""
+    """A bad state of a node, with its cause and its remedy.
+
+    `cause` and `remedy` are clauses for people: lower case, without a final full stop. The remedy
+    names the command that helps.
+    """
 
     kind: ProblemKind
     cause: str
@@ -156,7 +159,7 @@ class Problem:
 
 
 def encode_problems(problems: Sequence[Problem]) -> str:
-    """The first problems as JSON, as many as fit into a report."""
+    """Return the first problems as JSON, as many as fit into a report."""
     listed = [problem.as_json() for problem in problems[:_REPORTED_MAX]]
     while len(text := json.dumps(listed)) > _REPORT_BYTES_MAX:
         listed.pop()
@@ -164,12 +167,15 @@ def encode_problems(problems: Sequence[Problem]) -> str:
 
 
 def decode_problems(text: str) -> list[tuple[str, str, str]]:
-    """(kind, cause, remedy). Later releases can add kinds. ValueError, KeyError, TypeError."""
+    """Decode a report into (kind, cause, remedy). Later releases can add kinds.
+
+    Raises ValueError, KeyError or TypeError if the text is not a report.
+    """
     return [(str(one["kind"]), str(one["cause"]), str(one["remedy"])) for one in json.loads(text)]
 
 
 def named(noun: str, names: Sequence[str]) -> str:
-    """A number and the first names, such as "4 partitions (a-0, a-1, b-0, …)"."""
+    """Return a count and the first names, such as "4 partitions (a-0, a-1, b-0, …)"."""
     more = ", …" if len(names) > NAMES_MAX else ""
     plural = "" if len(names) == 1 else "s"
     return f"{len(names)} {noun}{plural} ({', '.join(names[:NAMES_MAX])}{more})"

@@ -35,7 +35,7 @@ class Reading(NamedTuple):
 
     @classmethod
     def named(cls, name: str) -> Reading | None:
-        """The inverse of `entry_name`. None for any other name."""
+        """Parse an `entry_name`. Returns None for any other name."""
         try:
             fields = json.loads(name.removeprefix(PREFIX)) if name.startswith(PREFIX) else None
         except (ValueError, RecursionError):
@@ -70,7 +70,7 @@ class Silence:
 
     @classmethod
     def decode(cls, text: str) -> Silence:
-        """The inverse of `encode`. DecodeError."""
+        """Decode the result of `encode`. Raises DecodeError for other text."""
         try:
             value = json.loads(text)
             commit_ms = value["commit_ms"]

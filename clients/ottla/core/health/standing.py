@@ -9,9 +9,9 @@ from dataclasses import dataclass
 class Standing:
     broker_id: int
     refusal: str = ""
-    """Why the call cannot make the broker serve reads. Empty: it can."""
+    """Why the call cannot make the broker serve reads. It is empty if the call can."""
     cause: str = ""
-    """Of the problem BROKER_ISOLATED. Empty: the broker is not isolated."""
+    """The cause of the problem BROKER_ISOLATED. It is empty if the broker is not isolated."""
     remedy: str = ""
     is_confirmed: bool = False
     """Whether a controller confirms the broker, which proves that the cluster runs."""

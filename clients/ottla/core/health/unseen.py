@@ -1,4 +1,4 @@
-"""A part of the cluster that an observer could not check. It is a finding, never health."""
+"""A part of the cluster that could not be checked. It is reported, and never counts as healthy."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from enum import Enum
 
 
 class Reason(Enum):
-    """The values complete the sentence "… could not be checked, because"."""
+    """Why a check failed. The values complete the sentence "… could not be checked, because"."""
 
     RIGHTS = "this user lacks a right"
     NO_RESPONSE = "the request failed or timed out"
@@ -17,5 +17,5 @@ class Reason(Enum):
 @dataclass(frozen=True, slots=True)
 class Unseen:
     subject: str
-    """Such as "the problems of node 2"."""
+    """What could not be checked, such as "the problems of node 2"."""
     reason: Reason

@@ -34,7 +34,7 @@ def balance_leaders(layout: Layout) -> None:
 
 
 def _spread_replicas(layout: Layout, partitions: Sequence[Planned], *, evens_totals: bool) -> int:
-    """Return the number of moves."""
+    """Spread the replicas of one topic, and return the number of moves."""
     eligible = frozenset(layout.brokers)
     weight = sum(len(one.replicas) + 1 for one in partitions)
     movable = [one for one in partitions if one.replicas <= eligible]
@@ -85,7 +85,10 @@ def _swap(layout: Layout) -> bool:
         return False
 
     def groups(one: Planned, source: int, target: int) -> tuple[str | None, ...]:
-        """A swap within a group makes no topic less even. The group None spans the topics."""
+        """Return the groups in which the replica may be swapped without making a topic less even.
+
+        The group None spans all topics.
+        """
         if not layout.may_move(one, source, target):
             return ()
         has_more = one.topic.replicas[source] > one.topic.replicas[target]

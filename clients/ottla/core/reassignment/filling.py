@@ -87,7 +87,7 @@ def _share_topic(layout: Layout, partitions: Sequence[Planned], targets: Sequenc
 
 
 def _share_totals(layout: Layout, targets: Sequence[int]) -> None:
-    """The same for all topics together, with moves that make no topic less even."""
+    """Even out bytes and counts over all topics, with moves that make no topic less even."""
     total = layout.total
     mean = total.bytes.total() / len(layout.receivers)
 

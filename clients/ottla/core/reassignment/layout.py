@@ -20,8 +20,10 @@ class PartitionPlace:
     out_of_sync: tuple[int, ...] = ()
     """A lower replication factor removes these replicas first."""
     eligible: tuple[int, ...] = ()
-    """Those of `out_of_sync` that it removes last: they have all committed records, or lack only
-    disk space. Full brokers are relieved evenly."""
+    """The replicas in `out_of_sync` that a lower replication factor removes last.
+
+    They have all committed records, or lack only disk space. Full brokers are relieved evenly.
+    """
     barred: frozenset[int] = frozenset()
     """Brokers that the plan must not add, since they have a copy that cannot catch up."""
 
@@ -33,15 +35,18 @@ class Broker:
     broker_id: int
     rack: str | None = None
     free_bytes: int | None = None
-    """How much the plan may copy to it. None: no limit. Negative: not even an empty replica."""
+    """How much the plan may copy to the broker, or None for no limit.
+
+    If it is negative, the broker receives not even an empty replica.
+    """
     is_drained: bool = False
-    """It may keep its replicas, but receives none."""
+    """Whether the broker may keep its replicas, but receives none."""
     is_dead: bool = False
-    """As if it were left out, but a partial plan knows the rack of the replicas that stay."""
+    """Whether the broker counts as left out. A partial plan still knows its replicas' rack."""
     is_absent: bool = False
-    """It is down. A lower replication factor removes its replicas first."""
+    """Whether the broker is down. A lower replication factor removes its replicas first."""
     disks: tuple[int, ...] = ()
-    """`free_bytes` for each of its disks, in place of that field. A replica needs one disk."""
+    """The free bytes of each disk, which replace `free_bytes`. A replica must fit on one disk."""
 
 
 @dataclass(slots=True)
@@ -62,11 +67,14 @@ class Planned:
     replicas: set[int] = field(default_factory=set)
     leader: int | None = None
     disks: dict[int, int] = field(default_factory=dict)
-    """For each broker with a limit that the plan adds: the position of the disk that it uses."""
+    """The position of the disk that the replica uses, for each added broker that has a limit."""
 
 
 class Layout:
-    """`partitions` has those that may change, the largest first. `topics` groups them.
+    """The placement of all replicas while a plan is made.
+
+    `partitions` has the partitions that may change, the largest first. `topics` groups them by
+    topic.
 
     A replica that leaves a broker frees no space in the same plan. Moves run at the same time, and
     the old copy stays until the new one is in sync. Any part of a plan therefore fits too.
@@ -103,14 +111,14 @@ class Layout:
         return free is None or one.place.size_bytes <= max(free)
 
     def in_rack(self, one: Planned, broker: int, *, without: int | None = None) -> int:
-        """How many other replicas of the partition are in the rack of `broker`."""
+        """Return how many other replicas of the partition are in the rack of `broker`."""
         rack = self.racks.get(broker)
         if rack is None:
             return 0
         return sum(self.racks.get(b) == rack for b in one.replicas if b not in (broker, without))
 
     def crowding(self, one: Planned, source: int, target: int) -> int:
-        """Negative if a move spreads the partition better over the racks, positive if worse."""
+        """Return how a move changes the crowding of racks: negative is better, positive worse."""
         return self.in_rack(one, target, without=source) - self.in_rack(one, source)
 
     def may_move(self, one: Planned, source: int, target: int) -> bool:

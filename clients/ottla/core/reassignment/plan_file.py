@@ -23,7 +23,7 @@ Targets = dict[tuple[str, int], tuple[int, ...]]
 
 
 def plan_text(targets: Mapping[tuple[str, int], tuple[int, ...]]) -> str:
-    """The text of the plan's file."""
+    """Return the text of the plan's file."""
     partitions = [
         {
             "topic": topic,
@@ -37,7 +37,7 @@ def plan_text(targets: Mapping[tuple[str, int], tuple[int, ...]]) -> str:
 
 
 def parse_plan(text: str) -> Targets:
-    """Parse the text of a plan file. ConfigError says in one sentence why it is not a plan."""
+    """Parse the text of a plan file. Raises ConfigError with one sentence if it is not a plan."""
     try:
         found = json.loads(text, object_pairs_hook=_without_repeats)
     except ValueError as error:
@@ -93,7 +93,7 @@ def _entry(number: int, one: Any) -> tuple[tuple[str, int], tuple[int, ...]]:
 
 
 def _whole(value: object) -> int | None:
-    """A whole number from 0 to `INT_MAX`, or None. Some programs write it as 1.0 or "1"."""
+    """Return a whole number from 0 to `INT_MAX`, or None. Some programs write 1 as 1.0 or "1"."""
     if isinstance(value, str) and value.strip().isdecimal():
         value = float(value.strip())  # int() raises an error for thousands of digits
     if isinstance(value, bool) or not isinstance(value, int | float):

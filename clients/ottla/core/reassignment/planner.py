@@ -68,9 +68,9 @@ class Wishes:
     """What the user asks for in addition to balance."""
 
     replication_factor: int | None = None
-    """None: each partition keeps its own."""
+    """The new replication factor, or None if each partition keeps its own."""
     fill: frozenset[int] = field(default_factory=frozenset)
-    """Only these brokers get additional replicas. Empty: all brokers may."""
+    """The only brokers that get additional replicas. If the set is empty, all brokers may."""
     keep: bool = False
     """Whether replicas on the remaining brokers stay where they are (drain)."""
     level_bytes: bool = True
@@ -86,9 +86,9 @@ class Wishes:
 def plan(
     partitions: Sequence[PartitionPlace], brokers: Iterable[Broker], wishes: Wishes | None = None
 ) -> list[Change]:
-    """The changes that spread `partitions` over `brokers`. Empty if no placement is better.
+    """Return the changes that spread `partitions` over `brokers`, or none if nothing is better.
 
-    ConfigError: there are fewer brokers than replicas, or they lack the space.
+    Raises ConfigError if there are fewer brokers than replicas, or if they lack the space.
     """
     wishes = wishes or Wishes()
     layout = Layout(partitions, brokers)
@@ -118,7 +118,7 @@ def plan(
 def changes_to(
     partitions: Iterable[PartitionPlace], targets: Mapping[tuple[str, int], tuple[int, ...]]
 ) -> list[Change]:
-    """The changes that `targets` would make. ConfigError: a partition does not exist."""
+    """Return the changes that `targets` would make. Raises ConfigError for an unknown partition."""
     places = {(place.topic, place.index): place for place in partitions}
     if missing := sorted(targets.keys() - places.keys()):
         topic, index = missing[0]

@@ -31,12 +31,12 @@ class Copying:
 
 
 def bytes_of(sizes: Sizes, topic: str, index: int, brokers: tuple[int, ...]) -> int:
-    """The largest log of the partition on these brokers."""
+    """Return the size of the partition's largest log on these brokers."""
     return max((sizes.get(b, {}).get((topic, index), 0) for b in brokers), default=0)
 
 
 def copied(sizes: Sizes, copying: Copying) -> tuple[int, int]:
-    """(bytes that the adding brokers have, bytes that they will have)."""
+    """Return the bytes that the adding brokers have, and the bytes that they will have."""
     whole = bytes_of(sizes, copying.topic, copying.index, copying.others)
     key = (copying.topic, copying.index)
     there = sum(min(sizes.get(b, {}).get(key, 0), whole) for b in copying.adding)
@@ -58,8 +58,11 @@ class Measure:
         """Whether the copy has ended and all added brokers have reported their sizes since."""
 
     def note(self, sizes: Sizes, responded: Collection[int], *, is_open: bool) -> None:
-        """Record an observation. `is_open`: whether the copy was in progress shortly before `sizes`
-        were requested. For brokers that are not in `responded`, `sizes` has the previous values."""
+        """Record an observation.
+
+        `is_open` is whether the copy was in progress shortly before `sizes` were requested. For
+        brokers that are not in `responded`, `sizes` has the previous values.
+        """
         if self.is_measured:
             return
         if is_open:
@@ -84,7 +87,7 @@ class Pace:
 
     @property
     def bytes_per_second(self) -> float | None:
-        """None until the rate can be measured."""
+        """The average rate, or None until it can be measured."""
         if len(self._seen) < 2:
             return None
         (first_ms, first), (last_ms, last) = self._seen[0], self._seen[-1]
@@ -93,6 +96,6 @@ class Pace:
         return max(0, last - first) * 1_000 / (last_ms - first_ms)
 
     def seconds_left(self, rest: int) -> float | None:
-        """None while nothing moves."""
+        """Return the time that `rest` bytes will take, or None while nothing moves."""
         rate = self.bytes_per_second
         return rest / rate if rate else None

@@ -30,8 +30,11 @@ from ottla.core.checks import check
 _OUTSIDE: Final = -1
 """The end of a rotation that increases the load of one broker and reduces that of another."""
 ROTATIONS_MAX: Final = 1_000_000
-"""Each rotation reduces the sum by at least 1, so the search ends. This limit only turns a bug into
-an error."""
+"""The most rotations in one search.
+
+Each rotation reduces the sum by at least 1, so the search ends. This limit only turns a bug into an
+error.
+"""
 
 Rack: TypeAlias = Hashable
 Permits: TypeAlias = Callable[["Item", int, int], bool]
@@ -39,8 +42,11 @@ Permits: TypeAlias = Callable[["Item", int, int], bool]
 
 @dataclass(slots=True)
 class Item:
-    """Something with copies on brokers. `allowed`: the brokers that may have a copy. `cost`: the
-    cost of a copy on a broker that is not in `origin`, at least 1."""
+    """Something with copies on brokers.
+
+    `allowed` are the brokers that may have a copy. `cost` is the cost of a copy on a broker that is
+    not in `origin`, and is at least 1.
+    """
 
     copies: set[int]
     origin: frozenset[int]
@@ -58,10 +64,13 @@ class _Move:
 
 
 class Spread:
-    """The search that the module describes. `racks`: the rack of each broker; a broker without one
-    is a rack of its own. `permits` may forbid single moves (item, source, target). `totals`: the
-    copies of each broker at the start, with those of other searches. `on_move` receives the item's
-    position, the source and the target."""
+    """Moves the copies of items between brokers until no rotation improves their spread.
+
+    `racks` has the rack of each broker, and a broker without one is a rack of its own. `permits`
+    may forbid single moves (item, source, target). `totals` has the copies of each broker at the
+    start, including those of other searches. `on_move` receives the item's position, the source and
+    the target.
+    """
 
     def __init__(
         self,
@@ -108,7 +117,7 @@ class Spread:
         check(False, "rotations do not end", rotations=ROTATIONS_MAX)
 
     def crowding(self, item: Item, source: int, target: int) -> int:
-        """By how much a move increases the squares of the item's copies per rack."""
+        """Return by how much a move increases the squares of the item's copies per rack."""
         before, after = self._rack[source], self._rack[target]
         if before == after:
             return 0
@@ -152,7 +161,7 @@ class Spread:
             self._on_move(move.item, move.source, move.target)
 
     def _growth(self, broker: int, count: int) -> int:
-        """By how much `count` more copies on a broker increase the sum."""
+        """Return by how much `count` more copies on a broker increase the sum."""
         load = self.load[broker]
         total = load + self._others[broker]
         return count * (
@@ -164,7 +173,7 @@ class Spread:
         return self._crowding_weight * self.crowding(item, source, target) + moved * item.cost
 
     def _edges(self) -> dict[tuple[int, int], tuple[int, _Move | None]]:
-        """The cheapest move from each broker to each other one."""
+        """Return the cheapest move from each broker to each other one."""
         edges: dict[tuple[int, int], tuple[int, _Move | None]] = {}
         for number, item in enumerate(self.items):
             free = sorted(item.allowed - item.copies)
@@ -183,7 +192,7 @@ class Spread:
         return edges
 
     def _rotation(self) -> list[_Move] | None:
-        """Moves that together improve the spread, by Bellman and Ford. None: there are none."""
+        """Find moves that together improve the spread (Bellman-Ford), or return None."""
         edges = self._edges()
         nodes = (*self._brokers, _OUTSIDE)
         distance = dict.fromkeys(nodes, 0)
@@ -213,7 +222,7 @@ class Spread:
         return self._better_part([move for move in moves if move is not None])
 
     def _better_part(self, moves: list[_Move]) -> list[_Move] | None:
-        """The rotation, or a part of it that improves the spread.
+        """Return the rotation, or a part of it that improves the spread.
 
         If a rotation moves one item twice between the same racks, the weight of each move is
         correct only without the other, and the whole may be no improvement. Then it can be split at
@@ -239,7 +248,7 @@ class Spread:
         return None
 
     def _change(self, moves: Sequence[_Move]) -> int:
-        """By how much the moves together increase the sum."""
+        """Return by how much the moves together increase the sum."""
         after: dict[int, set[int]] = {}
         more: dict[int, int] = {}
         for move in moves:
@@ -255,7 +264,7 @@ class Spread:
         return change + sum(self._growth(broker, count) for broker, count in more.items())
 
     def _sum_of(self, item: Item, copies: Set[int]) -> int:
-        """What an item adds to the sum if it has these copies, apart from their load."""
+        """Return what an item adds to the sum if it has these copies, apart from their load."""
         per_rack = Counter(self._rack[broker] for broker in copies)
         crowding = sum(count * count for count in per_rack.values())
         return self._crowding_weight * crowding + item.cost * len(copies - item.origin)

@@ -12,9 +12,9 @@ from ottla.core.configs.topic_configs import FOLLOWER_THROTTLED_REPLICAS, LEADER
 from ottla.core.reassignment.progress import Copying
 
 RATES: Final = (LEADER_THROTTLED_RATE.name, FOLLOWER_THROTTLED_RATE.name)
-"""Settings of brokers."""
+"""The settings of brokers that limit the rates."""
 LISTS: Final = (LEADER_THROTTLED_REPLICAS, FOLLOWER_THROTTLED_REPLICAS)
-"""Settings of topics."""
+"""The settings of topics that list the throttled replicas."""
 _EVERY: Final = "*"
 
 
@@ -28,8 +28,9 @@ class ListEntries:
 
 
 def wanted_entries(copying: Iterable[Copying]) -> list[ListEntries]:
-    """The entries that Kafka's tool would set: brokers that have a partition send it, added ones
-    receive it."""
+    """Return the entries that Kafka's tool would set: brokers that have a partition send it, added
+    ones receive it.
+    """
     senders: dict[str, list[str]] = {}
     takers: dict[str, list[str]] = {}
     for one in copying:
@@ -46,8 +47,9 @@ def wanted_entries(copying: Iterable[Copying]) -> list[ListEntries]:
 def missing_entries(
     wanted: Iterable[ListEntries], lists: Mapping[str, Mapping[str, str]]
 ) -> list[ListEntries]:
-    """The entries of `wanted` that are not in the topics' `lists` yet. ``*`` includes every
-    entry."""
+    """Return the entries of `wanted` that are not in the topics' `lists` yet. ``*`` includes every
+    entry.
+    """
     found = []
     for one in wanted:
         there = split_list(lists.get(one.topic, {}).get(one.name, ""))
@@ -60,8 +62,9 @@ def missing_entries(
 def entries_of(
     partitions: Collection[tuple[str, int]], lists: Mapping[str, Mapping[str, str]]
 ) -> list[ListEntries]:
-    """The entries for these partitions in the topics' lists. They show that the reassignment of the
-    partitions is throttled. ``*`` does not show this, since it names no partition."""
+    """Return the entries for these partitions in the topics' lists. They show that the reassignment
+    of the partitions is throttled. ``*`` does not show this, since it names no partition.
+    """
     found = []
     for topic, by_name in lists.items():
         for name in LISTS:

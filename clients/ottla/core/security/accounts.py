@@ -36,13 +36,13 @@ class CutOffEffect:
 
     connections: int = 0
     sessions: int = 0
-    """Of the console."""
+    """The number of ended sessions of the console."""
     similar_users: tuple[str, ...] = ()
-    """Some other users who were logged in, and whose names end with this one in any case."""
+    """Some other users who were logged in, and whose names end with this user's, ignoring case."""
 
     @classmethod
     def decode(cls, text: str) -> CutOffEffect | None:
-        """From the description of an account. None if the broker does not know it."""
+        """Read the effect from an account's description. Returns None if the broker lacks it."""
         try:
             found = json.loads(text).get("effect")
             if found is None:
@@ -57,12 +57,12 @@ class Account:
     """What a cluster stores about a user, who may log in by password, token or certificate."""
 
     name: str
-    """Without ``User:``."""
+    """The user's name, without ``User:``."""
     groups: tuple[str, ...] = ()
-    """Those that administrators have assigned, sorted, without ``Group:``."""
+    """The groups that administrators have assigned, sorted, without ``Group:``."""
     is_cut_off: bool = False
     cut_off_timestamp_ms: int | None = None
-    """The last cut-off, even if it is lifted."""
+    """The time of the last cut-off, even if it is lifted."""
     iterations: Mapping[ScramMechanism, int] = field(default_factory=dict)
     """How often the password was hashed. Empty without a password."""
 

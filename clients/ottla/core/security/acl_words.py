@@ -67,7 +67,7 @@ class Resource(NamedTuple):
 
 
 def parse_principal(text: str) -> str:
-    """``User:alice``. ValueError: there is no name."""
+    """Parse a principal such as ``User:alice``. Raises ValueError if it has no name."""
     kind, colon, name = text.partition(":")
     if not colon:
         kind, name = "User", text
@@ -77,7 +77,10 @@ def parse_principal(text: str) -> str:
 
 
 def parse_resource(text: str) -> Resource:
-    """``topic:orders``, ``group:billing``, ``cluster``. ValueError names what is possible."""
+    """Parse a resource such as ``topic:orders``, ``group:billing`` or ``cluster``.
+
+    Raises a ValueError that lists the possible forms.
+    """
     word, _, name = text.partition(":")
     found = next((one for one in SUPPORTED_OPERATIONS if _word(one) == word), None)
     if found is ResourceType.CLUSTER and name in ("", CLUSTER_NAME):
@@ -89,9 +92,9 @@ def parse_resource(text: str) -> Resource:
 
 
 def operations_on(text: str, resource: ResourceType) -> Sequence[Operation]:
-    """The operations that a word such as ``read,write`` or ``consume`` means for a resource.
+    """Return the operations that a word such as ``read,write`` or ``consume`` means for a resource.
 
-    ValueError: it is unknown, or no request needs it for this type of resource.
+    Raises ValueError if the word is unknown, or if no request needs it for this type of resource.
     """
     if text in _TASKS:
         if resource not in _TASKS[text]:
@@ -118,7 +121,10 @@ def entries(
     *,
     prefix: bool,
 ) -> list[Acl]:
-    """An entry for each operation, resource and host. ValueError as `operations_on`."""
+    """Return an entry for each operation, resource and host.
+
+    Raises ValueError like `operations_on`.
+    """
     return [
         Acl(
             resource.type,
@@ -136,7 +142,10 @@ def entries(
 
 
 def never_matches(acl: Acl) -> str | None:
-    """Why the entry does not apply to what its author probably means. Brokers store it anyway."""
+    """Return why the entry does not apply to what its author probably means, or None.
+
+    Brokers store such an entry anyway.
+    """
     kind, _, user = acl.principal.partition(":")
     if kind.strip().lower() in ("group", "groups", "role") and kind != "Group":
         return f"'{acl.principal}' matches no group of users; write Group:{user.strip()}"
@@ -176,10 +185,10 @@ def filters(
     *,
     prefix: bool,
 ) -> list[AclFilter]:
-    """Filters for the entries that `entries` would make, whether they allow or deny. `ANY` selects
-    every principal or operation, and without resources or hosts all of them are selected.
+    """Return filters for the entries that `entries` would make, whether they allow or deny.
 
-    ValueError as `operations_on`.
+    `ANY` selects every principal or operation. Without resources or hosts, all of them are
+    selected. Raises ValueError like `operations_on`.
     """
     who = None if principal == ANY else parse_principal(principal)
     places: Sequence[str | None] = hosts or [None]
@@ -198,14 +207,17 @@ def filters(
 
 
 def pattern_of(resource: Resource, *, prefix: bool) -> PatternType:
-    """The type of the pattern. The cluster has only one name, and ``*`` is never a prefix."""
+    """Return the type of the pattern.
+
+    The cluster has only one name, and ``*`` is never a prefix.
+    """
     if prefix and resource.type is not ResourceType.CLUSTER and resource.name != WILDCARD:
         return PatternType.PREFIXED
     return PatternType.LITERAL
 
 
 def each_operation(acls: Iterable[Acl]) -> list[Acl]:
-    """The same entries, with one for every operation instead of ALL."""
+    """Return the entries with each ALL replaced by one entry for every operation."""
     return [
         replace(acl, operation=operation)
         for acl in acls
@@ -218,7 +230,7 @@ def each_operation(acls: Iterable[Acl]) -> list[Acl]:
 
 
 def question(acl: Acl) -> str:
-    """``User:alice read topic:orders``, as it is typed."""
+    """Return the entry as it is typed, such as ``User:alice read topic:orders``."""
     words = [acl.principal, _word(acl.operation), str(Resource(acl.resource, acl.name))]
     if acl.pattern is PatternType.PREFIXED:
         words.append("--prefix")
@@ -228,7 +240,7 @@ def question(acl: Acl) -> str:
 
 
 def command(acl: Acl) -> str:
-    """``allow User:alice read topic:orders``: what follows `ottla acl` to add the entry."""
+    """Return the words after `ottla acl` that add the entry: ``allow User:alice read topic:x``."""
     return f"{_word(acl.permission)} {question(acl)}"
 
 

@@ -103,7 +103,7 @@ class AclFilter:
     permission: AclPermission = AclPermission.ANY
 
     def only_match(self) -> Acl | None:
-        """The only entry that the filter can select; None if it can select several."""
+        """Return the only entry that the filter can select, or None if it can select several."""
         if (
             self.resource is ResourceType.ANY
             or self.pattern in (PatternType.ANY, PatternType.MATCH)
@@ -125,7 +125,7 @@ class AclFilter:
         )
 
     def matches(self, acl: Acl) -> bool:
-        """Whether the filter selects `acl`."""
+        """Return whether the filter selects `acl`."""
         return (
             self.resource in (ResourceType.ANY, acl.resource)
             and self._matches_name(acl)

@@ -46,7 +46,7 @@ from ottla.core.security.acls import (
 )
 
 EVERYONE: Final = "User:*"
-"""As the principal of an entry: every client, whatever the type of its principal."""
+"""The principal that matches every client, whatever the type of the client's principal."""
 
 _IMPLIED_BY: Final = {
     Operation.DESCRIBE: (Operation.READ, Operation.WRITE, Operation.DELETE, Operation.ALTER),
@@ -63,7 +63,7 @@ _NO_SPECIAL_NAME: Final = "hardcode"
 _Key = TypeVar("_Key")
 _Pattern: TypeAlias = tuple[PatternType, str]
 _Range: TypeAlias = tuple[int, int, int] | str
-"""Addresses: IP version, length of the prefix, and its bits. Text is a host that is no address."""
+"""A range of addresses as (IP version, prefix length, prefix bits), or any other host as text."""
 _Entries: TypeAlias = dict[_Pattern, list[Acl]]
 """The entries for one resource type, one principal, one range and one permission."""
 
@@ -130,14 +130,14 @@ class AccessRules:
             self.add(acl)
 
     def add(self, acl: Acl) -> None:
-        """Add an entry that is not there."""
+        """Add an entry, which must not exist yet."""
         pattern, addresses = (acl.pattern, acl.name), _range(acl.host)
         key = (acl.permission, acl.resource, acl.principal, addresses)
         self._entries.setdefault(key, {}).setdefault(pattern, []).append(acl)
         self._count(acl, addresses, 1)
 
     def remove(self, acl: Acl) -> None:
-        """Remove an entry that is there."""
+        """Remove an entry, which must exist."""
         pattern, addresses = (acl.pattern, acl.name), _range(acl.host)
         key = (acl.permission, acl.resource, acl.principal, addresses)
         entries = self._entries[key]
@@ -156,7 +156,9 @@ class AccessRules:
             _change(self._range_lengths, addresses[:2], change)
 
     def client(self, principal: str, host: str, groups: Iterable[str] = ()) -> ClientRules:
-        """The rules for a client with this principal and address, in the groups of these names."""
+        """Return the rules for a client with this principal and address, in the groups of these
+        names.
+        """
         return ClientRules(self, principal, host, groups)
 
     def decide(
@@ -168,11 +170,11 @@ class AccessRules:
         name: str,
         groups: Iterable[str] = (),
     ) -> Decision:
-        """Whether a client may do this to the resource."""
+        """Return whether a client may do this to the resource."""
         return self.client(principal, host, groups).decide(operation, resource, name)
 
     def named_groups(self) -> set[str]:
-        """The groups that entries or super.users name."""
+        """Return the groups that entries or super.users name."""
         principals = self.super_users.union(principal for _, _, principal, _ in self._entries)
         return {
             one.removeprefix(GROUP_PREFIX) for one in principals if one.startswith(GROUP_PREFIX)
@@ -181,7 +183,7 @@ class AccessRules:
     # ---- for ClientRules
 
     def ranges_with(self, host: str) -> list[_Range]:
-        """The ranges of entries that contain the address `host`, and ``*``."""
+        """Return the ranges of entries that contain the address `host`, and ``*``."""
         address = _range(host)
         if isinstance(address, str):
             return [WILDCARD, address]
@@ -201,8 +203,9 @@ class AccessRules:
         return self._entries.get((permission, resource, principal, hosts))
 
     def patterns_of(self, resource: ResourceType, name: str) -> list[_Pattern]:
-        """The patterns that match the name: itself, the prefixed ones, the longest first, and
-        ``*``."""
+        """Return the patterns that match the name: itself, the prefixed ones, the longest first,
+        and ``*``.
+        """
         return [(PatternType.LITERAL, name), *self.prefixes_of(resource, name), _ANY_NAME]
 
     def prefixes_of(self, resource: ResourceType, name: str) -> Iterator[_Pattern]:
@@ -211,7 +214,7 @@ class AccessRules:
                 yield PatternType.PREFIXED, name[:length]
 
     def has_entries(self, resource: ResourceType, patterns: Iterable[_Pattern]) -> bool:
-        """Whether an entry, for whichever client, has one of the patterns."""
+        """Return whether an entry, for whichever client, has one of the patterns."""
         return any((resource, pattern) in self._patterns for pattern in patterns)
 
 
@@ -234,7 +237,7 @@ class ClientRules:
         self._found: dict[tuple[AclPermission, ResourceType], list[_Entries]] = {}
 
     def decide(self, operation: Operation, resource: ResourceType, name: str) -> Decision:
-        """Whether the client may do this to the resource."""
+        """Return whether the client may do this to the resource."""
         if self._super_user is not None:
             return Decision(True, Rule.SUPER_USER, group=self._principals[self._super_user])
         patterns = self._rules.patterns_of(resource, name)
@@ -249,7 +252,7 @@ class ClientRules:
         return Decision(False, Rule.NOT_ALLOWED)
 
     def allows_any(self, operation: Operation, resource: ResourceType) -> bool:
-        """Whether the client may do this to at least one resource, whether it exists or not.
+        """Return whether the client may do this to at least one resource, whether it exists or not.
 
         These are the rules of Kafka's authorizeByResourceType. An entry that allows the operation
         on some names is enough, unless other entries deny it on all of them. Implied operations do
@@ -283,7 +286,9 @@ class ClientRules:
         resource: ResourceType,
         patterns: Iterable[_Pattern],
     ) -> Acl | None:
-        """The entry for the client with one of the operations and the first of the patterns."""
+        """Return the entry for the client with one of the operations and the first of the
+        patterns.
+        """
         found = self._entries(permission, resource)
         if not found:
             return None
@@ -307,7 +312,7 @@ class ClientRules:
 
 
 def host_fault(host: str) -> str | None:
-    """Why an entry cannot have this host; None if it can.
+    """Return why an entry cannot have this host, or None if it can.
 
     As in Kafka, only ranges are checked. An entry whose host is the name of a machine never
     applies.
@@ -318,7 +323,7 @@ def host_fault(host: str) -> str | None:
 
 
 def _range(host: str) -> _Range:
-    """What `host` stands for. IPv4 addresses that are written as IPv6 ones are IPv4 addresses."""
+    """Return the range of addresses that `host` means. IPv4-mapped addresses count as IPv4."""
     if host == WILDCARD:
         return host
     text, slash, length_text = host.partition("/")

@@ -31,19 +31,19 @@ EXTENSIONS_PATTERN: Final = r"(?:,(?!m=)[A-Za-z]+=[^,]+)*"
 
 
 class ScramMechanism(IntEnum):
-    """The numbers are those of Kafka's protocol."""
+    """The SCRAM mechanisms, with the numbers of Kafka's protocol."""
 
     SCRAM_SHA_256 = 1
     SCRAM_SHA_512 = 2
 
     @property
     def sasl_name(self) -> str:
-        """``SCRAM-SHA-256`` or ``SCRAM-SHA-512``."""
+        """The mechanism's name in SASL: ``SCRAM-SHA-256`` or ``SCRAM-SHA-512``."""
         return self.name.replace("_", "-")
 
     @property
     def hash_name(self) -> str:
-        """As hashlib names the function."""
+        """The name of the hash function in hashlib."""
         return self.name.removeprefix("SCRAM_").replace("_", "").lower()
 
     @property
@@ -65,7 +65,7 @@ class ScramCredential:
     def from_salted_password(
         cls, mechanism: ScramMechanism, salted_password: bytes, salt: bytes, iterations: int
     ) -> ScramCredential:
-        """The credential of a password that was already salted with `salt`."""
+        """Return the credential of a password that was already salted with `salt`."""
         client_key = hmac.digest(salted_password, b"Client Key", mechanism.hash_name)
         return cls(
             salt,
@@ -75,7 +75,7 @@ class ScramCredential:
         )
 
     def accepts(self, mechanism: ScramMechanism, transcript: bytes, proof: bytes) -> bool:
-        """Whether a client's proof is right. The comparison takes constant time."""
+        """Return whether a client's proof is right. The comparison takes constant time."""
         signature = hmac.digest(self.stored_key, transcript, mechanism.hash_name)
         if len(proof) != len(signature):
             return False
@@ -83,12 +83,12 @@ class ScramCredential:
         return hmac.compare_digest(stored_key, self.stored_key)
 
     def server_proof(self, mechanism: ScramMechanism, transcript: bytes) -> bytes:
-        """Shows a client that the broker knows the credential."""
+        """Return the proof for a client that the broker knows the credential."""
         return hmac.digest(self.server_key, transcript, mechanism.hash_name)
 
 
 def client_proof(mechanism: ScramMechanism, salted_password: bytes, transcript: bytes) -> bytes:
-    """Shows a broker that the client knows the password."""
+    """Return the proof for a broker that the client knows the password."""
     client_key = hmac.digest(salted_password, b"Client Key", mechanism.hash_name)
     stored_key = hashlib.new(mechanism.hash_name, client_key).digest()
     return _xor(client_key, hmac.digest(stored_key, transcript, mechanism.hash_name))
@@ -101,10 +101,13 @@ def _xor(left: bytes, right: bytes) -> bytes:
 def salted_password(
     mechanism: ScramMechanism, password: str, salt: bytes, iterations: int
 ) -> bytes:
-    """The key that is derived from a password. It takes milliseconds, and releases the GIL."""
+    """Return the key that is derived from a password.
+
+    It takes milliseconds, and releases the GIL.
+    """
     return hashlib.pbkdf2_hmac(mechanism.hash_name, password.encode(), salt, iterations)
 
 
 def new_salt() -> bytes:
-    """A random salt for a new credential."""
+    """Return arandom salt for a new credential."""
     return secrets.token_bytes(16)

@@ -12,9 +12,10 @@ from typing import IO
 
 
 def python_command(code: str, *arguments: str) -> list[str]:
-    """The command with which a node runs `code`. The child ignores SIGHUP, which is for the node.
+    """Return the command with which a node runs `code` in a child process.
 
-    It receives the node's module path, since the server's packages are not on the default one.
+    The child ignores SIGHUP, which is for the node. It receives the node's module path, since the
+    server's packages are not on the default path.
     """
     start = (
         "import signal; signal.signal(signal.SIGHUP, signal.SIG_IGN); "
@@ -33,7 +34,10 @@ class ChildProcess(Popen[bytes]):
         super().__init__(command, stdin=PIPE, stdout=PIPE, stderr=stderr)
 
     def send(self, request: object, payload: bytes = b"") -> None:
-        """Write `request` as a line of JSON, and then `payload`. OSError: the child has ended."""
+        """Write `request` as a line of JSON, then `payload`.
+
+        Raises OSError if the child has ended.
+        """
         self.stdin.writelines((json.dumps(request).encode(), b"\n", payload))
         self.stdin.flush()
 

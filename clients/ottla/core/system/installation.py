@@ -28,7 +28,9 @@ _UNKNOWN_REPOSITORY: Final = "git+URL_OF_OTTLAS_REPOSITORY"
 
 
 def server_folder() -> str | None:
-    """The folder that contains the package `ottla_server`. None: it is not installed."""
+    """Return the folder that contains the package `ottla_server`, or None if it is not
+    installed.
+    """
     for folder in _module_path():
         if os.path.isfile(os.path.join(folder, "ottla_server", "__main__.py")):
             return folder
@@ -36,7 +38,7 @@ def server_folder() -> str | None:
 
 
 def library_folders() -> list[str]:
-    """The folders from which a node imports, in order.
+    """Return the folders from which a node imports, in order.
 
     Ottla's own folders come first, because its installer has put fitting libraries there. Other
     folders count only if packages are installed in them. So a node sees no source of the user's
@@ -51,24 +53,33 @@ def library_folders() -> list[str]:
 
 
 def install_command(extra: str) -> str:
-    """The shell command that adds an extra, such as "app" or "server", to this installation."""
+    """Return the shell command that adds an extra, such as "app" or "server", to this
+    installation.
+    """
     client = _client()
     libraries = [] if extra == "server" else list(_libraries(client, extra))
     return _shell_line([*_installer(client), *(libraries or _from_source(client, extra))])
 
 
 def install_elsewhere_command(extra: str) -> str:
-    """The shell command that installs this Ottla with an extra into the active environment."""
+    """Return the shell command that installs this Ottla with an extra into the active
+    environment.
+    """
     return _shell_line(["pip", "install", *_from_source(_client(), extra)])
 
 
 def server_sources() -> list[str]:
-    """The arguments with which an installer gets this client, and then the server that fits it."""
+    """Return the arguments with which an installer gets this client, and then the server that fits
+    it.
+    """
     return _from_source(_client(), "server")
 
 
 def installed_commit(folder: str | None = None) -> str | None:
-    """The git commit of the client in `folder`, by default of this one. None: it has no record."""
+    """Return the git commit of the client in `folder`, by default of this client.
+
+    Returns None if the installation has no record of a commit.
+    """
     record = Path(folder or _CLIENT_FOLDER, f"ottla-{__version__}.dist-info/direct_url.json")
     try:
         return str(json.loads(record.read_bytes())["vcs_info"]["commit_id"])
@@ -77,7 +88,7 @@ def installed_commit(folder: str | None = None) -> str | None:
 
 
 def is_tool() -> bool:
-    """Whether uv or pipx has installed this Ottla into an environment of its own."""
+    """Return whether uv or pipx has installed this Ottla into an environment of its own."""
     return any(
         Path(sys.prefix, name).exists() for name in ("uv-receipt.toml", "pipx_metadata.json")
     )
@@ -96,7 +107,7 @@ def _distributions_in(folder: str) -> set[str]:
 
 
 def _client() -> Distribution | None:
-    """None: the code is on the module path without an installation."""
+    """Return the client's distribution, or None if the code is on the path without installation."""
     from importlib.metadata import distributions
 
     return next(iter(distributions(name="ottla", path=_module_path())), None)
@@ -131,7 +142,10 @@ def _libraries(client: Distribution | None, extra: str) -> Iterator[str]:
 
 
 def _from_source(client: Distribution | None, extra: str) -> list[str]:
-    """The server requires the client. Both are named, or an installer might search an index."""
+    """Return the installer's arguments for an extra, from the source of this installation.
+
+    The server requires the client. Both are named, or an installer might search an index.
+    """
     from urllib.parse import urlsplit
     from urllib.request import url2pathname
 
@@ -161,7 +175,9 @@ def _from_source(client: Distribution | None, extra: str) -> list[str]:
 
 
 def _server_beside(client: Path) -> Path | None:
-    """The server's source, if `client` is a folder of a clone or one of two built packages."""
+    """Return the server's source, if `client` is a folder of a clone or one of two built
+    packages.
+    """
     if client.is_dir():
         return client.parent if (client.parent / "deploy/package/ottla_server").is_dir() else None
     package = client.with_name(_server_file(client.name))

@@ -50,7 +50,7 @@ _ESCAPES = {code: f"\\x{code:02x}" for code in (*range(0x20), *range(0x7F, 0xA0)
 def request_fields(
     connection_id: str, correlation_id: int, client_id: str | None, api: str, api_version: int
 ) -> dict[str, Any]:
-    """The `extra` of an event that belongs to a request."""
+    """Return the `extra` of an event that belongs to a request."""
     return {
         "request_id": f"{connection_id}:{correlation_id}",
         "client_id": client_id,
@@ -60,8 +60,10 @@ def request_fields(
 
 
 class TextFormatter(logging.Formatter):
-    """`2026-01-31T12:00:00.123Z INFO    broker.main: message`. A traceback follows in the same
-    line."""
+    """Formats an event as `2026-01-31T12:00:00.123Z INFO broker.main: message`.
+
+    A traceback follows in the same line.
+    """
 
     def format(self, record: logging.LogRecord) -> str:
         stamp = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(record.created))
@@ -78,7 +80,7 @@ class TextFormatter(logging.Formatter):
 
 
 class JsonFormatter(logging.Formatter):
-    """One JSON object per line. Each contains `constants`."""
+    """Formats each event as one line of JSON, which includes `constants`."""
 
     def __init__(self, constants: Mapping[str, object] | None = None) -> None:
         super().__init__()
@@ -110,11 +112,11 @@ def configure_logging(
     files_kept: int = 3,
     node_id: int | None = None,
 ) -> None:
-    """Send the events of all loggers, and Python's warnings, to `file` or standard error. This
-    replaces earlier handlers.
+    """Send the events of all loggers, and Python's warnings, to `file` or standard error.
 
-    A file is rotated at `file_bytes_max` bytes. The last `files_kept` older files stay beside it.
-    All have mode 0600. OSError: the file cannot be written.
+    This replaces earlier handlers. A file is rotated at `file_bytes_max` bytes. The last
+    `files_kept` older files stay beside it. All have mode 0600. Raises OSError if the file cannot
+    be written.
     """
     handler: logging.Handler
     if file is None:
@@ -132,7 +134,7 @@ def configure_logging(
 
 
 def logs_json_to_stderr() -> bool:
-    """Whether `configure_logging` has chosen JSON without a file."""
+    """Return whether `configure_logging` has chosen JSON without a file."""
     return any(
         isinstance(one.formatter, JsonFormatter) and not isinstance(one, logging.FileHandler)
         for one in logging.getLogger().handlers

@@ -43,7 +43,7 @@ _time: Final[Any] = time
 _fcntl: Final = _optional_module("fcntl")
 
 PLATFORM: Final[str] = sys.platform
-"""For reports. Code asks for a capability instead."""
+"""The name of the system, for reports. Code should test for a capability instead."""
 IS_POSIX: Final = _fcntl is not None and sys.platform != "win32"
 LOCKS_FILE = Path("/proc/locks")
 
@@ -55,7 +55,7 @@ _SYNC_FILE_RANGE_WAIT_AFTER: Final = 4
 _SYNC_FILE_RANGE_WRITE: Final = 2
 DIRECT_BYTES: Final = 4_096
 _DESCRIPTOR_LIMITS: Final = (1 << 20, 245_760, 122_880, 61_440, 49_152, 24_576, 10_240, 4_096)
-"""Includes the usual values of kern.maxfilesperproc on macOS."""
+"""The descriptor limits to try. They include the usual kern.maxfilesperproc values of macOS."""
 
 
 def require_posix(subject: str = "a local cluster") -> None:
@@ -73,9 +73,10 @@ _ELAPSED_CLOCK: Final[int | None] = getattr(
 
 
 def elapsed_ms() -> int:
-    """Monotonic time that includes a suspension of the machine. Only for nodes.
+    """Return monotonic time that includes a suspension of the machine. Only nodes may call this.
 
-    `time.monotonic` excludes it. The CLOCK_MONOTONIC of macOS includes it, unlike that of Linux.
+    `time.monotonic` excludes a suspension. The CLOCK_MONOTONIC of macOS includes it, unlike that of
+    Linux.
     """
     nanoseconds: int = _time.clock_gettime_ns(_ELAPSED_CLOCK)
     return nanoseconds // 1_000_000
@@ -87,8 +88,11 @@ SEND_MORE: Final[int] = getattr(socket, "MSG_MORE", 0)
 """A flag of `send`: the kernel keeps the bytes until it can fill a packet with the next ones."""
 
 HAS_SENDFILE: Final = bool(SEND_MORE) and hasattr(os, "sendfile")
-"""Only Linux's sendfile counts. If a signal interrupts that of macOS, Python repeats the call, and
-the peer receives some bytes twice."""
+"""Whether the system has Linux's sendfile.
+
+That of macOS does not count: if a signal interrupts it, Python repeats the call, and the peer
+receives some bytes twice.
+"""
 
 
 def send_file(connection: socket.socket, descriptor: int, position: int, size: int) -> int:
@@ -119,7 +123,9 @@ _ESTABLISHED: Final = {"TCP_INFO": 1, "TCP_CONNECTION_INFO": 4}
 
 
 def has_peer_closed(connection: socket.socket) -> bool:
-    """Whether the peer has closed a TCP connection, even if bytes before its end are unread."""
+    """Return whether the peer has closed a TCP connection, even if bytes before its end
+    are unread.
+    """
     for name, established in _ESTABLISHED.items():
         if (option := getattr(socket, name, None)) is not None:
             try:
@@ -131,18 +137,18 @@ def has_peer_closed(connection: socket.socket) -> bool:
 
 class TcpState(NamedTuple):
     arrivals: int = 0
-    """Grows when new bytes reach the socket, even behind a lost packet."""
+    """A count that grows when new bytes reach the socket, even behind a lost packet."""
     shortest_round_trip_ms: float = 0
     recent_round_trip_ms: float = 0
-    """The smoothed mean, plus twice the deviation."""
+    """The smoothed mean of the round trip, plus twice its deviation."""
 
 
 _TCP_INFO: Final = struct.Struct("=68xII52xQ12xI72xI")
-"""Of Linux's struct tcp_info: rtt, rttvar, bytes_received, min_rtt and rcv_ooopack."""
+"""The fields rtt, rttvar, bytes_received, min_rtt and rcv_ooopack of Linux's struct tcp_info."""
 
 
 def read_tcp_state(connection: socket.socket) -> TcpState:
-    """What the kernel has measured. All is 0 on macOS, and for a closed socket."""
+    """Return what the kernel has measured. All values are 0 on macOS, and for a closed socket."""
     option = getattr(socket, "TCP_INFO", None)
     if option is None:
         return TcpState()
@@ -187,7 +193,8 @@ def read_without_waiting(
 ) -> int | None:
     """Fill `buffers` from the page cache, and return the number of bytes.
 
-    None: the first byte is not cached. 0: the file ends here, or the system cannot tell.
+    Returns None if the first byte is not cached. Returns 0 if the file ends here, or if the system
+    cannot read without waiting.
     """
     global _READ_NOWAIT
     if (flag := _READ_NOWAIT) is None:
@@ -219,7 +226,7 @@ def _preadv2_of_libc() -> Any:
 def _preadv_through_libc(
     descriptor: int, buffers: Sequence[bytearray | memoryview], position: int, flags: int
 ) -> int:
-    """`os.preadv` with flags, which a Python for an old libc lacks (conda-forge has one)."""
+    """Call preadv with flags through libc. A Python for an old libc (conda-forge's) lacks that."""
     import ctypes
 
     if (function := _preadv2_of_libc()) is None:
@@ -246,9 +253,10 @@ def read_ahead(descriptor: int, position: int, size: int) -> None:
 
 
 def write_directly(descriptor: int, data: memoryview, position: int) -> int:
-    """Write the whole pages of `data` without a copy in the page cache. This is no sync.
+    """Write the whole pages of `data` without a copy in the page cache. This does not sync.
 
-    Return the number of bytes. 0: the file system cannot, or `data` or `position` is not aligned.
+    Returns the number of bytes. That is 0 if the file system cannot write directly, or if `data` or
+    `position` is not aligned.
     """
     size = len(data) - len(data) % DIRECT_BYTES
     if not (size and hasattr(os, "O_DIRECT")):
@@ -269,8 +277,8 @@ def write_directly(descriptor: int, data: memoryview, position: int) -> int:
 def open_for_direct_reads(descriptor: int, path: str) -> int | None:
     """Return a second descriptor of an open file, for aligned reads past the page cache.
 
-    None: the file system cannot, or the file is not found under any name. On macOS, reads add
-    nothing to the cache, but still use what it has.
+    Returns None if the file system cannot read directly, or if the file is not found under any
+    name. On macOS, reads add nothing to the cache, but still use what it has.
     """
     flags = os.O_RDONLY | getattr(os, "O_DIRECT", 0)
     for name in (f"/proc/self/fd/{descriptor}", path):  # the first also finds a renamed file
@@ -319,9 +327,9 @@ def start_btrfs_commit(descriptor: int) -> None:
 
 
 def terminal_to_read(descriptor: int) -> str | None:
-    """The path from which to read the terminal of `descriptor`. Raises OSError.
+    """Return the path from which to read the terminal of `descriptor`. Raises OSError.
 
-    None for a job in the background, which would be stopped when it reads.
+    Returns None for a job in the background, which would be stopped when it reads.
     """
     if not IS_POSIX:
         return "CONIN$"
@@ -332,7 +340,9 @@ def terminal_to_read(descriptor: int) -> str | None:
 
 
 def memory_bytes() -> int:
-    """The size of the machine's memory, regardless of a container's limit; 0 if it is unknown."""
+    """Return the size of the machine's memory, regardless of a container's limit; 0 if it is
+    unknown.
+    """
     sysconf = getattr(os, "sysconf", lambda _: 0)
     try:
         return max(0, int(sysconf("SC_PHYS_PAGES"))) * mmap.PAGESIZE
@@ -381,16 +391,19 @@ def open_file(path: str, flags: int, permissions: int) -> int:
 
 
 def lock_file(descriptor: int, *, shared: bool = False, wait: bool = False) -> None:
-    """Take an flock, which ends when the file is closed. BlockingIOError: another one holds it."""
+    """Take an flock, which ends when the file is closed.
+
+    Without `wait`, this raises BlockingIOError if a conflicting lock is held.
+    """
     kind = _fcntl.LOCK_SH if shared else _fcntl.LOCK_EX
     _fcntl.flock(descriptor, kind if wait else kind | _fcntl.LOCK_NB)
 
 
 def is_locked(lock_file: Path) -> bool:
-    """Whether any process holds the flock, wherever it runs.
+    """Return whether any process holds the flock, wherever it runs.
 
-    This takes the lock for a moment, and a node that starts in that moment fails. So ask only while
-    no node is about to start.
+    This takes the lock for a moment, and a node that starts in that moment fails. So call it only
+    while no node is about to start.
     """
     try:
         with lock_file.open("rb") as file:
@@ -403,13 +416,13 @@ def is_locked(lock_file: Path) -> bool:
 
 
 def lock_byte(descriptor: int, position: int, *, release: bool = False) -> None:
-    """Lock one byte of a file for this process. OSError: another process holds it."""
+    """Lock one byte of a file for this process. Raises OSError if another process holds it."""
     kind = _fcntl.LOCK_UN if release else _fcntl.LOCK_EX | _fcntl.LOCK_NB
     _fcntl.lockf(descriptor, kind, 1, position)
 
 
 def lock_holders(path: Path) -> list[int] | None:
-    """The ids of the visible processes that hold an flock on a file. None: it cannot be known.
+    """Return the ids of the visible processes that hold an flock on a file, or None if unknown.
 
     macOS has no list of locks. There, the result is the processes that have the file open.
     """
@@ -436,7 +449,10 @@ def lock_holders(path: Path) -> list[int] | None:
 
 
 def _has_open(pid: int, found: os.stat_result) -> bool:
-    """Whether the process has this file open. On btrfs, the list of locks shows another device."""
+    """Return whether the process has this file open.
+
+    This check is for btrfs, where the list of locks shows another device.
+    """
     try:
         return any(os.path.samestat(one.stat(), found) for one in os.scandir(f"/proc/{pid}/fd"))
     except OSError:  # it ended, or belongs to another user
@@ -444,7 +460,10 @@ def _has_open(pid: int, found: os.stat_result) -> bool:
 
 
 def let_buffers_grow(connected: socket.socket) -> bool:
-    """Undo the fixed sizes of SO_SNDBUF and SO_RCVBUF. False without Linux 5.14 or later."""
+    """Undo the fixed sizes of SO_SNDBUF and SO_RCVBUF.
+
+    Returns False without Linux 5.14 or later.
+    """
     if hasattr(socket, "SO_MARK"):  # the option's number is valid only on Linux
         with contextlib.suppress(OSError):
             connected.setsockopt(socket.SOL_SOCKET, _SO_BUF_LOCK, 0)
@@ -454,7 +473,7 @@ def let_buffers_grow(connected: socket.socket) -> bool:
 
 @contextlib.contextmanager
 def secret_file(data: bytes) -> Iterator[str]:
-    """The path of a temporary file that only this user can read. On Linux, it is on no disk."""
+    """Yield the path of a temporary file that only this user can read. On Linux it is in memory."""
     if hasattr(os, "memfd_create") and _has_process_folder():
         with open(_os.memfd_create("secret"), "wb") as file:
             file.write(data)
@@ -470,7 +489,7 @@ def secret_file(data: bytes) -> Iterator[str]:
 
 
 def boot_id() -> str | None:
-    """A word that changes when the machine starts. None: the system has none."""
+    """Return an id that changes when the machine starts, or None if the system has none."""
     try:
         return Path("/proc/sys/kernel/random/boot_id").read_text(encoding="ascii").strip()
     except OSError:
@@ -487,7 +506,7 @@ def is_on_read_only_mount(path: str) -> bool:
 
 
 def mount_identity(path: str) -> str | None:
-    """The device, the file system type and a number that identifies the mount. None: unknown.
+    """Return the device, the file system type and a number that identifies the mount, or None.
 
     After an unmount, both device and mount id are reused. ext4, xfs, btrfs and f2fs have a folder
     in sysfs for each mounted device. Each mount creates a new folder, and its inode number is not
@@ -507,7 +526,7 @@ def mount_identity(path: str) -> str | None:
 
 
 def mount_of(path: str) -> tuple[str, str] | None:
-    """The id and the file system type of the mount that contains `path`. None: unknown."""
+    """Return the id and the file system type of the mount with `path`, or None if unknown."""
     device = os.stat(path).st_dev
     return _mount_of(path, f"{_os.major(device)}:{_os.minor(device)}")
 
@@ -541,7 +560,7 @@ def _mount_of(path: str, device: str) -> tuple[str, str] | None:
 # Processes
 
 PROCESS_FOLDER: Final = "/proc"
-"""For libraries that read it. It may not exist."""
+"""The folder of processes, for libraries that read it. It may not exist."""
 
 
 def raise_descriptor_limit() -> None:
@@ -562,7 +581,7 @@ def raise_descriptor_limit() -> None:
 
 
 def process_started(pid: int) -> str | None:
-    """An opaque word for the start time of a process. None: it does not run, or is a zombie."""
+    """Return an opaque text for a process's start time, or None if it has ended or is a zombie."""
     try:
         stat = Path(f"/proc/{pid}/stat").read_text(encoding="utf-8", errors="replace")
     except OSError:
@@ -574,7 +593,8 @@ def process_started(pid: int) -> str | None:
     # The command's name is in parentheses and may contain any character, spaces included.
     fields = stat.rpartition(")")[2].split()
     state, threads, started = fields[0], int(fields[17]), fields[19]
-    # The state is that of the main thread. Another one, which may wait for a disk, keeps all files.
+    # The state is that of the main thread. Another thread, which may wait for a disk, keeps all
+    # files open.
     return None if state in ("Z", "X") and threads <= 1 else f"{boot_id() or ''}:{started}"
 
 
@@ -608,7 +628,8 @@ def after_fork_in_child(function: Callable[[], None]) -> None:
 
 
 def inherited_by_fork() -> object | None:
-    """What a child of this thread would inherit: namespaces, user, limits, cgroup and priority.
+    """Return what a child of this thread would inherit: namespaces, user, limits, cgroup and
+    priority.
 
     None: nodes must not be forked. The system libraries of macOS do not work in a forked process.
     """
@@ -629,12 +650,12 @@ def inherited_by_fork() -> object | None:
 
 
 def packet_socket_pair() -> tuple[socket.socket, socket.socket]:
-    """Two connected sockets that keep the bounds of messages. Needs `inherited_by_fork`."""
+    """Return two connected sockets that keep message boundaries. Needs `inherited_by_fork`."""
     return socket.socketpair(type=socket.SOCK_SEQPACKET)
 
 
 def thread_count() -> int:
-    """The threads of this process, those of native libraries too. Needs `inherited_by_fork`."""
+    """Count this process's threads, including native libraries'. Needs `inherited_by_fork`."""
     return len(os.listdir("/proc/self/task"))
 
 
@@ -645,7 +666,7 @@ def set_process_name(name: str) -> None:
 
 
 def _output(*command: str) -> str | None:
-    """What a program of the system prints, whatever the user's time zone and language are."""
+    """Return what a system program prints, independent of time zone and language, or None."""
     import subprocess
 
     try:
@@ -662,7 +683,10 @@ def _output(*command: str) -> str | None:
 
 
 def open_semaphore() -> FileIO | None:
-    """Open an eventfd(2) that counts. None if the system has none, as macOS, or no descriptor."""
+    """Open an eventfd(2) that counts.
+
+    Returns None if the system has no eventfd, like macOS, or no free descriptor.
+    """
     try:
         return FileIO(_os.eventfd(0, _os.EFD_SEMAPHORE | _os.EFD_CLOEXEC), "r+")
     except (AttributeError, OSError):
@@ -672,7 +696,7 @@ def open_semaphore() -> FileIO | None:
 def move_to_this_core(thread: threading.Thread, core: int | None) -> int | None:
     """Bind a thread to the core of the caller, unless that is `core`. Return the core.
 
-    None if the system cannot do that, as macOS.
+    Returns None if the system cannot do that, like macOS.
     """
     if (get_core := core_getter()) is None:
         return None
@@ -687,6 +711,6 @@ def move_to_this_core(thread: threading.Thread, core: int | None) -> int | None:
 
 @functools.cache
 def core_getter() -> Any:
-    """A function that returns the core of its caller. None if the system has none."""
+    """Return a function that returns the core of its caller, or None if the system has none."""
     ctypes = _optional_module("ctypes") if hasattr(os, "sched_setaffinity") else None
     return getattr(ctypes.PyDLL(None), "sched_getcpu", None) if ctypes else None

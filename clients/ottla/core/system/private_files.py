@@ -15,7 +15,7 @@ def replace_file(file: Path, data: bytes, mode: int = 0o600, *, group_id: int = 
     """Replace a file in one step, so that it is never half written. The umask does not apply."""
     temporary = file.with_name(f".{file.name}.new")
     try:
-        temporary.unlink(missing_ok=True)  # of a command that was killed
+        temporary.unlink(missing_ok=True)  # a killed command may have left it
         with open(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as opened:
             if group_id >= 0:
                 os.fchown(opened.fileno(), -1, group_id)

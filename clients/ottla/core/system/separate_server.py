@@ -39,7 +39,10 @@ _PROBE: Final = (
     "import ottla, sys; from ottla_server import main; "
     r"print('', ottla.__version__, ottla.__path__[0], sys.executable, sep='\0', end='\0')"
 )
-"""Every release can run it. A .pth file of the environment may print before or after it."""
+"""The code that prints an environment's version, package folder and interpreter.
+
+Every release can run it. A .pth file of the environment may print before or after it.
+"""
 _COMMIT_CHARACTERS: Final = 10
 _PROBE_SECONDS_MAX: Final = 30
 
@@ -49,9 +52,10 @@ class ServerMissing(ConfigError):
 
 
 def server_python() -> str | None:
-    """The interpreter of the separate server. None: use this environment's server. ServerMissing.
+    """Return the interpreter of the separate server, or None to use this environment's server.
 
-    Always run it with -I, or it would import the project's libraries from PYTHONPATH.
+    Raises ServerMissing. Always run the interpreter with -I, or it would import the project's
+    libraries from PYTHONPATH.
     """
     if named := os.environ.get(VARIABLE):
         return _named_python(named)
@@ -62,7 +66,10 @@ def server_python() -> str | None:
 
 
 def python_with_libraries() -> str | None:
-    """Like `server_python`, for work that this process does itself unless the server is apart."""
+    """Return the separate server's interpreter, or None if this process should do the work itself.
+
+    That is the case if this environment has the server, or if no server is found.
+    """
     if installation.server_folder() is None:
         with suppress(ServerMissing):
             return server_python()
@@ -70,7 +77,10 @@ def python_with_libraries() -> str | None:
 
 
 def _check_own_version(folder: str) -> None:
-    """pip only warns if it upgrades the client alone. An editable server has no such record."""
+    """Raise ServerMissing if this environment's server has another version than the client.
+
+    pip only warns if it upgrades the client alone. An editable server has no record of its version.
+    """
     versions = [
         record.stem.partition("-")[2] for record in Path(folder).glob("ottla_server-*.dist-info")
     ]
@@ -84,7 +94,7 @@ def _check_own_version(folder: str) -> None:
 
 @cache
 def _named_python(named: str) -> str:
-    """`named` is the server's command, its folder, or its environment."""
+    """Return the interpreter for `named`: the server's command, its folder, or its environment."""
     path = Path(os.path.expanduser(named))
     for command in (path / "bin" / _COMMAND, path / _COMMAND, path):
         if os.path.isfile(command):
@@ -103,7 +113,10 @@ def _named_python(named: str) -> str:
 
 @cache
 def _found_python() -> str:
-    """A process keeps the server that it has found, also if a test changes PATH or HOME."""
+    """Search for a server, and return its interpreter.
+
+    A process keeps the server that it has found, even if a test changes PATH or HOME.
+    """
     folders = list(dict.fromkeys(_command_folders()))
     faults = []
     for folder in folders:
@@ -120,7 +133,7 @@ def _found_python() -> str:
 
 
 def _command_folders() -> Iterator[Path]:
-    """The folders `bin` of other environments that have Ottla. Tools link their commands."""
+    """Yield the `bin` folders of other environments that have Ottla, resolving tools' links."""
     on_path = [Path(folder) for folder in os.get_exec_path() if os.path.isabs(folder)]
     own = Path(sys.executable).parent.resolve()
     for folder in (*on_path, *(environment / "bin" for environment in _environments())):
@@ -154,7 +167,10 @@ def _advised_environment() -> Path:
 
 
 def _probe(folder: Path, *, commit: str | None) -> str:
-    """The interpreter of the commands in `folder`. ServerMissing: its server does not fit."""
+    """Return the interpreter of the commands in `folder`.
+
+    Raises ServerMissing if its server does not fit.
+    """
     try:
         done = subprocess.run(
             [folder / "python3", "-I", "-c", _PROBE],
@@ -185,7 +201,10 @@ def _probe(folder: Path, *, commit: str | None) -> str:
 
 
 def _install_command(*, has_other_ottla: bool) -> str:
-    """The command changes no library of the project, and no tool that another project may need."""
+    """Return the shell command that installs a server.
+
+    It changes no library of the project, and no tool that another project may need.
+    """
     if installation.is_tool():
         return installation.install_command("server")
     sources = installation.server_sources()

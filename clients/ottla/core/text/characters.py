@@ -11,11 +11,11 @@ from typing import Final
 _INVISIBLE: Final = re.compile(
     r"[\u00a0\u00ad\u2000-\u200b\u200e\u200f\u2028-\u202f\u205f\u2060\u3000\ufeff]"
 )
-"""Without the joiners U+200C and U+200D, which Persian words and emoji need."""
+"""Invisible characters, except the joiners U+200C and U+200D, which Persian and emoji need."""
 
 
 def invisible_warning(subject: str, text: str) -> str | None:
-    """A warning if a pasted name differs invisibly from the typed one. It does not quote `text`."""
+    """Return a warning if `text` has an invisible character, or None. It does not quote `text`."""
     if (found := _INVISIBLE.search(text)) is None:
         return None
     return (
@@ -25,6 +25,9 @@ def invisible_warning(subject: str, text: str) -> str | None:
 
 
 def escape_unencodable_output() -> None:
-    """A character that the locale lacks must not end a program. Standard error does this itself."""
+    """Escape characters that the locale lacks on standard output, so that they end no program.
+
+    Standard error does this by itself.
+    """
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(errors="backslashreplace")

@@ -31,11 +31,11 @@ TIME_FORMS: Final = (
     "since 1970"
 )
 _TEXT_MAX: Final = 100
-"""Characters of a time, inclusive. Errors quote no more than this."""
+"""The most characters of a time (inclusive). Errors quote no more than this."""
 _EPOCH: Final = datetime.fromtimestamp(0, UTC)
 _MILLISECOND: Final = timedelta(milliseconds=1)
 _LIKELY_SECONDS: Final = range(1_262_304_000, 2**31 - 1)
-"""The years 2010 to 2037."""
+"""The seconds since 1970 in the years 2010 to 2037."""
 
 _NUMBER: Final = r"(?:[0-9]{1,18}|[1-9][0-9]{0,2}(?:,[0-9]{3}){1,5})"
 _CLOCK: Final = r"[0-9]{1,2}:[0-9]{2}(?::[0-9]{2}(?:[.,][0-9]+)?)?"
@@ -57,7 +57,10 @@ _RANGE: Final = re.compile(r"([0-9]{1,9})(?:-([0-9]{1,9}))?")
 
 @dataclass(frozen=True, slots=True)
 class Moment:
-    """`timestamp_ms` is at least 0. `note` says how the text was read, unless that is obvious."""
+    """A parsed time. `timestamp_ms` is at least 0.
+
+    `note` explains how the text was read, unless that is obvious.
+    """
 
     timestamp_ms: int
     note: str | None = None
@@ -88,7 +91,10 @@ class UnknownFormError(ConfigError):
 
 
 def parse_time(text: str, *, now_ms: int, zone: tzinfo | None = None) -> Moment:
-    """`now_ms` is the wall time. `zone` applies if the text names none; the default is UTC."""
+    """Parse a time. `now_ms` is the wall time.
+
+    `zone` applies if the text names no zone. The default is UTC.
+    """
     text = _tidy(text)
     if len(text) <= _TEXT_MAX:
         if found := re.fullmatch(r"([0-9]{1,18}) ?ms (?:after|since) 1970", text):
@@ -116,7 +122,7 @@ def parse_time(text: str, *, now_ms: int, zone: tzinfo | None = None) -> Moment:
 def parse_position(
     text: str, *, now_ms: int, zone: tzinfo | None = None, partitions: int | None = None
 ) -> Position:
-    """A number of 13 digits is a time, unless the word "offset" precedes it.
+    """Parse a place in a log. A number of 13 digits is a time, unless "offset" precedes it.
 
     `partitions` is the topic's number of partitions. Pass it wherever a cursor is accepted: 10:30
     is a cursor only if partition 10 exists.
@@ -186,7 +192,7 @@ def parse_partitions(text: str, topic: str, count: int, chosen_max: int | None =
 
 
 def time_text(timestamp_ms: int) -> str:
-    """'2026-01-31 12:00:00.123 UTC'. Whole seconds have no fraction."""
+    """Format a time as '2026-01-31 12:00:00.123 UTC'. Whole seconds have no fraction."""
     try:
         moment = (_EPOCH + timestamp_ms * _MILLISECOND).replace(tzinfo=None)
     except OverflowError:
@@ -199,7 +205,7 @@ def cursor_text(offsets: Mapping[int, int]) -> str:
 
 
 def _tidy(text: str) -> str:
-    """Text that is copied from a page may have other spaces, and a typographic minus."""
+    """Normalize spaces and the typographic minus, which text copied from a page may have."""
     return " ".join(text.replace("\N{MINUS SIGN}", "-").split())
 
 

@@ -15,7 +15,7 @@ _ENTRY: Final = re.compile(rf"([\w.$]+)\s+[A-Za-z]++((?:{_OPTION})*)\s*;?")
 
 
 def parse_properties(text: str) -> dict[str, str]:
-    """The format of java.util.Properties.load. Values are trimmed, as Kafka trims them."""
+    """Parse the format of java.util.Properties.load. Values are trimmed, as Kafka trims them."""
     found = {}
     lines = (line.lstrip() for line in re.split(r"\r\n?|\n", text))
     for line in lines:
@@ -34,7 +34,7 @@ def parse_properties(text: str) -> dict[str, str]:
 
 
 def property_value(text: str) -> str:
-    """The value that Kafka reads if a script writes `text` after `name=` into its file.
+    """Return the value that Kafka reads if a script writes `text` after `name=` into its file.
 
     A line end without a backslash stays in the value, although Java would drop what follows it.
     """
@@ -43,7 +43,10 @@ def property_value(text: str) -> str:
 
 
 def jaas_options(value: str) -> tuple[str, dict[str, str]]:
-    """The login module and the options of a `sasl.jaas.config`. ConfigError quotes none of it."""
+    """Return the login module and the options of a `sasl.jaas.config`.
+
+    Raises a ConfigError that quotes no part of the value.
+    """
     entry = _ENTRY.fullmatch(value.strip())
     if entry is None:
         raise ConfigError(

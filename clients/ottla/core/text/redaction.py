@@ -25,7 +25,7 @@ _SECRETS: Final = re.compile(
 
 
 def without_secrets(text: str) -> str:
-    """`text` without credentials in URLs, `password=` values, private keys in PEM and JWTs."""
+    """Return `text` without credentials in URLs, `password=` values, PEM private keys and JWTs."""
     return _SECRETS.sub(
         lambda found: (found["scheme"] or found["parameter"] or found["name"] or "") + HIDDEN, text
     )

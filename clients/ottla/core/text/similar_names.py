@@ -18,9 +18,9 @@ _UNITS: Final = {"ms": "milliseconds", "seconds": "seconds", "minutes": "minutes
 def did_you_mean(
     typed: str, known: Iterable[str], *, count: int = 1, cutoff: float = 0.6, quote: str = ""
 ) -> str | None:
-    """A question with up to `count` similar names; None without any. Names may be variables.
+    """Return a question with up to `count` similar names, or None if there are none.
 
-    A time is never suggested for a size, nor a size for a time.
+    The names may be variables. A time is never suggested for a size, nor a size for a time.
     """
     ending = _ending(typed)
     quantity = _quantity(ending)
@@ -42,7 +42,7 @@ def did_you_mean(
 
 
 def unit_of(name: str) -> str | None:
-    """The unit of time or size with which `name` ends."""
+    """Return the unit of time or size with which `name` ends, or None."""
     return _ending(name) if _quantity(_ending(name)) else None
 
 

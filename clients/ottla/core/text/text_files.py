@@ -29,7 +29,7 @@ SAMPLE_BYTES: Final = 4096
 
 
 def read_text_file(path: str | Path, fallback: str | None = None) -> str:
-    """The text of a file, with ``\\n`` as line end. ConfigError names the file and the fault.
+    """Return a file's text, with ``\\n`` as line end. A ConfigError names the file and the fault.
 
     `fallback` is the encoding that the file's format prescribes, for a file that is not Unicode.
     """
@@ -49,7 +49,7 @@ def read_text_file(path: str | Path, fallback: str | None = None) -> str:
 
 
 def decode_text(data: bytes, name: str) -> str:
-    """`data` as text with ``\\n`` as line end. ConfigError contains `name`."""
+    """Decode `data` to text with ``\\n`` as line end. Raises a ConfigError that contains `name`."""
     encoding, mark_bytes = encoding_of(data[:SAMPLE_BYTES])
     try:
         text = data[mark_bytes:].decode(encoding)
@@ -68,7 +68,9 @@ def decode_text(data: bytes, name: str) -> str:
 
 
 def encoding_of(sample: bytes) -> tuple[str, int]:
-    """The encoding of a file that begins with `sample`, and the length of its byte-order mark."""
+    """Return the encoding of a file that begins with `sample`, and the length of its byte-order
+    mark.
+    """
     for mark, encoding in MARKS:
         if sample.startswith(mark):
             return encoding, len(mark)

@@ -8,16 +8,16 @@ from typing import Any, Final
 
 CHARACTERS_MAX: Final = 1024 * 1024
 DEPTH_MAX: Final = 50
-"""Levels of tables and lists, inclusive. Each dot in a key without quotes adds one."""
+"""The most levels of tables and lists (inclusive). Each dot in a key without quotes adds one."""
 
 _TOO_DEEP: Final = f"more than {DEPTH_MAX} levels are nested"
 _KEY_PART: Final = r"""[ \t]*+(?:[\w-]++|"(?:\\.|[^"\\\n])*+"|'[^'\n]*+')[ \t]*+"""
 _LONG_KEY: Final = re.compile(rf"(?m)(?:^|[\[{{,])(?:{_KEY_PART}\.){{{DEPTH_MAX}}}")
-"""The parser's time and memory grow with the square of the number of a key's parts."""
+"""Finds a key with too many parts. The parser's time and memory grow with their number squared."""
 
 
 def parse_toml(text: str) -> dict[str, Any]:
-    """ValueError: the text is not TOML, or exceeds a limit."""
+    """Parse TOML. Raises ValueError if the text is not TOML, or exceeds a limit."""
     if len(text) > CHARACTERS_MAX:
         raise ValueError(f"it has more than {CHARACTERS_MAX:,} characters")
     if _LONG_KEY.search(text):

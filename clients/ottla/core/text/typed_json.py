@@ -18,7 +18,7 @@ T = TypeVar("T")
 
 
 def as_json(value: Any) -> dict[str, Any]:
-    """The fields of a dataclass, as `default` of `json.dumps` returns them."""
+    """Return the fields of a dataclass. This can serve as `default` of `json.dumps`."""
     return {field.name: getattr(value, field.name) for field in fields(value)}
 
 
@@ -53,7 +53,9 @@ _types_of_fields: Final = cache(get_type_hints)
 
 
 def without_defaults(value: Any) -> str:
-    """A dataclass as JSON, without the fields that have their default. All fields need one."""
+    """Return a dataclass as JSON, without fields that have their default. All fields need a
+    default.
+    """
     given, defaults = as_json(value), as_json(type(value)())
     chosen = {name: field for name, field in given.items() if field != defaults[name]}
     return json.dumps(chosen, default=as_json)

@@ -51,11 +51,11 @@ _EXACT_UNITS: Final = {
         "B": 1,
     },
 }
-"""By the ending of a setting's name, the largest first."""
+"""The units for each ending of a setting's name, the largest unit first."""
 
 
 def parse_size(text: str) -> int | None:
-    """Parse a size into whole bytes. None for anything else."""
+    """Parse a size into whole bytes. Returns None for anything else."""
     text = text.strip()
     if not re.search(
         "[kmg]i?b?(/s)?$|ti?b?(/s)?$", text, re.IGNORECASE
@@ -71,7 +71,7 @@ def parse_size(text: str) -> int | None:
 
 
 def parse_duration_ms(text: str) -> int | None:
-    """Parse a duration with units into whole milliseconds. None for anything else.
+    """Parse a duration with units into whole milliseconds. Returns None for anything else.
 
     ISO 8601's PT2H is accepted, as in Kafka's tools. 6M is not: it may mean minutes or months.
     """
@@ -91,16 +91,19 @@ def parse_duration_ms(text: str) -> int | None:
 
 
 def parse_rate(text: str) -> int | None:
-    """Parse '50MB/s', '50M' or '50000000' into bytes per second. None for anything else, and for
-    0."""
+    """Parse '50MB/s', '50M' or '50000000' into bytes per second.
+
+    Returns None for anything else, and for 0.
+    """
     return parse_size(text) or None
 
 
 def setting_value(name: str, text: str) -> str:
-    """The value of a setting in the unit that its name ends with: retention.ms=7d is 604800000.
+    """Convert a value to the unit that the setting's name ends with: retention.ms=7d is 604800000.
 
-    ConfigError: a number has an ambiguous or unknown unit, or a duration is no whole number of the
-    setting's unit. Other text is returned unchanged, for the check of the setting to reject.
+    Raises ConfigError if a number has an ambiguous or unknown unit, or if a duration is not a whole
+    number of the setting's unit. Other text is returned unchanged, for the check of the setting to
+    reject.
     """
     if name in _UNLIMITED and text.strip().lower() == "unlimited":
         return _UNLIMITED[name]
@@ -124,7 +127,9 @@ def setting_value(name: str, text: str) -> str:
 
 
 def _refuse_amount(name: str, text: str, forms: str) -> None:
-    """ConfigError if `text`, which could not be parsed, is a number with a unit or a comma."""
+    """Raise ConfigError if `text`, which could not be parsed, is a number with a unit or
+    a comma.
+    """
     found = re.fullmatch(r"([0-9][0-9.,]{0,30})\s*([a-zA-Z/]{0,20})", text.strip())
     if found is None:
         return
@@ -141,7 +146,7 @@ def _refuse_amount(name: str, text: str, forms: str) -> None:
 
 
 def setting_text(name: str, value: str) -> str:
-    """The value of a setting in the largest unit that is exact. `setting_value` reverses this."""
+    """Format a setting's value in the largest exact unit. `setting_value` reverses this."""
     if _UNLIMITED.get(name) == value:
         return "unlimited"
     units = _EXACT_UNITS.get(name.rpartition(".")[2])
@@ -152,7 +157,7 @@ def setting_text(name: str, value: str) -> str:
 
 
 def bytes_text(size: float) -> str:
-    """'12.3 MB', in powers of 1,000."""
+    """Format a size as '12.3 MB', in powers of 1,000."""
     for unit in _UNITS:
         if size < 999.5 or unit == _UNITS[-1]:
             return f"{size:.0f} {unit}" if unit == "B" else f"{size:.1f} {unit}"
@@ -161,7 +166,7 @@ def bytes_text(size: float) -> str:
 
 
 def time_text(seconds: float | None) -> str:
-    """'1 h 05 min', '4 min 10 s', '12 s'; '?' if the time is unknown."""
+    """Format a duration as '1 h 05 min', '4 min 10 s' or '12 s', or as '?' if it is unknown."""
     if seconds is None:
         return "?"
     whole = round(seconds)
@@ -171,7 +176,7 @@ def time_text(seconds: float | None) -> str:
 
 
 def offset_text(offset_ms: int) -> str:
-    """'365 days ahead of', '4 min 10 s behind'."""
+    """Format a clock's offset as '365 days ahead of' or '4 min 10 s behind'."""
     days = abs(offset_ms) / 86_400_000
     length = f"{days:.0f} days" if days >= 3 else time_text(abs(offset_ms) / 1000)
     return f"{length} {'behind' if offset_ms < 0 else 'ahead of'}"
