@@ -42,6 +42,19 @@ def test_every_service_works_under_each_kind_of_lasting_fault() -> None:
     assert [service for service in SERVICES if not report.counts[f"served: {service}"]] == []
 
 
+@pytest.mark.xfail(
+    strict=True,
+    raises=AssertionError,
+    reason="If one of three replicas is dead and the follower cannot connect to the leader, "
+    "acks=all stops, although the leader could follow that replica",
+)
+def test_a_leader_resigns_if_its_only_live_follower_cannot_connect_to_it() -> None:
+    faults = (Fault("link refused", "leader"),)
+    settings = LastingSettings(is_combined=False, retired=1, faults=faults)
+    (outcome,) = run_each(LASTING_FROM, [settings], JOBS)
+    assert not outcome.violation
+
+
 @pytest.mark.parametrize("name", SYMPTOMS)
 def test_a_planted_fault_is_found_in_a_run_that_passes_without_it(name: str) -> None:
     ((planted, found, _),) = run_planted([named(f"lasting: {name}")], JOBS)

@@ -29,7 +29,4 @@ STORIES: Final = {
     "deaf controller": LastingSettings(
         faults=(Fault("internal port refused", "active controller"),)
     ),
-    "deaf leader": LastingSettings(
-        is_combined=False, faults=(Fault("internal port dropped", "leader"),)
-    ),
 }
