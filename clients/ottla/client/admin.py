@@ -296,7 +296,7 @@ class Admin(ClientContext):
             raise failure
 
     def list_deleted_topics(self) -> list[UndeletableTopic]:
-        """The deleted topics that can be undeleted, oldest deletion first."""
+        """Return the deleted topics that can be undeleted, oldest deletion first."""
         return deleted.list_deleted(self._cluster)
 
     def undelete_topic(

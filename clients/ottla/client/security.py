@@ -29,7 +29,7 @@ class Security:
     - `tls`: True trusts the authorities of this machine. For other authorities, or for a
       certificate of the client, pass an SSLContext.
 
-    ConfigError: the values contradict each other.
+    Raises ConfigError if the values contradict each other.
     """
 
     user: str | None = None

@@ -117,7 +117,7 @@ class Spread:
         check(False, "rotations do not end", rotations=ROTATIONS_MAX)
 
     def crowding(self, item: Item, source: int, target: int) -> int:
-        """Return by how much a move increases the squares of the item's copies per rack."""
+        """Return how much a move increases the squares of the item's copies per rack."""
         before, after = self._rack[source], self._rack[target]
         if before == after:
             return 0
@@ -161,7 +161,7 @@ class Spread:
             self._on_move(move.item, move.source, move.target)
 
     def _growth(self, broker: int, count: int) -> int:
-        """Return by how much `count` more copies on a broker increase the sum."""
+        """Return how much `count` more copies on a broker increase the sum."""
         load = self.load[broker]
         total = load + self._others[broker]
         return count * (
@@ -248,7 +248,7 @@ class Spread:
         return None
 
     def _change(self, moves: Sequence[_Move]) -> int:
-        """Return by how much the moves together increase the sum."""
+        """Return how much the moves together increase the sum."""
         after: dict[int, set[int]] = {}
         more: dict[int, int] = {}
         for move in moves:

@@ -631,7 +631,8 @@ def inherited_by_fork() -> object | None:
     """Return what a child of this thread would inherit: namespaces, user, limits, cgroup and
     priority.
 
-    None: nodes must not be forked. The system libraries of macOS do not work in a forked process.
+    Returns None if nodes must not be forked. The system libraries of macOS do not work in a forked
+    process.
     """
     if not IS_POSIX or sys.platform != "linux":
         return None
