@@ -1,4 +1,4 @@
-"""Hands a command over to the `ottla` of a server that is installed apart."""
+"""Hands a command over to the `ottla` of a server that is installed separately."""
 
 from __future__ import annotations
 
@@ -19,10 +19,11 @@ SERVER_COMMANDS: Final = {
 
 
 def use_server_code() -> None:
-    """Return if this process can import the server. ServerMissing: there is no server.
+    """Make sure that the command runs in a process that can import the server.
 
-    Otherwise the separate server's `ottla` replaces this process and begins the command again.
-    So call this before the command changes anything or reads its input.
+    If the server is installed separately, its `ottla` replaces this process and begins the command
+    again. So call this before the command changes anything or reads its input. Raises ServerMissing
+    if there is no server.
     """
     from ottla.core.system.installation import server_folder
     from ottla.core.system.separate_server import server_python
@@ -33,7 +34,10 @@ def use_server_code() -> None:
 
 
 def use_server_libraries() -> None:
-    """Like `use_server_code`, but also return if there is no server."""
+    """Hand the command over to a separately installed server, for its libraries.
+
+    Unlike `use_server_code`, this returns if there is no server.
+    """
     from ottla.core.system.separate_server import python_with_libraries
 
     if python := python_with_libraries():
@@ -46,7 +50,7 @@ def _hand_over(python: str) -> NoReturn:
 
 
 def server_command(name: str) -> Any:
-    """The command that stands in for one of `SERVER_COMMANDS` where the server is not installed."""
+    """Return the substitute for one of `SERVER_COMMANDS` where the server is not installed."""
     from ottla.core.system.installation import install_command
 
     app = typer.Typer(add_completion=False)

@@ -24,7 +24,7 @@ GROUP = "ottla.commands"
 
 @cache
 def installed() -> dict[str, EntryPoint]:
-    """Entry points by command name."""
+    """Return the entry points of the plugins, by command name."""
     from importlib.metadata import entry_points
 
     return {entry.name: entry for entry in entry_points(group=GROUP)}
@@ -60,7 +60,10 @@ class PluginGroup(Group):
 
 
 def _warn_of_unit(error: Any) -> None:
-    """Typer suggests --timeout for Kafka's --timeout-ms, but that option is in seconds."""
+    """Add to an error that a unit belongs in the value.
+
+    Typer suggests --timeout for Kafka's --timeout-ms, but that option is in seconds.
+    """
     from ottla.core.text.similar_names import unit_of
 
     if unit := unit_of(error.option_name):
@@ -70,7 +73,7 @@ def _warn_of_unit(error: Any) -> None:
 def _load(entry: EntryPoint) -> Any:
     try:
         app = entry.load()
-    except Exception as error:  # whatever a foreign module raises at its import
+    except Exception as error:  # A foreign module can raise any exception at its import.
         return _broken(entry.name, f"'ottla {entry.name}' cannot be loaded: {error}")
     if not isinstance(app, typer.Typer):
         return _broken(entry.name, f"'ottla {entry.name}' is not a command: {entry.value} is wrong")

@@ -106,7 +106,8 @@ def run(
         raise OttlaError(printable(str(ended.code))) from None
     except OttlaError:
         raise
-    except Exception:  # the user's code can raise it, so it is not reported as a bug of Ottla
+    # The user's code can raise any exception, so it is not reported as a bug of Ottla.
+    except Exception:
         traceback.print_exc()
         raise typer.Exit(process.NOT_STARTED) from None
 
@@ -119,7 +120,10 @@ def _tool_advice() -> str:
 
 
 def _use_the_project_environment() -> None:
-    """A tool cannot import the project's packages, so the project's own `ottla` replaces it."""
+    """Replace this process with the project's own `ottla`, if Ottla is installed as a tool.
+
+    A tool cannot import the project's packages.
+    """
     folder = Path(os.environ.get("VIRTUAL_ENV") or ".venv").absolute()
     if not is_tool() or folder.resolve() == Path(sys.prefix).resolve():
         return
@@ -133,9 +137,10 @@ def _use_the_project_environment() -> None:
 
 
 def load_app(reference: str) -> App:
-    """Load `package.module:name` or `folder/file.py:name`. Without a name, the module's only app.
+    """Load `package.module:name` or `folder/file.py:name`, or else the module's only app.
 
-    OttlaError: there is no such app, or the import failed. A failed import prints its traceback.
+    Raises OttlaError if there is no such app, or if the import fails. A failed import prints its
+    traceback.
     """
     from ottla.app import App
 

@@ -13,7 +13,7 @@ from ottla.core.errors import ConfigError
 
 
 def check_typer() -> None:
-    """ConfigError: the two libraries do not fit.
+    """Raise ConfigError if the installed typer does not work with the installed click.
 
     Before 0.16, typer crashes with click 8.2. Before 0.18, it runs a command without its required
     options with click 8.3.

@@ -260,7 +260,7 @@ def _set_demoted(
 
 
 def _next_leader(partition: PartitionDescription, demoted: set[int]) -> int | None:
-    """The leader that the controller elects if these brokers are demoted."""
+    """Return the leader that the controller elects if these brokers are demoted."""
     able = [one for one in partition.replicas if one not in demoted and one in partition.isr]
     preferred = next((one for one in partition.replicas if one not in demoted), None)
     if able and (partition.leader_id in demoted or able[0] == preferred):

@@ -61,7 +61,8 @@ def ok_to_stop(
             obstacles = _obstacles(admin, node_id)
             blocking = [one for one in obstacles if not (ignore_permanent and one.is_permanent)]
             was_ok, is_ok = is_ok, not blocking
-            if was_ok and is_ok:  # twice, since a voter that has just stopped still looks current
+            # Check twice, since a voter that has just stopped still looks current.
+            if was_ok and is_ok:
                 break
             if blocking:
                 if time.monotonic() >= deadline_s or any(one.is_permanent for one in blocking):
@@ -83,7 +84,7 @@ def ok_to_stop(
 
 
 def _obstacles(admin: Admin, node_id: int) -> list[Obstacle]:
-    """An error that may end by itself, as during an election, is an obstacle too."""
+    """Return why a node may not stop. A temporary error, as during an election, counts too."""
     from ottla.client.errors import DeadlineError, NoClusterError
     from ottla.client.inspection.stopping import find_obstacles
     from ottla.core.health.ok_to_stop import Obstacle

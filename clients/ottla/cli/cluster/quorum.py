@@ -160,14 +160,20 @@ def remove_voter(
 
 
 def _check_addition(found: QuorumDescription, node_id: int) -> str:
-    """The dry run, which Kafka's request lacks. Returns the voters as text."""
+    """Check that a voter can be added, and return the present voters as text.
+
+    This is the dry run, which Kafka's request lacks.
+    """
     if any(one.node_id == node_id for one in found.voters):
         raise OttlaError(f"node {node_id} is already a voter")
     return _voters(found)
 
 
 def _check_removal(found: QuorumDescription, node_id: int, directory_id: bytes | None) -> str:
-    """Like `_check_addition`."""
+    """Check that a voter can be removed, and return the present voters as text.
+
+    This is the dry run, which Kafka's request lacks.
+    """
     voter = next((one for one in found.voters if one.node_id == node_id), None)
     if voter is None:
         raise OttlaError(f"node {node_id} is not among the voters {_voters(found)}")

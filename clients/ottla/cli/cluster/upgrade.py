@@ -40,8 +40,11 @@ SILENT_MS_MAX = 5_000
 
 @dataclass(frozen=True, slots=True)
 class Levels:
-    """`latest` is the highest level that any node supports. `obstacle` says why it cannot be
-    finalized. `absent` has a word for each node that reports nothing: "stopped" or "unknown"."""
+    """The metadata levels of a cluster and its nodes.
+
+    `latest` is the highest level that any node supports. `obstacle` is the reason why it cannot be
+    finalized. `absent` has a word for each node that reports nothing: "stopped" or "unknown".
+    """
 
     nodes: Mapping[int, BrokerLevels | NodeLevels]
     absent: Mapping[int, str]
@@ -74,7 +77,7 @@ def _levels(admin: Admin) -> Levels:
 
 
 def _silent(voters: Sequence[QuorumReplica]) -> set[int]:
-    """The voters that do not respond to the leader. The leader's own time is always the newest."""
+    """Return the voters that do not respond to the leader, whose own time is the newest."""
     fetched_at = {one.node_id: one.last_fetch_timestamp_ms or 0 for one in voters}
     newest = max(fetched_at.values(), default=0)
     return {one for one, at in fetched_at.items() if newest - at > SILENT_MS_MAX}
@@ -83,8 +86,11 @@ def _silent(voters: Sequence[QuorumReplica]) -> set[int]:
 def _obstacle(
     admin: Admin, nodes: Mapping[int, BrokerLevels | NodeLevels], level: int
 ) -> str | None:
-    """Why `level` cannot be finalized, or None. The active controller reports this. But an active
-    controller of the first release does not know later levels, so the nodes are checked first."""
+    """Return why `level` cannot be finalized, or None.
+
+    The active controller reports this. But an active controller of the first release does not know
+    later levels, so the nodes are checked first.
+    """
     behind = [node for node, one in nodes.items() if one.level_max < level]
     if behind:
         return f"nodes {behind} run a release that does not support level {level}: upgrade them"

@@ -40,14 +40,17 @@ def consume(line: Line) -> None:
         end = printed.get("line", "\\n").replace("%", "%%")
         line.options.append(("--format", separator.join(parts) + end))
     if line.has("--group") and ("--from", "end") in line.options:
-        line.options.remove(("--from", "end"))  # a group without offsets starts there anyway
+        line.options.remove(("--from", "end"))  # A group without offsets starts at the end anyway.
     if not line.arguments and not line.has("--pattern"):
         line.arguments.append("TOPIC")
         line.differences.append("Fill in TOPIC.")
 
 
 def _patterns(line: Line) -> None:
-    """kcat and rpk search a pattern anywhere in a name. Ottla and Kafka match the whole name."""
+    """Translate topic patterns into --pattern options.
+
+    kcat and rpk search a pattern anywhere in a name. Ottla and Kafka match the whole name.
+    """
     for name in [one for one in line.arguments if line.values("regex") or one.startswith("^")]:
         line.arguments.remove(name)
         if "|" in name:
@@ -66,7 +69,10 @@ def produce(line: Line) -> None:
 
 
 def kcat_produce(line: Line) -> None:
-    """kcat hashes keys with CRC-32. It sends each file as one record, or with -l each line."""
+    """Complete a line of `kcat -P`.
+
+    kcat hashes keys with CRC-32. It sends each file as one record, or with -l each line.
+    """
     if line.has("--key", "--key-separator") and not line.has("--partition", "--partitioner"):
         line.options.append(("--partitioner", "consistent_random"))
     line.options += [("--file", name) for name in line.arguments]
@@ -76,7 +82,7 @@ def kcat_produce(line: Line) -> None:
 
 
 def topic_or_all(line: Line) -> None:
-    """Without a topic, the other tools describe all."""
+    """List the topics if the line names none, since the other tools then describe all."""
     if not line.arguments:
         line.command = ["topic", "list"]
 
@@ -91,13 +97,15 @@ def group_first(line: Line) -> None:
 
 
 def literal_topics(line: Line) -> None:
-    """kafka-topics reads the topic as a regular expression, in which a dot matches anything."""
+    """Add a caveat if kafka-topics could read a topic as a pattern, in which a dot is
+    a wildcard.
+    """
     if not all(re.fullmatch(r"[\w-]+", name) for name in line.arguments):
         line.caveats.append("kafka-topics reads --topic as a pattern, and Ottla as one name.")
 
 
 def topic_as_option(line: Line) -> None:
-    """The arguments are topics, and the fields are settings."""
+    """Turn the arguments into --topic options, and the fields into changes of settings."""
     line.options += [("--topic", name) for name in [*line.arguments, *line.values("topic")]]
     line.arguments = line.values("set") or line.values("delete")
     line.arguments += [one.replace("=", "+=", 1) for one in line.values("append")]
@@ -112,7 +120,7 @@ def name_and_value(line: Line) -> None:
 
 
 def entities(line: Line) -> None:
-    """kafka-configs pairs its types and names in their order."""
+    """Translate the entities of kafka-configs, which pairs types and names in their order."""
     if line.tool and any(re.match(r"[^=]*[+-]=", change) for change in line.arguments):
         line.caveats.append("kafka-configs has no += or -=; in Ottla they change a list's items.")
     names = [None if key == "default" else name for key, name in line.fields if key != "type"]

@@ -16,7 +16,7 @@ _TOOL: Final = r"(?:\S*[/\\])?(kcat|kafka-[a-z-]+)(?:\.sh|\.bat)?"
 _SELECTORS: Final = ("--entity-type", "--resource-pattern-type", "-o")
 """Each value of these options needs a test of its own."""
 ARGUMENT: Final = "ARGUMENT"
-"""Stands for a word that belongs to no option."""
+"""The placeholder for a word that belongs to no option."""
 
 _ENTRIES = (
     "--bootstrap-server --allow-principal --allow-principal… --allow-host --operation --operation… "

@@ -21,7 +21,7 @@ _READING: Final = frozenset({"list", "describe", "show", "status", "doctor", "lo
 
 
 def own_arguments(arguments: Sequence[str], tree: Tree) -> list[str] | None:
-    """The arguments to run. None: the usage is wrong, and the user has been told why."""
+    """Return the arguments to run, or None after reporting that the usage is wrong."""
     line = translate(arguments, tree)
     if line is None:
         return list(arguments)
@@ -57,5 +57,6 @@ def own_arguments(arguments: Sequence[str], tree: Tree) -> list[str] | None:
 def _only_reads(line: Line) -> bool:
     if not line.command or line.has("--help"):
         return True
-    is_member = line.command == ["consume"] and line.has("--group", "--share")  # it commits
+    # A member of a group commits offsets.
+    is_member = line.command == ["consume"] and line.has("--group", "--share")
     return line.command[-1] in _READING and not is_member

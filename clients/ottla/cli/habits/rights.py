@@ -87,7 +87,8 @@ def _names(line: Line, field: str) -> list[str]:
     values = line.values(field)
     if not _is_script(line):
         rows = csv.reader(" ".join(value.splitlines()) for value in values)
-        return [name for row in rows for name in row or [""]]  # no name would select all
+        # Keep an empty name, since a command without a name would select all resources.
+        return [name for row in rows for name in row or [""]]
     return values if field == "transactional-id" else [value.strip() for value in values]
 
 

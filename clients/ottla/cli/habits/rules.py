@@ -31,7 +31,7 @@ class Doubt:
 
     warning: str
     question: str = ""
-    """If set, a terminal is asked before the command runs."""
+    """A question that the user must confirm on a terminal before the command runs, or ""."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,16 +61,16 @@ class Line:
     """The options of `ottla` itself, which precede the command."""
     arguments: list[str] = field(default_factory=list)
     options: list[tuple[str, ...]] = field(default_factory=list)
-    """Each is a name, or a name and a value."""
+    """The options. Each is a name, or a name and a value."""
     fields: list[tuple[str, str]] = field(default_factory=list)
     differences: list[str] = field(default_factory=list)
     """Sentences about what the line does not do as typed."""
     caveats: list[str] = field(default_factory=list)
     """Sentences about how Ottla's command differs, although every option is translated."""
     following: list[Line] = field(default_factory=list)
-    """Further commands, if one cannot do all that was typed."""
+    """Further commands, if a single command cannot do all that was typed."""
     tool: str = ""
-    """kcat or one of Kafka's scripts, if the user has named it."""
+    """The tool that the user has named, if any: kcat or one of Kafka's scripts."""
     typed: list[tuple[str, str]] = field(default_factory=list)
     """The options as the user typed them, each with the word after it."""
     doubts: list[Doubt] = field(default_factory=list)
@@ -100,15 +100,15 @@ class Habit:
     """A command of another tool."""
 
     typed: str
-    """A pattern for its first words."""
+    """A pattern for the first words of the other tool's command."""
     command: str
     """Ottla's command."""
     needs: str = ""
     """Patterns for options that select this habit, as NAME or NAME=VALUE. Each must be present."""
     rules: Rules = field(default_factory=dict)
-    """These come before the options of Ottla's command."""
+    """Rules that take precedence over the options of Ottla's command."""
     defaults: Mapping[str, str] = field(default_factory=dict)
     """Options that imitate the tool's defaults, each with the options that make it needless."""
     combine: Callable[[Line], None] | None = None
-    """Completes the line from its fields."""
+    """A function that completes the line from its fields."""
     difference: str = ""

@@ -14,7 +14,7 @@ from ottla.cli.habits import rights
 from ottla.cli.habits.rules import Doubt, Each, Field, Habit, Lacking, Line, Rules
 
 TOOLS: Final = r"(?:\S*/)?(?:kcat|kafkacat|rpk|docker[ -]compose|docker|compose)"
-"""These first words are dropped."""
+"""The names of other tools. They are dropped from the start of a line."""
 BEFORE_COMMAND: Final = "-b|-X|-F|--bootstrap-server|--brokers|--command-config|--profile"
 """Options with a value that may precede the command."""
 BEFORE_SUBCOMMAND: Final = "--bootstrap-server|--command-config"
@@ -78,7 +78,7 @@ COMMON: Final[Rules] = {
     "-g .*": "--group {0}",
     "-p .*": "--partition {0}",
 }
-"""For each command that lacks the option, and has the one in the result."""
+"""Rules for every command that lacks the typed option and has the translated option."""
 
 _TOPIC: Rules = {"-t|--topic .*": "{0}"}
 _GROUP: Rules = {"-g|--group .*": "{0}"}
@@ -276,11 +276,12 @@ OPTIONS: Final[dict[str, Rules]] = {
     "logs": {"--tail [0-9]+": "--lines {0}", "-t|--timestamps": ""},
     "status": {"-a|--all": ""},
 }
-"""For Ottla's commands, however they were reached. A rule for an option that the command has must
-match only values that the command refuses, or be a `Doubt`."""
+"""Rules for each of Ottla's commands, however it was reached. A rule for an option that the command
+has must match only values that the command refuses, or be a `Doubt`.
+"""
 
 FOREIGN_ARGUMENTS: Final = {"consume": r"\^"}
-"""Arguments that begin like this are not Ottla's."""
+"""For each command, a pattern for the start of arguments that only another tool accepts."""
 COMBINATIONS: Final[dict[str, Callable[[Line], None]]] = {
     "consume": combine.consume,
     "produce": combine.produce,
@@ -564,4 +565,4 @@ HABITS: Final = (
         difference="Describe a cluster in ~/.config/ottla/clusters.toml, and use --cluster NAME.",
     ),
 )
-"""The first habit that fits applies."""
+"""The commands of other tools. The first one that fits a line applies."""

@@ -23,7 +23,10 @@ _FREE_TEXT: Final = ("TEXT", "KEY", "FORMAT")
 
 
 def translate(arguments: Sequence[str], tree: Tree) -> Line | None:
-    """None: the line has no known command. Ottla's parser explains that."""
+    """Translate a command line. Returns None if it has no known command.
+
+    Ottla's parser then reports the error.
+    """
     root = tree(arguments[0] if arguments else "")
     words = list(arguments)
     if words and not words[0].startswith("-") and root.get_command(None, words[0]) is None:
@@ -58,7 +61,7 @@ def translate(arguments: Sequence[str], tree: Tree) -> Line | None:
 
 
 def _match_start(words: list[str], pattern: str) -> int | None:
-    """The number of first words that match."""
+    """Return how many of the first words match `pattern`, or None if it does not match."""
     found = re.match(rf"(?:{pattern})(?: |$|(?<![^ ])(?=-))", " ".join(words))
     return None if found is None else len(found[0].split())
 
@@ -71,7 +74,10 @@ def _replace_start(words: list[str], pattern: str, replacement: str) -> list[str
 
 
 def _split_front(words: list[str], root: Any) -> tuple[list[str], list[str], list[str]]:
-    """Ottla's own options before the command, other tools' connection options, and the rest."""
+    """Split off the options before the command.
+
+    Returns Ottla's own options, other tools' connection options, and the remaining words.
+    """
     own = _options_of(root)
     front: list[str] = []
     moved: list[str] = []
@@ -89,7 +95,7 @@ def _split_front(words: list[str], root: Any) -> tuple[list[str], list[str], lis
 
 
 def _own_command(words: list[str], tree: Tree) -> str | None:
-    """The command of Ottla that the first words name, unless it is a group."""
+    """Return the Ottla command that the first words name, or None. A group does not count."""
     command = tree(words[0]) if words and not words[0].startswith("-") else None
     for count, word in enumerate(words, start=1):
         command = command and command.get_command(None, word)
@@ -103,8 +109,10 @@ def _own_command(words: list[str], tree: Tree) -> str | None:
 def _candidates(
     words: list[str], tree: Tree, *, names_tool: bool
 ) -> Iterator[tuple[Habit, list[str]]]:
-    """The habits that begin like `words`, each with the remaining words. Ottla's own command has
-    precedence, unless the line began with the name of another tool."""
+    """Yield the habits that begin like `words`, each with the remaining words.
+
+    Ottla's own command has precedence, unless the line began with the name of another tool.
+    """
     own = _own_command(words, tree)
     if (own is None or names_tool) and set(words).difference(_HELP):
         for habit in table.HABITS:
@@ -139,8 +147,11 @@ def _front_options(front: list[str], root: Any) -> Iterator[tuple[str, ...]]:
 
 
 def _ignored_values(options: Iterable[tuple[str, ...]], own: dict[str, Any]) -> Iterator[Doubt]:
-    """Of an option with one value, the parser keeps the last. Scripts override options this way, so
-    a repetition is no error, and must not widen a command to further topics or partitions."""
+    """Yield a warning for each ignored value of a repeated option that takes one value.
+
+    The parser keeps the last value. Scripts override options this way, so a repetition is no error,
+    and must not widen a command to further topics or partitions.
+    """
     values: dict[str, list[str]] = {}
     for name, *value in options:
         if value and not own[name].multiple:
@@ -209,7 +220,8 @@ class _Reader:
         if line.differences and "--dry-run" in self.own:
             self._only_preview()
         elif line.differences and line.command == ["down"] and line.has("--delete"):
-            line.options.remove(("--delete",))  # what was left out may have limited it
+            # An option that was left out may have limited the deletion.
+            line.options.remove(("--delete",))
         if habit.difference:
             line.differences.append(habit.difference)
 
@@ -265,7 +277,8 @@ class _Reader:
         if own is None and name not in _HELP:
             line.differences.append(f"Ottla has no equivalent of {name}.")
             if attached is None and following and not following.startswith("-"):
-                del self._words[0]  # probably its value, which may be a secret
+                # The next word is probably the option's value, which may be a secret.
+                del self._words[0]
             return True
         if own is None or own.is_flag:
             line.options.append((name if own is None or name[1] == "-" else own.opts[0],))
@@ -315,7 +328,7 @@ class _Reader:
 
 
 def _rule(name: str, following: str | None, *tables: Rules) -> tuple[Result, list[str]] | None:
-    """The first rule for an option, with the value and its groups. A flag has none."""
+    """Return the first rule for an option, with the value and its groups. A flag has no value."""
     for rules in tables:
         for key, result in rules.items():
             names, _, pattern = key.partition(" ")

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 ANSWER_MS_MAX: Final = 2_000
 """Time-out of a request to a broker that is asked repeatedly."""
 FREE_SHARE_MAX: Final = 0.9
-"""A plan may use this much of a broker's free space. Producers need the rest meanwhile."""
+"""The share of a broker's free space that a plan may use. Producers need the rest meanwhile."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,13 +35,15 @@ class ClusterLayout:
     topics: tuple[TopicDescription, ...]
     sizes: Sizes
     free_bytes: Mapping[int, int] = field(default_factory=dict)
-    """By broker, if it is known."""
+    """The free space of each broker for which it is known."""
     drained: frozenset[int] = frozenset()
     ongoing: Mapping[tuple[str, int], OngoingReassignment] = field(default_factory=dict)
 
     def partitions(self, topics: Collection[str] = ()) -> list[PartitionPlace]:
-        """The partitions of these topics, or of all topics, internal ones included. A partition
-        that is moving has its target replicas."""
+        """Return the partitions of these topics, or of all topics, internal ones included.
+
+        A partition that is moving has its target replicas.
+        """
         from ottla.core.reassignment.planner import PartitionPlace
         from ottla.core.reassignment.progress import bytes_of
 
@@ -64,7 +66,7 @@ class ClusterLayout:
         ]
 
     def planned_for(self, ids: Collection[int]) -> list[Broker]:
-        """The live brokers with these ids. ConfigError: one of them is not live."""
+        """Return the brokers with these ids. Raises ConfigError if one of them is not live."""
         from ottla.core.reassignment.planner import Broker
 
         live = {broker.broker_id: broker for broker in self.brokers}
@@ -124,7 +126,7 @@ def layout_of(admin: Admin) -> ClusterLayout:
 
 
 def holdings_of(admin: Admin, broker_id: int) -> Holdings:
-    """What a broker has. Before release 0.5.0, that is only what the user may see."""
+    """Return the replicas of a broker. Before release 0.5.0, only those that the user may see."""
     from ottla.client.errors import UnsupportedApiError
     from ottla.protocol.calls.moves import Holdings
 
@@ -132,7 +134,7 @@ def holdings_of(admin: Admin, broker_id: int) -> Holdings:
         return admin.broker_holdings(broker_id)
     except UnsupportedApiError:
         pass
-    except ProtocolError as error:  # an older broker takes the call for a change of settings
+    except ProtocolError as error:  # An older broker mistakes the call for a change of settings.
         if error.code is not ErrorCode.CLUSTER_AUTHORIZATION_FAILED:
             raise
     partitions = [
@@ -164,7 +166,7 @@ def check_nothing_is_hidden(
 
 
 def sizes_of(admin: Admin, broker_ids: Sequence[int]) -> dict[int, dict[tuple[str, int], int]]:
-    """The size of each log, by broker."""
+    """Return the size of each log, by broker."""
     return _sizes(admin.describe_log_directories(broker_ids))
 
 
@@ -196,7 +198,7 @@ def latest_sizes(
 def plan_for(
     places: ClusterLayout, topics: Collection[str], ids: Collection[int], wishes: Wishes
 ) -> list[Change]:
-    """The plan that puts the partitions of these topics (or all) on these brokers."""
+    """Return the plan that puts the partitions of these topics, or of all, on these brokers."""
     from ottla.core.reassignment.planner import plan
 
     for broker_id in sorted(places.drained.intersection(ids)):
@@ -205,7 +207,7 @@ def plan_for(
 
 
 def parse_ids(text: str, option: str) -> frozenset[int]:
-    """Broker ids as in '2,3,4'."""
+    """Parse broker ids, as in '2,3,4'."""
     words = [word.strip() for word in text.split(",") if word.strip()]
     if not words or not all(word.isascii() and word.isdecimal() for word in words):
         raise typer.BadParameter(

@@ -52,9 +52,9 @@ def pursue(
 def wait_for(
     admin: Admin, goals: Sequence[Goal], changes: Sequence[Change] = ()
 ) -> tuple[int, int]:
-    """Return how many partitions and bytes have moved, once the metadata has all goals as reached.
+    """Wait until all goals are reached, and return how many partitions and bytes have moved.
 
-    Raises MoveError if one is withdrawn, replaced or stays blocked.
+    Raises MoveError if a goal is withdrawn or replaced, or stays blocked.
     """
     total_count, total_bytes = len(changes), sum(change.bytes_to_move for change in changes)
     with move_progress() as shown:

@@ -180,7 +180,7 @@ def _dry_run(
 
 
 def _show_loss(bootstrap: str | None, found: list[tuple[str, PartitionDescription, int]]) -> None:
-    """Show what the live replicas have, of partitions without a leader."""
+    """Show how many bytes the live replicas of leaderless partitions have."""
     with common.admin(bootstrap) as admin:
         live = [one.broker_id for one in admin.describe_cluster().brokers if not one.fenced]
         by_broker = sizes_of(admin, live)
@@ -205,7 +205,7 @@ def _show_loss(bootstrap: str | None, found: list[tuple[str, PartitionDescriptio
 
 
 def _archived(admin: Admin, topics: set[str]) -> tuple[set[str], str]:
-    """Those of the topics that continue from the archive, and a note about the archive."""
+    """Return the topics that continue from the archive, and a note about the archive."""
     from ottla.client.configs import ConfigResource, ResourceKind
 
     def is_archived(topic: str) -> bool:

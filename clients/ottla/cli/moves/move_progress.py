@@ -15,9 +15,10 @@ from ottla.core.text.units import bytes_text, time_text
 from ottla.protocol.calls.moves import Progress
 
 DELAY_SECONDS: Final = 2.0
-"""A shorter delay is not worth a line."""
+"""How long a delay must last before it is printed."""
 BLOCKED_SECONDS_MAX: Final = 60.0
-"""The command fails if only obstacles are left for so long. A broker can restart in this time."""
+"""How long all moves may stay blocked before the command fails. A broker can restart in this time.
+"""
 CONTINUES: Final = (
     "The cluster continues by itself; run the same command again to see the progress."
 )

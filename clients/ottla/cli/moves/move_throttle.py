@@ -36,7 +36,7 @@ class MoveThrottle:
         self._partitions = {*partitions}
         self._entries = entries_of(self._partitions, self._lists({t for t, _ in partitions}))
         self._rates: set[tuple[int, str]] = set()
-        """(broker, name of the rate) to remove at the end."""
+        """The rates to remove at the end, as pairs of broker id and setting name."""
         if self._entries:
             self._rates = {(b, name) for b in self._live() for name in self._own_rates(b)}
 
@@ -89,7 +89,7 @@ class MoveThrottle:
         self._entries = []
 
     def _others(self) -> list[ListEntries]:
-        """Entries of other reassignments in progress."""
+        """Return the list entries of other reassignments in progress."""
         ongoing = {(one.topic, one.index) for one in self._admin.list_reassignments()}
         others = ongoing - self._partitions
         return entries_of(others, self._lists({topic for topic, _ in others}))
@@ -102,7 +102,7 @@ class MoveThrottle:
             self._admin.alter_configs(_topic(one.topic), [change])
 
     def _lists(self, topics: Iterable[str]) -> dict[str, dict[str, str]]:
-        """The lists that are set for each topic itself."""
+        """Return the lists of throttled replicas that are set for each topic itself."""
         return {
             topic: {
                 entry.name: entry.value or ""
@@ -113,7 +113,7 @@ class MoveThrottle:
         }
 
     def _own_rates(self, broker_id: int) -> dict[str, str]:
-        """The rates that are set for this broker itself."""
+        """Return the throttled rates that are set for this broker itself."""
         return {
             entry.name: entry.value or ""
             for entry in self._admin.describe_configs(_broker(broker_id))

@@ -40,7 +40,7 @@ def carry_out(admin: Admin, targets: Targets, rate: int | None) -> int:
 
 
 def _copying(admin: Admin, targets: Targets) -> list[Copying]:
-    """The partitions that are moving, or are not at their targets."""
+    """Return the partitions that are moving, or are not at their targets."""
     ongoing = {(one.topic, one.index): one for one in admin.list_reassignments()}
     copying = []
     for key, original in _replicas(admin, targets).items():
@@ -54,14 +54,17 @@ def _copying(admin: Admin, targets: Targets) -> list[Copying]:
 
 
 def _replicas(admin: Admin, targets: Targets) -> Targets:
-    """The current replicas of each partition. ProtocolError: a topic does not exist."""
+    """Return each partition's current replicas. Raises ProtocolError for an unknown topic."""
     topics = admin.describe_topics(sorted({topic for topic, _ in targets}))
     found = {(t.name, p.index): p.replicas for t in topics for p in t.partitions}
     return {key: found.get(key, ()) for key in targets}
 
 
 def _check_replicas(admin: Admin, targets: Targets) -> None:
-    """A move also ends if somebody cancels or replaces it (SAFETY.md, rule 51)."""
+    """Raise MoveError unless the replicas equal the targets.
+
+    A move also ends if somebody cancels or replaces it (SAFETY.md, rule 51).
+    """
     for _ in range(LAST_LOOKS_MAX):
         replicas = _replicas(admin, targets)
         wrong = [f"{key[0]}-{key[1]}" for key in sorted(targets) if replicas[key] != targets[key]]

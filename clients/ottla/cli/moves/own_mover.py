@@ -112,7 +112,10 @@ def _plan(layout: ClusterLayout, broker_id: int, *, is_drain: bool) -> list[Chan
 
 
 def _set_drained(admin: Admin, broker_id: int, *, drained: bool) -> None:
-    """The moves also work without the flag: in an older cluster, or without AlterConfigs."""
+    """Set or clear a broker's drained flag, and only warn if that is refused.
+
+    The moves also work without the flag, as in an older cluster or without AlterConfigs.
+    """
     try:
         set_flag(admin, broker_id, DRAINED, is_set=drained)
     except ProtocolError as error:

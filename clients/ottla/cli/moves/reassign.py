@@ -384,7 +384,10 @@ def _moving(admin: Admin, topics: Sequence[str] | None) -> list[tuple[str, int]]
 
 
 def _fail_if_refused(refused: Mapping[tuple[str, int], ProtocolError]) -> None:
-    """A move that ends just before its cancellation is refused too: its replicas have moved."""
+    """Raise the first refusal of a cancellation, if there is one.
+
+    A move that ends just before its cancellation is refused too, because its replicas have moved.
+    """
     from ottla.core.health.problems import named
 
     if len(refused) > 1:

@@ -16,7 +16,9 @@ from ottla.core.addresses import Address
 from ottla.core.errors import OttlaError
 
 _RESPONSE_SECONDS_MAX = 30.0
-"""The first request makes the broker load the console, which is slow on a busy machine."""
+"""The time-out of the first request. It makes the broker load the console, which is slow on a busy
+machine.
+"""
 
 
 def console(
@@ -68,7 +70,10 @@ def console(
 
 
 def _why_closed(address: str) -> str | None:
-    """None if the broker serves the console. A proxy is not asked, as for /health/ready."""
+    """Return why the broker does not serve the console, or None if it does.
+
+    The request uses no proxy, as for /health/ready.
+    """
     import http.client
 
     host, _, port = address.rpartition(":")

@@ -403,7 +403,7 @@ def _file_errors() -> Iterator[None]:
 def _broker_counts(
     hosts: Sequence[str], brokers: list[int] | None, cores: list[int] | None
 ) -> list[int]:
-    """A number for each host. Empty without either option."""
+    """Return the number of brokers of each host, or an empty list without either option."""
     if brokers and cores:
         raise typer.BadParameter("use either --brokers or --cores")
     counts = brokers or [*map(brokers_for_cores, cores or ())]
@@ -419,7 +419,8 @@ def _refuse_running(plan: Plan, machine: Machine, remedy: str) -> None:
     from ottla.tools.deploy.service import accepts_connections
 
     addresses = [plan.address(machine.host, number) for number in range(machine.brokers)]
-    with ThreadPoolExecutor(len(addresses)) as pool:  # each waits long for a dead machine
+    # Connect in parallel, since each attempt waits long for a dead machine.
+    with ThreadPoolExecutor(len(addresses)) as pool:
         responses = pool.map(accepts_connections, addresses)
     for node_id, address, responds in zip(machine.broker_ids, addresses, responses, strict=True):
         if responds:
@@ -430,7 +431,7 @@ def _refuse_running(plan: Plan, machine: Machine, remedy: str) -> None:
 
 
 def _brokers_and_ports(plan: Plan, machines: Sequence[Machine]) -> str:
-    """A further line for each machine with several brokers."""
+    """Return a line with the ids and ports of each machine that has several brokers."""
     lines = ""
     for one in machines:
         if one.brokers > 1:

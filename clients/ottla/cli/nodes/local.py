@@ -149,7 +149,7 @@ def status(
             )
     except DeadlineError:
         if not json_output:
-            print_findings(console(), judge().findings)  # they explain the error
+            print_findings(console(), judge().findings)  # The findings explain the error.
         raise
     verdict = judge()
     if json_output:

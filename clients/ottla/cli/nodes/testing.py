@@ -61,7 +61,7 @@ def run_test_cluster(
 
     from ottla.tools.local.launcher import shared_launcher
 
-    shared_launcher()  # it imports the server while this process imports the client
+    shared_launcher()  # The launcher imports the server while this process imports the client.
 
     from ottla.testing import Cluster
     from ottla.testing.json_commands import JsonCommands
@@ -93,7 +93,10 @@ def run_test_cluster(
 
 
 def _has_input() -> bool:
-    """Go and shells give a child /dev/null by default. Its end must not end the cluster."""
+    """Return whether standard input is something other than /dev/null.
+
+    Go and shells give a child /dev/null by default. Its end must not end the cluster.
+    """
     return not os.path.samestat(os.fstat(sys.stdin.fileno()), os.stat(os.devnull))
 
 

@@ -155,7 +155,7 @@ def started_cluster(
     from ottla.tools.local.launcher import shared_launcher
 
     require_posix()
-    shared_launcher()  # it imports the server while this process imports the client
+    shared_launcher()  # The launcher imports the server while this process imports the client.
 
     from ottla.tools.local import parent_pipe
     from ottla.tools.local.cluster import locked
@@ -224,8 +224,10 @@ def _cluster_to_start(
     detach: bool,
     secure: bool,
 ) -> LocalCluster:
-    """The cluster in the folder, or a new one. OttlaError: the options do not fit the existing
-    one."""
+    """Return the cluster in the folder, or create one.
+
+    Raises OttlaError if the options do not fit the existing cluster.
+    """
     from ottla.core.identifiers import random_uuid, uuid_text
     from ottla.tools.local.cluster import LocalCluster
     from ottla.tools.local.plan import ClusterPlan, grown, moved, plan_ports
@@ -250,7 +252,7 @@ def _cluster_to_start(
     is_as_asked = asked == (len(plan.nodes), plan.nodes[0].client_port) and not chosen
     if cluster.running() and (len(cluster.running()) == len(plan.nodes)):
         if detach and is_as_asked and not becomes_secure:
-            return cluster  # it already runs as requested
+            return cluster  # The cluster already runs as requested.
         raise OttlaError(
             f"the cluster in {data} already runs at {plan.bootstrap}; stop it with 'ottla down', "
             "or choose another folder with --data and other ports with --port"
@@ -295,7 +297,7 @@ def _create_administrator(cluster: LocalCluster) -> None:
 
 
 def _check_settings(plan: ClusterPlan, data: Path, options: list[str]) -> None:
-    """Reject wrong settings before they are stored. `options` are those that changed some."""
+    """Reject wrong settings before they are stored. `options` name the options that set them."""
     from ottla.tools.local.cluster import why_refused
 
     if options and (reason := why_refused(plan, data)):
@@ -303,7 +305,7 @@ def _check_settings(plan: ClusterPlan, data: Path, options: list[str]) -> None:
 
 
 def parse_setting(text: str) -> tuple[str, str]:
-    """The name and the value in an argument of --set."""
+    """Return the name and the value in an argument of --set."""
     name, separator, value = text.partition("=")
     if not separator or not name.strip():
         raise typer.BadParameter(f"expected KEY=VALUE, not '{text}'", param_hint="--set")
@@ -351,7 +353,10 @@ def _start(cluster: LocalCluster, *, tied: bool, quiet: bool) -> None:
 
 
 def _warn_of_archive(cluster: LocalCluster) -> None:
-    """A broker starts even if its store refuses it, so wait for its first manifest."""
+    """Wait for the archive's first manifest, and warn if there is none.
+
+    A broker starts even if its store refuses it.
+    """
     from ottla.client import Admin
 
     deadline = time.monotonic() + ARCHIVE_SECONDS_MAX
@@ -407,7 +412,7 @@ def _say_ready(cluster: LocalCluster, seconds: float, *, detach: bool) -> None:
 
 
 def console_url(cluster: LocalCluster) -> str | None:
-    """The console of the first node. None: the settings close it."""
+    """Return the URL of the first node's console, or None if the settings disable it."""
     plan = cluster.plan
     address = plan.http_address(plan.nodes[0].node_id)
     is_off = str(plan.settings.get("http.console.enable")).lower() == "false"
@@ -415,7 +420,7 @@ def console_url(cluster: LocalCluster) -> str | None:
 
 
 def _own_command() -> str:
-    """How the user can call this program: by its path if the shell does not find its name."""
+    """Return how the user can call this program: by its path if the shell does not find it."""
     program = Path(sys.argv[0])
     found = any((Path(folder) / program.name).is_file() for folder in os.get_exec_path() if folder)
     if found or program.name != "ottla":

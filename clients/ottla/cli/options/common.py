@@ -40,7 +40,7 @@ TopicArgument = Annotated[str, typer.Argument(metavar="TOPIC", help="Name of the
 
 
 def admin(at: str | Target | None, timeout: float = TIMEOUT_SECONDS) -> Admin:
-    """An admin client for a target, or for the target of a command with this `--bootstrap`."""
+    """Return an admin client for a target, or for the value of a command's `--bootstrap`."""
     from ottla.client.admin import Admin
 
     target = at if isinstance(at, Target) else find_target(at)
@@ -50,7 +50,7 @@ def admin(at: str | Target | None, timeout: float = TIMEOUT_SECONDS) -> Admin:
 def client_options(
     timeout_seconds: float = TIMEOUT_SECONDS, security: Security | None = None
 ) -> ClientOptions:
-    """Options of a client that reports its retries to standard error."""
+    """Return the options of a client that reports its retries to standard error."""
     from ottla.cli.terminal.output import RetryReporter
     from ottla.client.options import ClientOptions
 
@@ -58,12 +58,12 @@ def client_options(
 
 
 def resolve_bootstrap(given: str | None) -> str:
-    """The addresses of `find_target`, for programs that were written for 0.1.0."""
+    """Return the addresses of `find_target`. Programs written for 0.1.0 call this."""
     return find_target(given).bootstrap
 
 
 def tls_context() -> SSLContext | None:
-    """The TLS context that the variables describe, for programs that were written for 0.1.0."""
+    """Return the TLS context that the variables describe. Programs for 0.1.0 call this."""
     from ottla.client.settings.cluster_settings import _tls_context, from_variables
 
     return _tls_context(from_variables(os.environ))

@@ -99,7 +99,7 @@ def _commands(group: Any) -> Iterator[Any]:
 
 
 def _repeated(option: Any) -> Any:
-    """The same option for a command. Its value is remembered, and not passed to the function."""
+    """Return a copy of an option for a command. Its value is stored, not passed as an argument."""
     repeated = copy.copy(option)
     repeated.expose_value = False
     repeated.hidden = option.name != _SHOWN

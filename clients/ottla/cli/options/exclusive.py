@@ -8,7 +8,7 @@ import typer
 
 
 def exclude(options: Mapping[str, bool | None]) -> None:
-    """`options` says for each name whether it is used. Refuse two that are."""
+    """Refuse the command if two of `options` are used. Each value is true for a used option."""
     used = [name for name, is_used in options.items() if is_used]
     if len(used) > 1:
         raise typer.BadParameter(f"{used[0]} and {used[1]} exclude each other")

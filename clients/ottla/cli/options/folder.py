@@ -23,7 +23,7 @@ DataOption = Annotated[
 
 
 def existing_cluster(data: Path) -> LocalCluster:
-    """The cluster in a folder. ConfigError: there is none."""
+    """Return the cluster in a folder. Raises ConfigError if there is none."""
     from ottla.tools.local.cluster import LocalCluster
 
     cluster = LocalCluster.load(data)
@@ -43,10 +43,10 @@ def chosen_cluster(
     check_address: bool = True,
     only_shows: bool = False,
 ) -> tuple[LocalCluster | None, Target]:
-    """The cluster to show or check: the one in the folder, or None, and how to connect to it.
+    """Return the local cluster to show or check, or None, and the target to connect to.
 
-    A folder that is named on the command line must have a cluster. It comes before variables that
-    name another one. The keywords are those of `find_target`.
+    A folder that is named on the command line must have a cluster. It takes precedence over
+    variables that name another cluster. The keywords are those of `find_target`.
     """
     source = context.get_parameter_source("data")
     is_typed = source is not None and source.name == "COMMANDLINE"
@@ -61,7 +61,7 @@ def chosen_cluster(
 
 
 def running_bootstrap(cluster: LocalCluster) -> str:
-    """The bootstrap addresses of a running cluster. OttlaError: no node runs."""
+    """Return the bootstrap addresses of a cluster. Raises OttlaError if no node runs."""
     if not cluster.running() and not cluster.hidden():
         raise OttlaError("the cluster is stopped; start it with 'ottla up'")
     return cluster.plan.bootstrap

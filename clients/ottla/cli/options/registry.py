@@ -29,7 +29,10 @@ RegistryOption = Annotated[
 
 
 def named_registry(given: str | None) -> str | None:
-    """The URL that the user chose. As for other variables, a named cluster ignores the variable."""
+    """Return the registry URL that the user chose, or None.
+
+    With --cluster, the variable is ignored, like the other variables.
+    """
     from ottla.client.settings import target
 
     if given is not None or "cluster" in target.typed:
@@ -38,7 +41,7 @@ def named_registry(given: str | None) -> str | None:
 
 
 def registry_of(target: Target, given: str | None = None) -> RegistryClient:
-    """A client of the registry. It logs in as the target's user, if the registry asks for that."""
+    """Return a client of the registry. It logs in as the target's user if the registry asks."""
     from urllib.parse import urlsplit
 
     from ottla.client.administration.registry_address import find_registry

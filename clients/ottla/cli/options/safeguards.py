@@ -61,7 +61,10 @@ def confirm(lines: Iterable[str], action: str) -> None:
 
 
 def confirm_on_terminal(action: str) -> None:
-    """Like `confirm`, also if a pipe has the standard input. Without a terminal, just return."""
+    """Ask for confirmation on the terminal, even if standard input is a pipe.
+
+    Returns at once if there is no terminal.
+    """
     if must_ask(yes=False):
         _ask(visible(action), sys.stdin)
     elif sys.stderr.isatty():

@@ -43,7 +43,7 @@ def usage_errors(option: str | None = None) -> Iterator[None]:
 
 
 def seconds(given: str | float) -> float:
-    """Parse an option in seconds, from 0 on."""
+    """Parse an option that is a number of seconds, at least 0, or a duration with a unit."""
     text = str(given)  # defaults are parsed too
     with_unit = parse_duration_ms(text)
     if with_unit is not None:
@@ -60,7 +60,7 @@ def seconds(given: str | float) -> float:
 
 
 def setting_value(name: str, text: str) -> str:
-    """The value of a setting in the unit that its name ends with."""
+    """Convert the value of a setting to the unit that its name ends with."""
     likely = _RETENTION_UNITS.get(name.removeprefix("log.").removeprefix("local."))
     if likely and re.fullmatch("[1-9][0-9]{0,2}", text):
         note(
@@ -118,7 +118,7 @@ def note_reading(text: str, found: Moment) -> None:
 
 
 def as_local_time(text: str) -> datetime | None:
-    """An ISO 8601 time without a zone, in the zone of this machine. None for other text."""
+    """Read an ISO 8601 time without a zone as local time. Returns None for other text."""
     with contextlib.suppress(ValueError, OverflowError, OSError):
         if parse_time(text, now_ms=0).is_zone_assumed:
             return datetime.fromisoformat(text.strip()).astimezone()

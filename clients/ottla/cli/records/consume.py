@@ -417,7 +417,7 @@ def consume(
 def _decoders(
     cluster: Cluster, target: Target, schema: Path | None, registry: str | None
 ) -> Callable[[str], Decoder]:
-    """A function that returns the decoder of a topic."""
+    """Return a function that returns the decoder of a topic."""
     from ottla.cli.records.schema_source import CommandSchemas
     from ottla.tools.search import Decoder
 
@@ -438,7 +438,7 @@ def _filter(
 
 
 def _position(option: str, text: str | None, counts: list[int]) -> Position | None:
-    """`counts` has the number of partitions of each topic."""
+    """Parse the value of --from or --until. `counts` has each topic's number of partitions."""
     if text is None:
         return None
     with units.usage_errors(option):

@@ -77,7 +77,7 @@ def consume_stored(
 
 
 def partitions_of(session: Session, topic: str, partition: int | None) -> list[int]:
-    """All partitions of the topic, or the chosen one if the topic has it."""
+    """Return all partitions of the topic, or only `partition` if the topic has it."""
     indexes = range(len(session.cluster.topic(topic, wait_ms=0).partitions))
     return [index for index in indexes if partition in (None, index)]
 
@@ -106,7 +106,10 @@ def follow_offsets(
     starts: Mapping[TopicPartition, int],
     reset: Start | None,
 ) -> None:
-    """A topic that a pattern finds later is new, and is read from its first record."""
+    """Print the records from `starts` on, until the command ends.
+
+    A topic that a pattern finds later is new, and is read from its first record.
+    """
     from ottla.client.model import OffsetSpec
 
     with new_consumer(session, None, reset) as consumer:

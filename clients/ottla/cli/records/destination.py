@@ -27,7 +27,7 @@ class Destination:
         self._has_begun = False
 
     def require(self, partitions: int) -> None:
-        """ConfigError: the topic existed before, with fewer partitions."""
+        """Raise ConfigError if the topic existed before, with fewer partitions."""
         if not self._is_new and self._count is not None and partitions > self._count:
             add = f"ottla topic add-partitions {self.topic} --total {partitions}"
             raise ConfigError(
@@ -36,8 +36,11 @@ class Destination:
             )
 
     def prepare(self, record: NewRecord, producer: Producer, *, is_checked: bool) -> None:
-        """Call this before a record that was read from JSON is sent. `is_checked`: `require` has
-        been called for all records. ConfigError as in `require`."""
+        """Prepare the topic for a record that was read from JSON. Call this before it is sent.
+
+        `is_checked` means that `require` has been called for all records. Raises ConfigError if the
+        topic existed before, and lacks the record's partition.
+        """
         if not self._has_begun:
             self._has_begun = True
             if record.source_topic is not None and record.partition is not None:
@@ -66,8 +69,11 @@ class Destination:
             note(f"Created topic {self.topic} with {self._created_with}.")
 
     def _match(self, source: str, *, is_checked: bool) -> None:
-        """If this cluster has the source topic, the copy needs as many partitions. With another
-        number, producers would send a key to a partition that lacks its older records."""
+        """Create the topic with as many partitions as `source`, if this cluster has that topic.
+
+        With another number, producers would send a key to a partition that lacks its older records.
+        An existing topic with another number causes a warning or an error.
+        """
         count = self._partition_count(source)
         if not count or self._count in (None, count):
             return
@@ -78,7 +84,7 @@ class Destination:
                 self._created_with = f"as many partitions as {source} ({count})"
             return
         if not is_checked:
-            self.require(count)  # now, and not after half of the records
+            self.require(count)  # Fail now, and not after half of the records.
         note(
             f"warning: the records keep their partitions, but topic '{source}' has {count} and "
             f"'{self.topic}' has {self._count}; --repartition chooses partitions by key"
@@ -102,7 +108,10 @@ class Destination:
             self._expired_before_ms = round(time.time() * 1000) - int(retention)
 
     def _partition_count(self, topic: str) -> int | None:
-        """0: the topic does not exist. None: the user may not describe it."""
+        """Return a topic's number of partitions.
+
+        Returns 0 if the topic does not exist, and None if the user may not describe it.
+        """
         try:
             return len(self._admin.describe_topic(topic).partitions)
         except ProtocolError as error:

@@ -214,7 +214,7 @@ def retry(
 
 
 def _retried(reader: Reader, topic: str) -> dict[TopicPartition, Progress] | None:
-    """None: the user may not see which letters are retried."""
+    """Return how far each partition is retried, or None if the user may not see that."""
     try:
         return reader.progress(topic)
     except ProtocolError as error:

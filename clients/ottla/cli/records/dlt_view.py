@@ -23,12 +23,12 @@ COUNTED_LETTERS_MAX = 10_000
 _BRIEF_CHARACTERS_MAX = 120
 
 Retried = Mapping[TopicPartition, Progress] | None
-"""The offsets below which letters are done. None: unknown."""
+"""The offsets below which letters are done, or None if they are unknown."""
 
 
 @dataclass(slots=True)
 class Summary:
-    """The waiting letters of a topic. `has_more`: only the first ones are counted."""
+    """The waiting letters of a topic. With `has_more`, only the first letters are counted."""
 
     topic: str
     waiting: int = 0
@@ -132,8 +132,10 @@ def print_report(report: Report, selection: Selection, *, executed: bool, as_jso
 
 
 def printable(text: str | bytes | None, characters_max: int | None = None) -> str:
-    """One line, with escapes for invalid bytes and control characters. A long text loses its
-    middle, because Spring's messages end with the cause."""
+    """Return `text` as one line, with escapes for invalid bytes and control characters.
+
+    A long text loses its middle, because Spring's messages end with the cause.
+    """
     if text is None:
         return "-"
     if isinstance(text, bytes):

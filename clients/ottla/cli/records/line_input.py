@@ -50,9 +50,10 @@ def read_lines(
     on_idle: Callable[[], None],
     on_read: Callable[[int], None] = lambda count: None,
 ) -> Iterator[bytes]:
-    """Lines without their newline; the last one may lack it.
+    """Yield the lines of a stream without their newline. The last line need not have one.
 
-    `on_idle` is called when nothing more can be read at once; `on_read` with the bytes read.
+    Calls `on_idle` when nothing more can be read at once, and `on_read` with each number of bytes
+    read.
     """
     pieces: list[bytes] = []
     pending = 0
@@ -93,11 +94,13 @@ class Form:
     """How the lines of an input are read."""
 
     encoding: str | None = None
-    """None: the encoding of the byte-order mark, or unchanged bytes without a mark."""
+    """The input's encoding. None means that of the byte-order mark, or unchanged bytes without a
+    mark.
+    """
     cr_ends: bool = False
-    """Lines end with CR alone."""
+    """Whether lines end with CR alone."""
     line_count: int | None = None
-    """Number of lines up to the last that is not empty. None: it is not known."""
+    """The number of lines up to the last that is not empty, or None if it is unknown."""
     empty_at_end: int = 0
 
 
@@ -125,7 +128,7 @@ class Utf8Stream:
         return b"" if self._decoder is None else self._decoder.decode(b"", final=True).encode()
 
     def _begin(self, chunk: bytes) -> bytes:
-        """The first chunk without its byte-order mark."""
+        """Choose the encoding, and return the first chunk without its byte-order mark."""
         while len(chunk) < MARK_BYTES_MAX and any(mark.startswith(chunk) for mark, _ in MARKS):
             more = self._stream.read1(MARK_BYTES_MAX - len(chunk))
             if not more:
@@ -143,7 +146,10 @@ class Utf8Stream:
 
 
 def _unmarked_utf16(sample: bytes) -> str | None:
-    """The encoding, if a pipe begins with UTF-16 text. Small binary numbers have zeros too."""
+    """Return the encoding if a pipe begins with UTF-16 text, or else None.
+
+    Small binary numbers have zero bytes too, so control characters rule the text out.
+    """
     encoding, _ = encoding_of(sample)
     if encoding == "utf-8" or len(sample) < 4 or len(sample) % 2:
         return None
@@ -156,7 +162,7 @@ def lines_of(
     on_idle: Callable[[], None] = lambda: None,
     on_read: Callable[[int], None] = lambda count: None,
 ) -> Iterator[tuple[int, bytes]]:
-    """Lines with their numbers, which begin at 1. UnicodeError: they are not in that encoding."""
+    """Yield the lines with their numbers, from 1. Raises UnicodeError for a wrong encoding."""
     for number, line in enumerate(read_lines(Utf8Stream(stream, form), on_idle, on_read), start=1):
         if form.line_count is not None and number > form.line_count:
             return
@@ -167,7 +173,10 @@ def lines_of(
 
 
 def whole_of(stream: ByteStream, encoding: str | None) -> bytes:
-    """All bytes, unchanged unless `encoding` names text. UnicodeError: they are not that text."""
+    """Return all bytes of a stream, converted to UTF-8 if `encoding` names a text encoding.
+
+    Raises UnicodeError if the bytes are not in that encoding.
+    """
     source = stream if encoding is None else Utf8Stream(stream, Form(encoding))
     data = bytearray()
     while chunk := source.read1(CHUNK_BYTES):

@@ -35,8 +35,9 @@ if TYPE_CHECKING:
 
 _SCHEMAS = "Schemas"
 TRANSACTION_SECONDS = 900.0
-"""The maximum that brokers allow by default (transaction.max.timeout.ms), since input may be
-slow."""
+"""The time-out of a transaction. Input may be slow, so it is the maximum that brokers allow by
+default (transaction.max.timeout.ms).
+"""
 
 
 class AcksChoice(StrEnum):
@@ -54,7 +55,7 @@ class CompressionChoice(StrEnum):
 
 
 class PartitionerChoice(StrEnum):
-    """The names are librdkafka's."""
+    """The partitioners, with librdkafka's names."""
 
     JAVA = "murmur2_random"
     LIBRDKAFKA = "consistent_random"
@@ -327,7 +328,10 @@ def _send_lines(
     reader: RecordReader,
     stream: BufferedReader,
 ) -> int:
-    """Return the number of skipped lines: they were empty, although keys or JSON are expected."""
+    """Send the lines, and return how many were skipped.
+
+    An empty line is skipped if keys or JSON are expected.
+    """
     skipped = number = 0
     is_checked = is_file(stream)
     # Ctrl-C is how people end typed input, or an endless pipe. A file has an end of its own, and
@@ -380,7 +384,7 @@ def _finish(producer: Producer) -> None:
 
 def _header(text: str) -> tuple[str, bytes]:
     name, found, value = text.partition("=")
-    # With ": ", it is written as for curl, and the "=" belongs to the value.
+    # A name with ": " is written as for curl, and the "=" then belongs to the value.
     if not found or not name or ": " in name or not name.isprintable():
         raise typer.BadParameter(
             f"{text!r} is not NAME=VALUE, for example source=shop", param_hint="--header"
@@ -407,7 +411,7 @@ def _whole(stream: BufferedReader, name: str, encoding: str | None, *, is_json: 
 
 
 def _encoding(name: str | None) -> str | None:
-    """Python's name of the encoding, or `BINARY`."""
+    """Return Python's name of the encoding, or `BINARY`."""
     if name is None:
         return None
     if name.lower() == BINARY:
@@ -428,8 +432,11 @@ def _producer(
     transactional_id: str | None,
     partitioner: KeyPartitioner,
 ) -> Producer:
-    """A producer. With a transactional id it begins a transaction, and aborts it at the end unless
-    it was committed."""
+    """Return a producer.
+
+    With a transactional id it begins a transaction, and aborts it at the end unless it was
+    committed.
+    """
     from ottla.client.producer import Producer
     from ottla.client.transactional_producer import TransactionalProducer
 
@@ -456,7 +463,7 @@ def _producer(
 
 
 def _sent(producer: Producer) -> str:
-    """What happened to the lines before a line with a fault."""
+    """Flush, and return what happened to the lines before a line with a fault."""
     producer.flush()
     if producer.transactional_id is not None:
         return "the transaction is aborted"
@@ -467,7 +474,7 @@ def _sent(producer: Producer) -> str:
 
 @contextlib.contextmanager
 def _input(file: Path | None) -> Iterator[tuple[BufferedReader, int | None]]:
-    """The stream to read, and its size if it is known."""
+    """Yield the stream to read, and its size if that is known."""
     if file is None or str(file) == "-":
         yield cast(BufferedReader, sys.stdin.buffer), None
         return

@@ -70,7 +70,7 @@ _TOKEN: Final = re.compile(
 
 
 class RecordFormat:
-    """ConfigError: the text has an unknown placeholder, or none."""
+    """A parsed --format. Raises ConfigError if the text has an unknown placeholder, or none."""
 
     def __init__(self, text: str) -> None:
         self._parts: list[bytes | _Field] = []
@@ -88,7 +88,7 @@ class RecordFormat:
             raise ConfigError(f"it has no placeholder; use {PLACEHOLDERS}")
 
     def apply(self, record: ConsumerRecord, escape: Callable[[bytes], bytes] = bytes) -> bytes:
-        """`escape` applies to what comes from the record."""
+        """Format a record. `escape` is applied to the parts that come from the record."""
         return b"".join(
             part if isinstance(part, bytes) else escape(part(record)) for part in self._parts
         )

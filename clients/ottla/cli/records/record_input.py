@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from ottla.schemas.encoder import Encoder
 
 _SPACES: Final = re.compile(rb"(?:\s|\xc2\xa0|\xe2\x80[\x80-\x8b\xaf]|\xe3\x80\x80)+")
-"""Also the no-break and typographic spaces of pasted text."""
+"""White space, including the no-break and typographic spaces of pasted text."""
 _JSON_START: Final = re.compile(rb'\s*(?:[{\[][\s{\[]*|[{\[][\s{\[]*".*[{\[,]\s*)')
 """The first line of JSON that continues on the next."""
 _LOOKS_LIKE_RECORD: Final = (
@@ -39,7 +39,7 @@ class RecordReader:
 
     warn: Callable[[str], None]
     reads_records: bool | None = None
-    """Whether each line is a record in JSON. None: the first line decides."""
+    """Whether each line is a record in JSON. If it is None, the first line decides."""
     has_json_option: bool = False
     separator: bytes | None = None
     key: bytes | None = None
@@ -52,14 +52,17 @@ class RecordReader:
     partitions_needed: int = 0
     """One more than the highest partition that a line has named."""
     _expects_records: bool = False
-    """Whether --json was given, and a first line that is no record has decided."""
+    """Whether --json was given although the first line is no record."""
     _warned: set[str] = field(default_factory=set)
 
     def record(self, value: bytes | None) -> NewRecord:
         return NewRecord(value, self.key, self.headers, self.partition)
 
     def decided(self, lines: Iterator[tuple[int, bytes]]) -> Iterator[tuple[int, bytes]]:
-        """The same lines. Leading blank ones wait until another shows whether they are values."""
+        """Yield `lines` unchanged, after deciding whether they are records in JSON.
+
+        Leading blank lines are delayed until a later line shows whether they are values.
+        """
         first = []
         if self.reads_records is None and self.has_json_option:
             for number, line in islice(lines, _WAITING_LINES_MAX):
@@ -71,14 +74,20 @@ class RecordReader:
         yield from lines
 
     def read(self, number: int, line: bytes) -> NewRecord | None:
-        """None: the line is skipped. ConfigError has words that can follow "line 7 "."""
+        """Return the record of a line, or None if the line is skipped.
+
+        Raises ConfigError with words that can follow "line 7 ".
+        """
         if self.value_encoder is not None and _is_blank(line):
             return None
         record = self._read(number, line)
         return record and self.encoded(record)
 
     def encoded(self, record: NewRecord) -> NewRecord:
-        """ConfigError as in `read`."""
+        """Encode a record's key and value with their schemas.
+
+        Raises ConfigError with words that can follow "line 7 ".
+        """
         if self.key_encoder is not None and record.key is not None:
             record.key = _encode(self.key_encoder, record.key, "key")
             record.headers = tuple(one for one in record.headers if one[0] != "__key_schema_id")
@@ -157,7 +166,7 @@ def _encode(encoder: Encoder, text: bytes, what: str) -> bytes:
 
 
 def _fields(line: bytes) -> set[str]:
-    """The field names of a JSON object that has a value. Empty for any other line."""
+    """Return the field names of a JSON object that has a value, or none for any other line."""
     try:
         found = json.loads(line)
     except (ValueError, RecursionError):

@@ -16,12 +16,15 @@ if TYPE_CHECKING:
     from ottla.tools.search import Decoder, Shown
 
 _NOTES_MAX = 5
-"""Reasons why single values are not decoded. The decoder's own warning may follow them."""
+"""The most notes on why single values are not decoded. The decoder's own warning may follow."""
 
 
 class RecordPrinter:
-    """A pipe or a file receives the bytes unchanged. A terminal receives text with escaped control
-    characters, since whoever produced a record could otherwise control the terminal."""
+    """Prints records to standard output.
+
+    A pipe or a file receives the bytes unchanged. A terminal receives text with escaped control
+    characters, since whoever produced a record could otherwise control the terminal.
+    """
 
     def __init__(
         self,
@@ -41,7 +44,7 @@ class RecordPrinter:
         self.count = 0
 
     def __call__(self, record: ConsumerRecord, **more: int) -> None:
-        """`more` has further fields for JSON."""
+        """Print a record. `more` has further fields for JSON."""
         self.count += 1
         if self._as_json:
             write(json_line(record_json(record) | more | self._decoded_fields(record)))
@@ -89,7 +92,10 @@ class RecordPrinter:
         return value
 
     def _decoded_fields(self, record: ConsumerRecord) -> dict[str, Any]:
-        """They are text, also if it is JSON: parsing it would change long numbers."""
+        """Return the decoded key and value as fields for JSON.
+
+        Both are strings, even if they contain JSON, because parsing would change long numbers.
+        """
         if self._decoder is None:
             return {}
         decoder = self._decoder(record.topic)

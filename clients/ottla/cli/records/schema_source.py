@@ -12,7 +12,10 @@ from ottla.tools.search.schemas import Schemas, SchemaSource, TopicNotReadable, 
 
 
 class CommandSchemas(SchemaSource):
-    """The registry's topic. Its REST API serves users who name it, or may not read the topic."""
+    """Loads schemas from the registry's topic.
+
+    It uses the REST API instead if the user names a registry, or may not read the topic.
+    """
 
     def __init__(self, cluster: Cluster, target: Target, url: str | None) -> None:
         super().__init__(cluster)

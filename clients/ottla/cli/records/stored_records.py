@@ -19,8 +19,10 @@ _PROGRESS_SECONDS: Final = 3.0
 
 
 class StoredRecords:
-    """`ranges` has the offsets that are left to read. They are fixed at the start, so the read ends
-    even if producers are faster."""
+    """Reads the stored records of a topic. `ranges` has the offsets that are left to read.
+
+    The ranges are fixed at the start, so the read ends even if producers are faster.
+    """
 
     def __init__(
         self,
@@ -35,7 +37,7 @@ class StoredRecords:
         self.ranges = dict(ranges)
 
     def narrow(self, start: Position | None, until: Position | None) -> None:
-        """`start` is inclusive, `until` exclusive."""
+        """Limit the ranges to the offsets from `start` (inclusive) to `until` (exclusive)."""
         starts, stops = self._offsets(start), self._offsets(until)
         for index, whole in self.ranges.items():
             stop = min(stops.get(index, whole.stop), whole.stop)
@@ -56,7 +58,7 @@ class StoredRecords:
         self.ranges = found
 
     def read(self, count: int | None) -> Iterator[list[ConsumerRecord]]:
-        """Up to `count` records, oldest first."""
+        """Yield up to `count` records in batches, oldest first."""
         if not self.ranges:
             return
         scan = Scan(self._log, self.ranges, self._wanted)

@@ -24,9 +24,10 @@ def compile_pattern(text: str) -> re.Pattern[str]:
 
 
 class TopicSelection:
-    """A pattern must match the whole name, as in Kafka, and never selects an internal topic.
+    """The topics that are named or match a pattern.
 
-    ConfigError: a pattern matches no topic at the start.
+    A pattern must match the whole name, as in Kafka, and never selects an internal topic. Raises
+    ConfigError if a pattern matches no topic at the start.
     """
 
     def __init__(

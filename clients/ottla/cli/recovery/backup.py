@@ -33,7 +33,7 @@ app = typer.Typer(
 )
 
 RELEASED_AT_ONCE: Final = 100
-"""So many names fit into the arguments of one call."""
+"""How many topic names fit into the arguments of one call."""
 _REPAIR_IS_FINAL: Final = (
     "A repair cannot be undone, even if the objects return. If a copy or the bucket's earlier "
     "versions have them, bring them back instead."
@@ -329,7 +329,8 @@ def release(
         elif not json_output:
             for line in lines:
                 say(line)
-        # Only what was shown: another restore may have finished since.
+        # Release only the topics that were shown, since another restore may have finished
+        # meanwhile.
         for first in range(0, len(names) if executed else 0, RELEASED_AT_ONCE):
             admin.release_restores(names[first : first + RELEASED_AT_ONCE])
     if json_output:
@@ -406,7 +407,10 @@ def repair(
 
 
 def readable_archive(archive: str | None, bootstrap: str | None) -> str:
-    """The URL of `--archive`, else of the cluster's archive. Reading it needs the server's code."""
+    """Return the URL of `--archive`, or else of the cluster's archive.
+
+    Reading an archive needs the server's code, so this calls `use_server_code`.
+    """
     from ottla.tools.local.archive import archive_url
 
     if archive is not None and bootstrap is not None:

@@ -431,7 +431,10 @@ def _statuses(admin: Admin, name: str | None, topics: Sequence[str]) -> list[Lin
 def _wait(
     read: Callable[[], list[LinkStatus]], lag_ms_max: int, timeout: float | None
 ) -> list[LinkStatus]:
-    """Outlasts an unreachable source, but not a stop or a pause, which only an operator ends."""
+    """Wait until the links have caught up, and return their last status.
+
+    The wait outlasts an unreachable source, but not a stop or a pause, which only an operator ends.
+    """
     line = ProgressLine()
     started = lagged = time.monotonic()
     try:

@@ -25,7 +25,7 @@ def listed(patterns: Sequence[str] | None) -> tuple[str, ...] | None:
 
 
 def topic_patterns(given: Sequence[str] | None) -> tuple[str, ...] | None:
-    """No topic has a comma in its name, so it separates patterns."""
+    """Split topic patterns at commas, which no topic name has. Refuses regular expressions."""
     patterns = [part.strip() for one in given or () for part in one.split(",")]
     for one in patterns:
         if one.startswith(".*") or not set(one).isdisjoint("\\^$|()+"):

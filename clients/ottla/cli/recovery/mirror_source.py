@@ -69,8 +69,11 @@ def given(**options: str | bool | None) -> ClusterSettings:
 def source_of(
     options: ClusterSettings, config: str | None, target: str
 ) -> tuple[str, SourceSecurity]:
-    """The source's address, which may be empty, and its security. `options` precede the file or the
-    named cluster. `target` is the address of the cluster that gets the link."""
+    """Return the source's address, which may be empty, and its security.
+
+    `options` take precedence over the file or the named cluster. `target` is the address of the
+    cluster that gets the link.
+    """
     from ottla.client.settings.cluster_settings import merged
     from ottla.client.settings.kafka_properties import read_client_properties
 
@@ -95,7 +98,7 @@ def source_of(
 
 
 def plain_address(text: str) -> str:
-    """`text` without the names of listeners, which Kafka's clients ignore too."""
+    """Return `text` without the names of listeners, which Kafka's clients ignore too."""
     from ottla.client.connections.cluster import parse_bootstrap
 
     if "@" in text or "=" in text:
@@ -112,7 +115,7 @@ def _addresses(text: str) -> set[str]:
 
 
 def security_from(settings: ClusterSettings, base: SourceSecurity | None = None) -> SourceSecurity:
-    """`base` with the contents of the files that `settings` name. Asks for a missing password."""
+    """Return `base` with the contents of the files in `settings`. Asks for a missing password."""
     from ottla.client.security import PASSWORD_MECHANISM, TOKEN_MECHANISM
     from ottla.client.settings.cluster_settings import read_secret
     from ottla.client.settings.key_stores import read_store
@@ -151,7 +154,10 @@ def _certificates(path: str) -> str:
 
 
 def _ask_password(user: str) -> str:
-    """The target's prompt remembers its password by the user's name, so it cannot be shared."""
+    """Ask for the password of a user at the source.
+
+    The target's prompt remembers its password by the user's name, so it cannot be shared.
+    """
     if not sys.stderr.isatty():
         raise ConfigError(
             f"the source's user '{user}' has no password; name a file that contains it with "

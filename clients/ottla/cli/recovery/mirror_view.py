@@ -45,7 +45,7 @@ def print_links(links: Sequence[Link]) -> None:
 
 
 def print_patterns(link: Link) -> None:
-    """Prints nothing if the link selects everything."""
+    """Print the patterns of a link, unless it selects everything."""
     for kind, chosen, excluded in (
         ("Topics", link.topics, link.excluded_topics),
         ("Groups", link.groups if link.syncs_groups else ("none",), link.excluded_groups),
@@ -127,7 +127,10 @@ def _print_rows(columns: list[str], rows: list[list[str]], rows_max: int | None)
 
 
 def watch(read: Callable[[], list[LinkStatus]], json_output: bool) -> NoReturn:
-    """JSON has one line for each reading. Only the first reading, or a refusal, can end it."""
+    """Print the status repeatedly, as one line for each reading in JSON.
+
+    Only a failure of the first reading, or a refusal, ends the command.
+    """
     is_screen = sys.stdout.isatty() and not json_output
     found: list[LinkStatus] | OttlaError = read()
     while True:

@@ -27,7 +27,10 @@ class OfflineArchive(Protocol):
 
 
 def offline_archive() -> OfflineArchive:
-    """Call `use_server_code` first, which handles a server that is apart or missing."""
+    """Load the server's functions for archives.
+
+    Call `use_server_code` first, which handles a server that is missing or installed separately.
+    """
     from importlib.metadata import entry_points
 
     for entry in entry_points(group="ottla.server", name="archive"):

@@ -257,7 +257,10 @@ def _check_request(request: RestoreRequest, directories: list[Path], *, from_kaf
 
 
 def _archive_of_empty_cluster(cluster: target.Target) -> str:
-    """The URL. A conversion may take hours, so this refuses early what the broker would refuse."""
+    """Return the URL of the cluster's archive. Raises OttlaError unless the cluster is empty.
+
+    A conversion may take hours, so this refuses early what the broker would refuse.
+    """
     from ottla.client.configs import ConfigResource, ResourceKind
 
     with common.admin(cluster) as admin:
@@ -275,7 +278,10 @@ def _archive_of_empty_cluster(cluster: target.Target) -> str:
 
 
 def _is_new_cluster(data: Path, url: str) -> bool:
-    """The folder may also have a cluster of this archive, so that the command can be repeated."""
+    """Return whether the folder has no cluster. Raises OttlaError for one of another archive.
+
+    A cluster of this archive is accepted, so that the command can be repeated.
+    """
     from ottla.tools.local.cluster import LocalCluster
 
     existing = LocalCluster.load(data)
@@ -331,7 +337,7 @@ def _begin(admin: Admin, request: RestoreRequest) -> RestorePlan:
 
 
 def _warn_of_newer_copy(admin: Admin, name: str, plan: RestorePlan) -> None:
-    """A topic that can be undeleted also has the records that followed its last restore point."""
+    """Warn if the topic can be undeleted, which also returns records after the restore point."""
     try:
         deleted = admin.list_deleted_topics()
     except OttlaError:
@@ -384,7 +390,10 @@ def _topic_ids(admin: Admin) -> dict[str, bytes]:
 
 
 def _check_released(admin: Admin, names: set[str], ids_before: dict[str, bytes]) -> None:
-    """A released topic keeps its id. A name is no proof, since a client may create it again."""
+    """Raise OttlaError unless each of these topics was released and not deleted.
+
+    A released topic keeps its id. A name is no proof, since a client may create it again.
+    """
     if not names:
         return
     kept = {name for name, _ in ids_before.items() & _topic_ids(admin).items()}

@@ -167,7 +167,7 @@ def apply(
 
 
 def read_file(file: Path, *, needs_passwords: bool) -> Declaration:
-    """End the command if the file has a fault."""
+    """Read a declaration from a file or standard input. Ends the command if it has a fault."""
     from ottla.core.text.terminal_input import read_standard_input
     from ottla.core.text.text_files import BYTES_MAX, decode_text
     from ottla.tools.apply.reader import parse_declaration, read_declaration
@@ -209,7 +209,7 @@ def apply_at_start(wanted: Declaration, target: Target, *, quiet: bool) -> bool:
 
 
 def _validate(applier: Applier, plan: Plan) -> None:
-    """A user who may only describe still gets the plan."""
+    """Let the cluster validate the plan. A user who may only describe gets only a warning."""
     try:
         applier.validate(plan)
     except ProtocolError as error:

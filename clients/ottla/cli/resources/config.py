@@ -205,7 +205,7 @@ def _can_remove(change: ConfigChange) -> bool:
 
 
 def removals(entries: Sequence[ConfigEntry], changes: Sequence[ConfigChange]) -> Iterator[str]:
-    """A sentence for each valid change that removes records which are kept now."""
+    """Yield a sentence for each valid change that removes records which are kept now."""
     from ottla.client.configs import ConfigOperation
 
     for change in filter(_can_remove, changes):

@@ -140,7 +140,7 @@ def list_(
 
 
 def _states(given: list[str]) -> set[str]:
-    """The given states in Kafka's spelling. Letter case does not matter."""
+    """Return the given states in Kafka's spelling. Letter case does not matter."""
     known = {state.lower(): state for state in STATES}
     asked = [one.strip() for text in given for one in text.split(",")]
     for one in asked:

@@ -249,7 +249,10 @@ def delete_offsets(
 def offsets_of(
     admin: Admin, group_id: str, *, is_share: bool
 ) -> Mapping[TopicPartition, int | None]:
-    """Committed offsets, or the start offsets of a share group (None before the first fetch)."""
+    """Return the committed offsets, or the start offsets of a share group.
+
+    A start offset is None before the first fetch.
+    """
     if is_share:
         return {p: one.start_offset for p, one in admin.share_offsets(group_id).items()}
     return admin.committed_offsets(group_id)
@@ -259,7 +262,7 @@ def offsets_of(
 
 
 def in_use(group: GroupDescription) -> str | None:
-    """Why the group can be neither reset nor deleted, or None."""
+    """Return why the group can be neither reset nor deleted, or None."""
     if group.is_idle:
         return None
     return (
@@ -269,7 +272,7 @@ def in_use(group: GroupDescription) -> str | None:
 
 
 def _reads_any(admin: Admin, group_id: str, topics: set[str]) -> str | None:
-    """Why the offsets of these topics cannot be deleted, as far as the user may see the members."""
+    """Return why these topics' offsets cannot be deleted, as far as the user sees the members."""
     from ottla.core.errors import ProtocolError
 
     with contextlib.suppress(ProtocolError):
@@ -309,7 +312,7 @@ def _is_share_group(admin: Admin, group_id: str) -> bool:
 
 
 def _described(admin: Admin, group_id: str) -> GroupDescription | None:
-    """None for a group that does not exist yet."""
+    """Describe a group. Returns None if it does not exist yet."""
     from ottla.core.errors import ErrorCode, ProtocolError
 
     try:
@@ -322,7 +325,7 @@ def _described(admin: Admin, group_id: str) -> GroupDescription | None:
 
 
 def _partitions(admin: Admin, topics: list[str]) -> list[TopicPartition]:
-    """``TOPIC`` or ``TOPIC:0,1`` as partitions."""
+    """Return the partitions that arguments such as ``TOPIC`` or ``TOPIC:0,1`` name."""
     found: list[TopicPartition] = []
     for text in topics:
         name, indexes = _topic_and_partitions(text)
@@ -333,7 +336,7 @@ def _partitions(admin: Admin, topics: list[str]) -> list[TopicPartition]:
 
 
 def _topic_and_partitions(text: str) -> tuple[str, list[int] | None]:
-    """``TOPIC`` or ``TOPIC:0,1``; None stands for all partitions."""
+    """Parse ``TOPIC`` or ``TOPIC:0,1``. The partitions are None if all are meant."""
     name, colon, listed = text.partition(":")
     if not colon:
         return name, None
@@ -346,8 +349,10 @@ def _topic_and_partitions(text: str) -> tuple[str, list[int] | None]:
 def _committed_in(
     committed: Mapping[TopicPartition, int | None], group_id: str, topics: list[str]
 ) -> list[TopicPartition]:
-    """The committed partitions that `topics` names. OttlaError: nothing is committed for one of
-    them."""
+    """Return the committed partitions that `topics` names.
+
+    Raises OttlaError if nothing is committed for a named topic or partition.
+    """
     from ottla.core.errors import OttlaError
 
     chosen: set[TopicPartition] = set()
@@ -410,7 +415,7 @@ def _difference(
     committed: Mapping[TopicPartition, int],
     partition: TopicPartition,
 ) -> int | None:
-    """The new offset minus the committed one. None if nothing is committed."""
+    """Return the new offset minus the committed offset, or None if nothing is committed."""
     return plan[partition] - committed[partition] if partition in committed else None
 
 
@@ -423,7 +428,7 @@ def number(value: int | None) -> str:
 
 
 def ends_of(admin: Admin, partitions: list[TopicPartition]) -> dict[TopicPartition, int]:
-    """The end offset of each partition, for programs that were written for 0.1.0."""
+    """Return the end offset of each partition. Programs written for 0.1.0 call this."""
     from ottla.client.model import OffsetSpec
 
     listed = admin.list_offsets(dict.fromkeys(partitions, OffsetSpec.LATEST))

@@ -247,7 +247,7 @@ def _assigned(member: GroupMember) -> list[str]:
 
 
 def _task_names(tasks: Iterable[tuple[str, int]]) -> list[str]:
-    """As Kafka Streams writes them in its log and in the names of its folders."""
+    """Return the names of tasks as Kafka Streams writes them in its log and its folders."""
     return [f"{subtopology}_{index}" for subtopology, index in tasks]
 
 

@@ -44,11 +44,13 @@ app = typer.Typer(help="List, show, register, check and delete schemas.", no_arg
 REFUSED = 3
 """The exit code of `check` for a schema that the registry would refuse."""
 _SOFT_DELETED = (40404, 40406)
-"""The registry's codes for a subject and for a version."""
+"""The registry's error codes for a subject and for a version that is soft-deleted already."""
 _MISSING_REFERENCE = re.compile(
     r"add (?:it as )?a reference|Undefined (?:name|schema)|Unknown type"
 )
-"""In the errors of Ottla's registry, and of Avro's libraries in other registries."""
+"""Matches the errors about a missing reference, of Ottla's registry and of Avro's libraries in
+other registries.
+"""
 
 
 class KindChoice(StrEnum):
@@ -317,7 +319,7 @@ def _check(
 
 
 def _with_option(refusal: str) -> str:
-    """A registry does not know the options of this command."""
+    """Add the option --reference to an error about a missing reference."""
     is_missing = _MISSING_REFERENCE.search(refusal)
     return f"{refusal} (use --reference NAME=SUBJECT[:VERSION])" if is_missing else refusal
 

@@ -19,10 +19,11 @@ from ottla.schemas.state import full_name
 def read_schema(
     registry: RegistryClient, file: Path, kind: str | None, references: list[str], parent: str = ""
 ) -> dict[str, Any]:
-    """`references` are NAME=SUBJECT or NAME=SUBJECT:VERSION, in the context of `parent`.
+    """Return the body of a registry request for the schema in `file`.
 
-    A Protobuf import that they do not name refers to the subject with the import's name, if that
-    exists. Serializers register imports under that name.
+    `references` are NAME=SUBJECT or NAME=SUBJECT:VERSION, in the context of `parent`. A Protobuf
+    import that they do not name refers to the subject with the import's name, if that exists.
+    Serializers register imports under that name.
     """
     if str(file) == "-":
         name = "standard input"

@@ -349,7 +349,7 @@ def _health(found: TopicDescription) -> str:
 
 
 def _ends(admin: Admin, found: TopicDescription) -> dict[int, tuple[int | None, int | None]]:
-    """The first and the next offset of each partition that has a leader."""
+    """Return the first and the next offset of each partition that has a leader."""
     from ottla.client.model import OffsetSpec
 
     led = [p.index for p in found.partitions if p.leader_id is not None]
@@ -363,7 +363,7 @@ def _ends(admin: Admin, found: TopicDescription) -> dict[int, tuple[int | None, 
 
 
 def _own_configs(admin: Admin, found: TopicDescription) -> list[ConfigEntry]:
-    """The settings that are set for this topic itself."""
+    """Return the settings that are set for this topic itself."""
     from ottla.client.configs import ConfigResource, ResourceKind
 
     entries = admin.describe_configs(ConfigResource(ResourceKind.TOPIC, found.name))

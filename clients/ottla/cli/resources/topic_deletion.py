@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from ottla.protocol.extensions.deleted_topics import UndeletableTopic
 
 LOOK_SECONDS: Final = 3.0
-"""For requests that only add to a question or a check."""
+"""The time-out of optional requests, which only add to a question or a check."""
 LEADERS_SECONDS: Final = 10.0
 """How long an undeletion waits until all partitions can be read."""
 _INTERNAL_TOPICS: Final = {
@@ -90,7 +90,7 @@ def delete(
     with common.admin(bootstrap) as admin:
         if execute and not is_explicit:
             _refuse_internal(bootstrap, names)
-        # The controller decides on a deletion, but a purge rests on this broker's list of topics.
+        # The controller decides on a deletion, but a purge depends on this broker's list of topics.
         admin.cluster.confirm(None if purge else [], required=execute and purge)
         deleted = _deleted_already(admin, names, topic_id) if purge else {}
         if not execute or must_ask(yes):
@@ -141,7 +141,10 @@ def _delete(admin: Admin, name: str, *, purge: bool) -> None:
 def _deleted_already(
     admin: Admin, names: Sequence[str], topic_id: str | None
 ) -> dict[str, UndeletableTopic]:
-    """The deleted topics that --purge means. Without an id, a name means the topic that exists."""
+    """Return the deleted topics that --purge refers to.
+
+    Without an id, a name refers to the live topic if there is one.
+    """
     deleted = admin.list_deleted_topics()
     if topic_id is not None:
         return {names[0]: _chosen(deleted, names[0], topic_id)}
@@ -281,7 +284,10 @@ def delete_records(
 
 
 def _check_policy(bootstrap: str | None, name: str, *, only_records: bool) -> None:
-    """The dry run, which Kafka's deletions lack. It needs the right to describe the settings."""
+    """Raise ProtocolError if the topic's settings forbid the deletion.
+
+    This is the dry run, which Kafka's deletions lack. It needs the right to describe the settings.
+    """
     from ottla.client.configs import ConfigResource, ResourceKind
     from ottla.core.configs.topic_configs import DELETION_PROTECTION
     from ottla.core.errors import ErrorCode, ProtocolError
@@ -306,7 +312,7 @@ def _check_policy(bootstrap: str | None, name: str, *, only_records: bool) -> No
 
 
 def _ranges(admin: Admin, before: Mapping[TopicPartition, int]) -> dict[TopicPartition, range]:
-    """The offsets that each partition has below those in `before`."""
+    """Return the offsets that each partition has below those in `before`."""
     from ottla.client.model import OffsetSpec
 
     first = admin.list_offsets(dict.fromkeys(before, OffsetSpec.EARLIEST))
@@ -320,7 +326,7 @@ def _ranges(admin: Admin, before: Mapping[TopicPartition, int]) -> dict[TopicPar
 
 
 def _record_count(admin: Admin, name: str, partition_count: int) -> int:
-    """The number of offsets, which includes transaction markers and compacted records."""
+    """Return the number of offsets, which includes transaction markers and compacted records."""
     from ottla.client.model import OffsetSpec
 
     everything = {(name, index): OffsetSpec.LATEST for index in range(partition_count)}
@@ -471,7 +477,7 @@ def _refuse_internal(bootstrap: str | None, names: Sequence[str]) -> None:
 
 @contextlib.contextmanager
 def _looking(bootstrap: str | None, seconds: float = LOOK_SECONDS) -> Iterator[Admin]:
-    """An admin client for requests that may fail: the block then ends without an error."""
+    """Yield an admin client for optional requests. If one fails, the block ends silently."""
     from ottla.core.errors import OttlaError
 
     with contextlib.suppress(OttlaError), common.admin(bootstrap, seconds) as admin:
@@ -486,4 +492,4 @@ def _time(timestamp_ms: int) -> str:
     return time_text(timestamp_ms // 1000 * 1000)
 
 
-NameArgument = TopicArgument  # its name in 0.3.0
+NameArgument = TopicArgument  # Release 0.3.0 used this name.

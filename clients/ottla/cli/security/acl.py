@@ -349,7 +349,7 @@ def _permission(allowing: bool, denying: bool) -> AclPermission:
 def _note_other_groups(
     rules: AccessRules, decisions: Sequence[tuple[Acl, Decision]], groups: set[str]
 ) -> None:
-    """Name the groups that would change a decision. Only a token tells whether it has them."""
+    """Name the groups that would change a decision. Only the user's token shows its groups."""
     from ottla.core.security.authorization import Rule
 
     for verb, is_allowed in (("deny", True), ("allow", False)):
@@ -375,7 +375,7 @@ def _note_other_groups(
 
 
 def _rules(admin: Admin) -> AccessRules | None:
-    """The rules by which the brokers decide. None: they have no authorizer."""
+    """Return the rules by which the brokers decide, or None if they have no authorizer."""
     from ottla.client.configs import ConfigResource, ResourceKind
     from ottla.core.security.authorization import AccessRules
 

@@ -257,7 +257,7 @@ def list_(
 
 
 def node_settings(folder: Path, node: NodeNames) -> dict[str, Any]:
-    """The settings of a node that uses its certificate for clients and for other nodes."""
+    """Return the settings of a node that uses its certificate for clients and other nodes."""
     certificate, key = (str(folder / f"{node.names[0]}.{ending}") for ending in ("pem", "key"))
     return {
         "node.id": node.node_id,
@@ -275,7 +275,7 @@ def node_settings(folder: Path, node: NodeNames) -> dict[str, Any]:
 
 
 def client_properties(folder: Path, name: str) -> dict[str, str]:
-    """The properties of a client that uses librdkafka."""
+    """Return the properties of a client that uses librdkafka."""
     return {
         "security.protocol": "ssl",
         "ssl.ca.location": str(folder / f"{NODE_AUTHORITY}.pem"),
@@ -307,7 +307,7 @@ def _folder(path: Path) -> CertificateFolder:
 
 
 def require_cryptography(command: str) -> None:
-    """ConfigError: the library that makes certificates is missing."""
+    """Raise ConfigError if the library that makes certificates is missing."""
     require_posix(command)
     try:
         import cryptography  # noqa: F401

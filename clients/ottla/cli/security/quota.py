@@ -205,7 +205,7 @@ def _change(text: str) -> tuple[str, float | None]:
 
 
 def _columns(entities: Sequence[QuotaEntity]) -> dict[str, str]:
-    """The columns by type of entity. Addresses have one only if an entity is an address."""
+    """Return the column of each entity type. Addresses get one only if an entity is one."""
     from ottla.client.quotas import CLIENT_ID, IP, USER
 
     columns = {USER: "User", CLIENT_ID: "Client"}

@@ -98,7 +98,8 @@ def add(
     from ottla.core.security.scram import ScramMechanism
 
     if password_file is not None:
-        # It could be either. A wrong guess would give the new user the administrator's password.
+        # The file could have either password. A wrong guess would give the new user the
+        # administrator's password.
         raise typer.BadParameter(
             f"use --new-password-file for the password of {name}, and write --password-file with "
             "your own password before 'user'"
@@ -461,7 +462,7 @@ def _check_confirmed(admin: Admin, unconfirmed: list[int]) -> None:
 
 
 def _user_name(admin: Admin, text: str) -> str:
-    """User:zed means zed, unless a user has that whole name."""
+    """Return the name without the prefix User:, unless a user has the whole name."""
     short = text.removeprefix("User:")
     if short == text:
         return text
@@ -481,7 +482,10 @@ def _account(admin: Admin, text: str) -> Account:
 
 
 def _warn_if_unknown(admin: Admin, account: Account) -> None:
-    """A mistyped name, or one without its prefix, would look like a success."""
+    """Warn of a user without a password or groups.
+
+    A mistyped name, or a name without its prefix, would otherwise look like a success.
+    """
     if account.iterations or account.groups:
         return
     name, settings = account.name, _broker_settings(admin)
@@ -511,7 +515,7 @@ def _ended(effect: CutOffEffect | None) -> str:
 
 
 def _broker_settings(admin: Admin) -> dict[str, str]:
-    """Empty if they cannot be read, since they only serve warnings."""
+    """Return a broker's settings, or none if they cannot be read. They only serve warnings."""
     from ottla.client.configs import ConfigResource, ResourceKind
 
     try:
@@ -525,7 +529,7 @@ def _broker_settings(admin: Admin) -> dict[str, str]:
 def _lockout(
     admin: Admin, *, removed: Collection[str] = (), leaver: str = "", left: Collection[str] = ()
 ) -> list[str]:
-    """A warning if the change leaves no super user who can log in with a password."""
+    """Return a warning if the change leaves no super user who can log in with a password."""
     supers = {one.strip() for one in _broker_settings(admin).get("super.users", "").split(";")}
     if not any(supers):
         return []
@@ -555,7 +559,7 @@ def _warn_or_ask(risks: list[str], action: str, *, asks: bool) -> None:
 
 
 def _hint(verb: str, *names: str) -> str:
-    """A command to suggest. A single quote would end it, so names get double quotes."""
+    """Return a command to suggest, in single quotes. Names in it therefore get double quotes."""
     words = [one if shlex.quote(one) == one else f'"{one}"' for one in names]
     if any(one.startswith("-") or not set(one).isdisjoint("'\"$`\\!\n") for one in names):
         words = ["USER", "GROUP"][: len(names)]
@@ -580,7 +584,7 @@ def _warn_if_unusual(password: str) -> None:
 
 
 def _new_password(name: str, file: str | None, *, generate: bool) -> str:
-    """The new password: generated, from a file, or typed twice at the terminal."""
+    """Return the new password: generated, from a file, or typed twice at the terminal."""
     if generate:
         import secrets
 

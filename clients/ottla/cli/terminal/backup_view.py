@@ -25,7 +25,7 @@ _EPOCH: Final = datetime.fromtimestamp(0, UTC)
 
 
 def moment(timestamp_ms: int) -> str:
-    """A time with milliseconds: as the value of `--time`, it chooses the point that has it."""
+    """Format a time with milliseconds, so that `--time` with it selects exactly this point."""
     time = _EPOCH + timedelta(milliseconds=timestamp_ms)
     return time.isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
@@ -91,7 +91,10 @@ def _duration(duration_ms: int) -> str:
 
 
 def print_points(points: Sequence[RestorePoint], *, shows_all: bool) -> None:
-    """Unless `shows_all`, each cluster shows its oldest point, the named ones and the newest."""
+    """Print restore points.
+
+    Without `shows_all`, each cluster shows its oldest point, the named ones and the newest.
+    """
     if not points:
         say("The archive has no restore point yet.")
         return

@@ -17,7 +17,7 @@ from ottla.cli.terminal.output import say
 
 _WIDTH_MAX = 100
 _NAMES_WIDTH_MAX = 30
-"""Longer names have their meaning in the next line."""
+"""The widest name that has its help text on the same line."""
 
 
 class Command(TyperCommand):
@@ -35,7 +35,7 @@ class Group(TyperGroup):
 
 
 def with_plain_help(app: typer.Typer) -> typer.Typer:
-    """Give `app` and everything below it these classes, unless it has a class of its own."""
+    """Make `app` and its commands print this module's help, unless they have their own class."""
     if not isinstance(app.info.cls, type):
         app.info.cls = Group
     for command in app.registered_commands:
@@ -48,7 +48,7 @@ def with_plain_help(app: typer.Typer) -> typer.Typer:
 
 
 def value_name(command: Any, parameter: Any) -> str:
-    """What to write for the value of an argument or an option."""
+    """Return the placeholder for the value of an argument or an option."""
     kinds = [get_type_hints(inspect.unwrap(command.callback)).get(parameter.name)]
     for kind in kinds:  # grows by the members of unions and lists
         kinds += get_args(kind)
@@ -61,7 +61,7 @@ def value_name(command: Any, parameter: Any) -> str:
 
 
 def meaning(parameter: Any) -> str:
-    """The help of an argument or an option, with its default."""
+    """Return the help of an argument or an option, with its default."""
     text, default = parameter.help or "", parameter.default
     if parameter.param_type_name == "argument":
         return text
@@ -104,7 +104,10 @@ def _print_help(command: Any, context: Any) -> None:
 
 
 def _sections(command: Any, context: Any) -> dict[str, list[tuple[str, str]]]:
-    """Commands come first, in the order of their panels. Those of plugins have no panel."""
+    """Return the rows of each help section.
+
+    Commands come first, in the order of their panels. Commands of plugins have no panel.
+    """
     sections: dict[str, list[tuple[str, str]]] = defaultdict(list)
     for name in command.list_commands(context) if isinstance(command, TyperGroup) else []:
         inner = command.get_command(context, name)

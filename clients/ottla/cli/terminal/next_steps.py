@@ -28,14 +28,14 @@ own_options: dict[str, str] = {}
 
 
 def remember(context: Any, option: Any, value: Any) -> Any:
-    """The callback of these two options."""
+    """Store a typed --bootstrap or --data. This is the callback of both options."""
     if context.get_parameter_source(option.name).name == "COMMANDLINE":
         own_options[option.name] = str(value)
     return value
 
 
 def command(*words: str) -> str:
-    """A command for the cluster in use, quoted for a shell."""
+    """Return a command for the cluster in use, quoted for a shell."""
     return _with_cluster(f"ottla {shlex.join(words)}")
 
 
@@ -45,7 +45,7 @@ def with_cluster(text: str) -> str:
 
 
 def shell_setup(data: Path) -> list[str]:
-    """The lines after which commands in this shell reach the cluster in the folder `data`."""
+    """Return the shell lines that point later commands to the cluster in the folder `data`."""
     lines = [f"unset {' '.join(names)}"] if (names := _overriding_variables()) else []
     if data.resolve() != target.data_folder().resolve():
         lines.append(f"export OTTLA_DATA={shlex.quote(str(data.absolute()))}")

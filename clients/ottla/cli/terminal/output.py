@@ -33,7 +33,7 @@ _CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069\ud800-\udf
 
 
 def visible(text: str, keep: str = "") -> str:
-    """`text` with its control characters as escapes, except those in `keep`.
+    """Return `text` with its control characters as escapes, except those in `keep`.
 
     JSON stays JSON: the characters that it allows unescaped get escapes of the form \\u009b.
     """
@@ -69,7 +69,7 @@ def say(text: str) -> None:
 
 
 def suggest(text: str) -> None:
-    """Like `say`, for a sentence that suggests a command as 'ottla …'."""
+    """Print a sentence that suggests 'ottla …', with the options that chose the cluster."""
     say(with_cluster(text))
 
 

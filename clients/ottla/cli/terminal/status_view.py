@@ -77,7 +77,7 @@ class _Fitting:
         yield table
 
     def _table(self, level: int) -> Table:
-        """The table without the columns that are left out at this level."""
+        """Return the table without the columns that are left out at this level."""
         from rich import box
         from rich.table import Table
 
@@ -102,7 +102,7 @@ class _Column(NamedTuple):
     right: bool = False
     folds: bool = False
     left_out: int = 0
-    """The order in which columns are left out of a narrow table. 0: the column always stays."""
+    """The order in which columns are left out of a narrow table. A column with 0 always stays."""
 
 
 def _brokers_table(seen: ClusterStatus) -> _Fitting:
@@ -274,7 +274,7 @@ def print_findings(out: Console, findings: Sequence[Finding]) -> None:
 
 
 def all_is_well(facts: ClusterFacts, *, has_risks: bool = False) -> str:
-    """The message of `ottla doctor` if it has found no problem."""
+    """Return the message of `ottla doctor` for a cluster without problems."""
     brokers = len({broker for known in facts.addresses for broker in known.brokers_seen})
     brokers_text = "1 broker answers" if brokers == 1 else f"all {brokers} brokers answer"
     verdict = "The cluster runs, but is not safe for production" if has_risks else "All is well"
