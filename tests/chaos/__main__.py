@@ -83,7 +83,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     if options.kinds is not None:
         again += f" KINDS='{options.kinds}'"
     if hosted and options.kinds is None and (left_out := KINDS.keys() - set(kinds)):
-        say(f"left out here: {', '.join(sorted(left_out))}")
+        say(f"this run has no faults of the kinds: {', '.join(sorted(left_out))}")
     say(f"seed {seed}, {seconds:.0f} s, {'namespaces' if hosted else 'loopback'}; again: {again}")
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     run = _run_hosted if hosted else _run_on_loopback

@@ -139,7 +139,9 @@ def summary(result: Result) -> str:
     if result.responses is not None:
         lines.append(str(result.responses))
     if result.is_clean:
-        lines.append("nothing lost, moved, duplicated, reordered, phantom or unavailable too long")
+        lines.append(
+            "passed: no record was lost, moved, repeated or reordered, and no outage too long"
+        )
     counts = Counter(violation.kind for violation in result.violations)
     for kind, count in counts.items():
         shown = [str(v) for v in result.violations if v.kind is kind][:3]
