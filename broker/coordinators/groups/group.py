@@ -67,7 +67,7 @@ class Group(ABC):
 
     @property
     def assigned_timestamp_ms(self) -> int | None:
-        """When a member last received other partitions. None: unknown."""
+        """The wall time at which a member last received other partitions, or None if unknown."""
         return None
 
     def end_sessions(self) -> None:

@@ -98,7 +98,9 @@ class GroupCoordinator:
         node_id: int | None = None,
     ) -> None:
         self.outside_state: OutsideState | None = None
-        """Set by the owner of share groups."""
+        """The manager of the groups' state at the share coordinator. The owner of share groups sets
+        it.
+        """
         self._metadata = metadata
         self._settings = settings
         self._random: Final = source or random.SystemRandom()
@@ -167,8 +169,11 @@ class GroupCoordinator:
     # ---- members
 
     def join(self, request: JoinRequest) -> asyncio.Future[JoinResult]:
-        """Raises INVALID_GROUP_ID, INVALID_SESSION_TIMEOUT, INVALID_REQUEST and the errors of
-        `decide_join`, in this order."""
+        """Join a group.
+
+        Fails with INVALID_GROUP_ID, INVALID_SESSION_TIMEOUT, INVALID_REQUEST and the errors of
+        `decide_join`, in this order.
+        """
         if not request.group_id:
             return refusal(ErrorCode.INVALID_GROUP_ID, "the group id is empty")
         settings = self._settings
@@ -241,7 +246,7 @@ class GroupCoordinator:
         )
 
     def confirm_copies(self, topics: Sequence[str]) -> None:
-        """Let the offsets in mirrored topics expire that `copy_offsets` does not renew."""
+        """Allow offsets in these mirrored topics to expire, unless `copy_offsets` renews them."""
         for index in self.runtime.indexes:
             self.runtime.tell(index, lambda machine, turn: machine.mirrored.confirm(topics, turn))
 
@@ -299,7 +304,8 @@ class GroupCoordinator:
         group = None if machine is None else machine.groups.get(group_id)
         if index is None or group is None or not (group.has_outside_state and self.outside_state):
             return self._delete_records(group_id)
-        if group.members and not self.runtime.is_busy(index):  # else they may be about to leave
+        # If the shard is busy, the members may be about to leave.
+        if group.members and not self.runtime.is_busy(index):
             return self._delete_records(group_id)
         deletion = self.outside_state.delete(group_id, lambda: self._delete_records(group_id))
         return asyncio.ensure_future(deletion)
@@ -352,7 +358,7 @@ class GroupCoordinator:
     # ---- changes of metadata and leadership
 
     def _group_configs(self, group_id: str) -> Mapping[str, str]:
-        """The group's own values, and the defaults of groups that were changed at run time."""
+        """Return the group's own settings, and the group defaults that were set at run time."""
         state = self._metadata.state
         of_broker = state.dynamic_broker_configs(self._node_id)
         defaults = {
@@ -423,7 +429,7 @@ class GroupCoordinator:
             self.runtime.tell(
                 index, lambda machine, turn: machine.move_offsets(turn, delta.deleted)
             )
-            if delta.snapshot:  # it may skip both a deletion and an undeletion
+            if delta.snapshot:  # A snapshot may skip both a deletion and an undeletion.
                 self.runtime.tell(index, GroupMachine.move_offsets)
 
     def _forget_topics(self, deleted: Mapping[Uuid, str], *, just_now: bool) -> None:

@@ -24,7 +24,10 @@ from storage.process.slicing import paced
 
 @dataclass(slots=True)
 class Moves:
-    """`is_waiting`: an open transaction delays a move, or may need one."""
+    """The records that move offsets.
+
+    `is_waiting` means that an open transaction delays a move, or may need one.
+    """
 
     records: list[OffsetRecord] = field(default_factory=list)
     is_waiting: bool = False
@@ -36,10 +39,10 @@ def plan_moves(
     view: TopicsView,
     just_deleted: Mapping[Uuid, str] | None = None,
 ) -> Moves:
-    """The records that put each offset under the name that its topic has in `view`.
+    """Return the records that put each offset under the name that its topic has in `view`.
 
-    After a change of metadata, `just_deleted` has the topics that it deleted. Only their names and
-    those of deleted topics are checked then.
+    After a change of metadata, `just_deleted` has the topics that the change deleted. Only their
+    names and those of deleted topics are checked then.
     """
     names = None if just_deleted is None else set(just_deleted.values())
     # An offset without a topic id belongs to the topic that had its name last.
@@ -99,7 +102,10 @@ def _name_of(view: TopicsView, topic_id: Uuid) -> str | None:
 
 
 def _replaces(moved: CommittedOffset, there: CommittedOffset, target: str) -> bool:
-    """Of two offsets of one topic, that under the name for clients is the newer one."""
+    """Return whether a moved offset replaces the offset that is stored under `target`.
+
+    If both belong to one topic, the offset under the name that clients use is the newer.
+    """
     return there.topic_id != moved.topic_id or (is_deleted_name(target) and there != moved)
 
 

@@ -43,13 +43,15 @@ class TopicsView:
     topics: Mapping[str, tuple[Uuid, int]]
     """Maps each name to (id, number of partitions)."""
     version: int = 0
-    """Differs between views."""
+    """A number that differs between views."""
     undeletable: Mapping[Uuid, str] = field(default_factory=dict)
     """The names of the deleted topics that can be undeleted, oldest deletion first."""
     has_undeleted: bool = False
     """Whether one of `topics` was undeleted."""
     mirror_periods: Mapping[str, int] = field(default_factory=dict)
-    """Of the topics that are mirrored and not promoted, by name (mirrored_offsets.py)."""
+    """The mirror period of each topic that is mirrored and not promoted, by name
+    (mirrored_offsets.py).
+    """
 
     @cached_property
     def names(self) -> Mapping[Uuid, str]:
@@ -129,7 +131,7 @@ class GroupKind(ABC, Generic[GroupT]):
     def new_group(self, group_id: str) -> GroupT: ...
 
     def existing_group(self, group_id: str) -> GroupT:
-        """Raises GROUP_ID_NOT_FOUND if the group does not exist or is of another kind."""
+        """Return a group. Raises GROUP_ID_NOT_FOUND if it is missing or of another kind."""
         group = self._surroundings.groups.get(group_id)
         if group is None:
             raise ProtocolError(ErrorCode.GROUP_ID_NOT_FOUND, f"Group {group_id} not found.")

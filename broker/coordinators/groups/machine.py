@@ -57,7 +57,7 @@ if TYPE_CHECKING:
 
 GROUPS_PER_TURN: Final = 100
 OFFSETS_PER_TURN: Final = 5_000
-"""The limits for one `on_deadline`. The rest stays due."""
+"""The most groups and offsets that one `on_deadline` handles. The rest stays due."""
 
 
 class _Moves(Enum):
@@ -67,7 +67,7 @@ class _Moves(Enum):
     MISSED = auto()
     """The loaded offsets need moves. Until then they must be neither read nor overwritten."""
     WAITING = auto()
-    """For the end of a transaction."""
+    """A move waits for the end of a transaction."""
     DUE = auto()
 
 
@@ -121,7 +121,7 @@ class GroupMachine:
         self._mirrored: MirroredOffsets | None = None
         self._is_live = False
         self._is_restored = False
-        """The state is that of a restore point, and `_take_over` is due."""
+        """Whether the state comes from a restore point, so that `_take_over` is due."""
         self._moves = _Moves.DONE
         self._sweep = Sweep(settings.offsets_retention_check_interval_ms)
         """The progress of retention."""
@@ -257,7 +257,7 @@ class GroupMachine:
     def commit_in_transaction(
         self, request: CommitRequest, producer: tuple[int, int], ticket: Ticket, turn: Turn[Record]
     ) -> None:
-        """Like `commit`, but the offsets become valid when the transaction is committed."""
+        """Commit offsets that become valid when the producer's transaction is committed."""
         codes = self._commit(request, turn, is_transactional=True)
         turn.producer = producer
         turn.respond(ticket, codes)
@@ -441,7 +441,8 @@ class GroupMachine:
                 self._kinds[group.kind].expire(group, turn)
                 if group.is_gone and len(turn.records) == before:
                     del self.groups[group_id]
-        # Not earlier: until its records are replayed, a group may still seem to be due.
+        # Wake the groups only after the loop. Until its records are replayed, a group may still
+        # seem to be due.
         for group_id in looked_at:
             group = self.groups.get(group_id)
             if group is not None:
@@ -455,7 +456,10 @@ class GroupMachine:
     def on_time_jump(
         self, skipped_ms: int, alive: Mapping[str, Container[str]], turn: Turn[Record]
     ) -> None:
-        """A test has moved the wall time. `alive` has the members that stay, by group id."""
+        """Shorten the sessions after a test has moved the wall time.
+
+        `alive` has the members that stay, by group id.
+        """
         for group in self.groups.values():
             group.shorten_sessions(skipped_ms, alive.get(group.group_id, ()))
             self._surroundings.wake(group)

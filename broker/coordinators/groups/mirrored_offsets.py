@@ -33,15 +33,18 @@ class OffsetCopy(NamedTuple):
     offset: int
     metadata: str
     end_offset: int
-    """Of the partition's copy. A consumer beyond it would reset its position."""
+    """The end offset of the partition's copy. A consumer beyond it would reset its position."""
 
     def capped(self, present: int | None) -> int:
-        """A new leader may report a lower end for a moment. That must not rewind a group."""
+        """Return the offset, limited to the copy's end but not lowered below `present`.
+
+        A new leader may report a lower end for a moment. That must not rewind a group.
+        """
         return min(self.offset, max(self.end_offset, present or 0))
 
 
 class MirroredOffsets:
-    """Decides for the groups of one partition of __consumer_offsets."""
+    """Copies and renews mirrored offsets for the groups of one partition of __consumer_offsets."""
 
     def __init__(
         self, store: OffsetStore, pending: PendingOffsets, surroundings: Surroundings

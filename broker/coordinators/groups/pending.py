@@ -15,7 +15,7 @@ from broker.coordinators.groups.stored import CommittedOffset, OffsetRecord
 
 _Key: TypeAlias = tuple[str, int]  # topic, partition
 ENDED_MAX: Final = 1_000
-"""The offsets that one call of `end` removes. Applying them takes about 2 ms."""
+"""The most offsets that one call of `end` removes. Applying them takes about 2 ms."""
 
 
 class PendingOffsets:
@@ -25,7 +25,7 @@ class PendingOffsets:
 
     def __init__(self) -> None:
         self._records: dict[int, dict[tuple[str, _Key], tuple[int, OffsetRecord | None]]] = {}
-        """Each record has its position in the order of the log."""
+        """The pending records of each producer, each with its position in the order of the log."""
         self._producers_of: dict[str, dict[_Key, set[int]]] = {}
         """By group and partition: the producers whose open transactions have an offset for it."""
         self._next_number = 0

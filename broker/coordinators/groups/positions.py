@@ -51,7 +51,7 @@ def group_positions(
 def partition_lag(
     replicas: ReplicaManager, remote: RemoteEnds, topic: str, index: int, offset: int
 ) -> int | None:
-    """None if the leader has not reported its log yet."""
+    """Return the lag of an offset, or None if the leader has not reported its log yet."""
     if (here := _in_sync(replicas, topic, index)) is not None:
         return lag_of(
             offset,
@@ -66,7 +66,10 @@ def partition_lag(
 def log_bounds(
     replicas: ReplicaManager, remote: RemoteEnds, topic: str, index: int
 ) -> Bounds | None:
-    """Those of the replica here if it is in sync, else those that the leader last reported."""
+    """Return the start offset and the high watermark of a partition, or None if unknown.
+
+    They come from the local replica if it is in sync, or else from the leader's last report.
+    """
     here = _in_sync(replicas, topic, index)
     return (
         remote.bounds(topic, index)

@@ -39,9 +39,11 @@ _TOPIC_ID_TAG: Final = b"\1\0\x10"
 _MIRROR_TAGS: Final = Struct(">3s16s3sq")
 _FIRST_OF_TWO_TAGS: Final = b"\2\0\x10"
 _PERIOD_TAG: Final = b"\x90\x4e\x08"
-"""Number 10,000, far above Kafka's, with 8 bytes."""
+"""The start of the period's tagged field: number 10,000, far above Kafka's, with 8 bytes."""
 KEYS_WITH_HISTORY: Final = (VERSION.pack(8),)
-"""The current assignments of consumers. Earlier ones show since when a member has a partition."""
+"""The key prefix of consumers' current assignments. Their earlier records show since when a member
+has a partition.
+"""
 _OFFSET_KEY: Final = 1
 _OFFSET_VALUE: Final = 3
 _OFFSET_VALUE_WITH_EXPIRY: Final = 1
@@ -144,7 +146,10 @@ def _encode_key(record: OffsetRecord) -> bytes:
 
 
 def _encode_offset(committed: CommittedOffset) -> bytes:
-    """Writes the format of `_decode_usual_offset` itself, because consumers commit all the time."""
+    """Encode the value of an offset.
+
+    The format of `_decode_usual_offset` has a fast path, because consumers commit all the time.
+    """
     metadata = committed.metadata.encode()
     is_plain = committed.expire_timestamp_ms is None and committed.mirror_period is None
     if not is_plain or committed.topic_id == NIL_UUID or len(metadata) >= 127:

@@ -19,7 +19,7 @@ NO_GENERATION = -1
 class JoinRequest:
     group_id: str
     member_id: str
-    """Empty for a new member."""
+    """The member's id. It is empty for a new member."""
     instance_id: str | None
     """The instance id of a static member (KIP-345), else None."""
     client_id: str
@@ -28,14 +28,15 @@ class JoinRequest:
     rebalance_timeout_ms: int
     protocol_type: str
     protocols: tuple[tuple[str, bytes], ...]
-    """(name, metadata), in order of preference."""
+    """The member's protocols as (name, metadata), in order of preference."""
     fresh_member_id: str
     """An id to use for a new member. The caller creates it, since logic draws no random numbers."""
     reason: str = ""
     requires_known_member_id: bool = False
-    """KIP-394, from version 4: a new dynamic member first gets an id and joins again with it."""
+    """Whether a new dynamic member first gets an id and joins again with it (KIP-394, version 4).
+    """
     supports_skipping_assignment: bool = False
-    """KIP-814, from version 9."""
+    """Whether a leader can be told to skip the assignment (KIP-814, from version 9)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,7 +68,7 @@ class SyncRequest:
     instance_id: str | None
     protocol_type: str | None
     protocol: str | None
-    """None below version 5, where the protocol is not checked."""
+    """The protocol that the member expects. It is None below version 5, and is then not checked."""
     assignments: dict[str, bytes]
     """The assignments by member id. Only the leader sends them."""
 
@@ -90,7 +91,7 @@ class HeartbeatRequest:
 @dataclass(frozen=True, slots=True)
 class LeavingMember:
     member_id: str
-    """Empty if an admin tool removes the static member `instance_id`."""
+    """The member's id. It is empty if an admin tool removes the static member `instance_id`."""
     instance_id: str | None = None
     reason: str = ""
 
@@ -115,7 +116,9 @@ class OffsetToCommit:
 class CommitRequest:
     group_id: str
     member_id: str
-    """Empty, without generation and instance id, for a consumer that assigns its own partitions."""
+    """The member's id. A consumer that assigns its own partitions sends an empty id, and neither a
+    generation nor an instance id.
+    """
     instance_id: str | None
     generation: int
     offsets: tuple[OffsetToCommit, ...]
@@ -135,10 +138,13 @@ class CommitRequest:
 class FetchRequest:
     group_id: str
     topics: tuple[tuple[str, tuple[int, ...]], ...] | None
-    """(name, partitions), or None for all offsets that the group has committed."""
+    """The requested topics as (name, partitions), or None for all committed offsets of the group.
+    """
     member_id: str | None = None
     member_epoch: int = -1
-    """Set for members of the consumer protocol (KIP-848), else None and -1."""
+    """The epoch of a member of the consumer protocol (KIP-848). Other clients have -1, and None as
+    `member_id`.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -156,7 +162,7 @@ class GroupListing:
     protocol_type: str
     state: str
     kind: str
-    """``classic``, ``consumer`` (KIP-848), …"""
+    """The kind of the group, such as ``classic`` or ``consumer`` (KIP-848)."""
 
 
 @dataclass(frozen=True, slots=True)

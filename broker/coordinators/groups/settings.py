@@ -276,7 +276,7 @@ class GroupSettings(StreamsSettings):
         )
 
     def allows(self, protocol: str) -> bool:
-        """Whether `protocols` has this one. As in Kafka, its case does not matter."""
+        """Whether `protocols` contains `protocol`. As in Kafka, letter case does not matter."""
         return protocol in map(str.lower, self.protocols)
 
     @property

@@ -38,15 +38,15 @@ class CommittedOffset:
 
     offset: int
     leader_epoch: int
-    """-1 if unknown."""
+    """The leader epoch that was committed with the offset, or -1 if it is unknown."""
     metadata: str
     commit_timestamp_ms: int
     expire_timestamp_ms: int | None = None
-    """Set only for commits with their own retention time (OffsetCommit up to version 4)."""
+    """The expiry time of a commit with its own retention time (OffsetCommit up to version 4)."""
     topic_id: Uuid = NIL_UUID
-    """Nil if the offset was committed before topic ids were stored."""
+    """The topic's id. It is nil if the offset was committed before topic ids were stored."""
     mirror_period: int | None = None
-    """Set if a client moved the offset while its topic was mirrored (mirrored_offsets.py)."""
+    """The mirror period in which a client moved the offset, if any (mirrored_offsets.py)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,15 +55,15 @@ class OffsetRecord(Record):
     topic: str
     partition: int
     committed: CommittedOffset | None
-    """None for a tombstone."""
+    """The committed offset, or None for a tombstone."""
 
 
 @dataclass(frozen=True, slots=True)
 class RestoreMark(Record):
-    """The records before this one are from a restore point, which another cluster wrote."""
+    """Marks that the earlier records are from a restore point, which another cluster wrote."""
 
     is_set: bool
-    """False for its tombstone."""
+    """Whether this is the mark itself, and not its tombstone."""
     group_id: str = ""
 
 

@@ -13,7 +13,7 @@ from storage.process.setting_fields import run_time_setting, setting
 
 
 class StreamsRules(NamedTuple):
-    """The values that apply to one group."""
+    """The values of the settings that apply to one streams group."""
 
     session_timeout_ms: int
     heartbeat_interval_ms: int

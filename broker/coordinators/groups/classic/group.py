@@ -51,8 +51,6 @@ class JoinRound:
 
 
 class ClassicGroup(Group):
-    """One classic group."""
-
     __slots__ = (
         "_protocol_counts",
         "assigned_generation",
@@ -308,9 +306,10 @@ class ClassicGroup(Group):
         member.refresh(now_ms)
 
     def topics_in_use(self) -> frozenset[str] | None:
-        """Return the topics whose offsets must not expire. None means that no offset may expire.
+        """Return the topics whose offsets must not expire.
 
-        That is the case during a rebalance, and if the members are not consumers.
+        Returns None if no offset may expire: during a rebalance, and if the members are not
+        consumers.
         """
         if self.state is GroupState.EMPTY:
             return frozenset()
@@ -402,7 +401,7 @@ class ClassicGroup(Group):
                 member.deadline_ms -= by_ms
 
     def end_sessions(self) -> None:
-        """Includes members whose requests wait, and ids that have not joined."""
+        """Make all members due for removal, even those whose requests wait. Drop pending ids."""
         self.pending.clear()
         for member in self.members.values():
             member.deadline_ms = 0

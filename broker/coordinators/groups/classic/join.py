@@ -27,10 +27,7 @@ from broker.coordinators.runtime.machine import Ticket, Turn
 from ottla.core.errors import ErrorCode, ProtocolError
 
 PENDING_MAX = 10_000
-"""The limit for ids of one group that were sent out but have not joined.
-
-Further ones are refused.
-"""
+"""The most ids of one group that were sent out but have not joined. Further clients are refused."""
 
 
 def decide_join(
@@ -242,9 +239,9 @@ def _rebalance(
     reason: str,
     cause: str,
 ) -> None:
-    """Keep the request in the open round or a new one.
+    """Keep the request in the open round or a new round.
 
-    End the round if this member was the last.
+    The round ends if this member was the last to join.
     """
     if member.join_ticket is not None:
         # The client has sent a second request, so nobody waits for the response to the first.

@@ -50,9 +50,8 @@ class Member:
         self.rebalance_timeout_ms = rebalance_timeout_ms
         self.session_timeout_ms = session_timeout_ms
         self.protocols = protocols
-        """(name, metadata), in order of preference.
-
-        For a loaded member, only the chosen protocol.
+        """The protocols as (name, metadata), in order of preference. A loaded member has only the
+        chosen protocol.
         """
         self.join_ticket: Ticket | None = None
         self.sync_ticket: Ticket | None = None
@@ -64,7 +63,7 @@ class Member:
         self.is_new = True
         """Whether the member was never in a generation."""
         self.deadline_ms: int | None = None
-        """End of the session in monotonic ms. None while the member waits for a response."""
+        """The end of the session in monotonic ms, or None while the member waits for a response."""
 
     @classmethod
     def of_request(cls, member_id: str, request: JoinRequest) -> Member:

@@ -145,10 +145,7 @@ def _elect_leader(group: ClassicGroup) -> bool:
 def joined_response(
     stored: StoredGroup, member_id: str, *, skip_assignment: bool = False
 ) -> JoinResult:
-    """Return the JoinGroup result for a member.
-
-    The leader's contains the metadata of all members.
-    """
+    """Return the JoinGroup result for a member. The leader's result has all members' metadata."""
     members: tuple[JoinedMember, ...] = ()
     if member_id == stored.leader_id:
         members = tuple(

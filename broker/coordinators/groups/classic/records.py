@@ -16,14 +16,17 @@ from ottla.protocol.messages.group_metadata_value import GroupMetadataValue, Mem
 CLASSIC: Final = "classic"
 GENERATION_MAX = 2**31 - 1
 _MEMBER_FIELDS_BYTES: Final = 128
-"""Covers a member's numbers, its address and the lengths of its fields."""
+"""An upper bound for the bytes of a member's numbers, its address and the lengths of its fields."""
 _KEY: Final = 2
 _VALUE: Final = 3
 KEY_VERSIONS: Final = frozenset({_KEY})
 
 
 def names_bytes(member_id: str, instance_id: str | None, client_id: str) -> int:
-    """The most bytes that a member needs in the record beside its subscription and assignment."""
+    """Return the most bytes that a member needs in the record for its names and fixed fields.
+
+    The subscription and the assignment are not included.
+    """
     return len(f"{member_id}{instance_id or ''}{client_id}".encode()) + _MEMBER_FIELDS_BYTES
 
 
@@ -41,7 +44,7 @@ class StoredMember:
     subscription: bytes
     """The member's metadata for the chosen protocol."""
     assignment: bytes
-    """Empty until the leader has assigned."""
+    """The member's assignment. It is empty until the leader has assigned."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,9 +53,9 @@ class StoredGroup:
 
     protocol_type: str
     generation: int
-    """Starts at 1. No generation is used twice while the group is stored."""
+    """The generation, from 1. No generation is used twice while the group is stored."""
     protocol: str | None
-    """None if there are no members."""
+    """The chosen protocol, or None if there are no members."""
     leader_id: str | None
     state_timestamp_ms: int
     """Wall time of the record, or -1 in old records."""
@@ -84,7 +87,7 @@ class GroupRecord(GroupPart):
     kind = CLASSIC
     group_id: str
     group: StoredGroup | None
-    """None for a tombstone."""
+    """The group's state, or None for a tombstone."""
 
     @property
     def is_tombstone(self) -> bool:

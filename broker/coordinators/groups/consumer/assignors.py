@@ -131,9 +131,9 @@ def assign_uniformly(
 def _assign_equally(
     partitions: list[tuple[Uuid, int]], kept: dict[str, list[tuple[Uuid, int]]]
 ) -> dict[str, TopicPartitions]:
-    """Assign `partitions`, which are sorted.
+    """Assign `partitions` so that the members' loads differ by at most one.
 
-    `kept` has the partitions of each member, sorted too.
+    `kept` has the partitions that each member already has. Both arguments are sorted.
     """
     owned = {partition for its in kept.values() for partition in its}
     free = [partition for partition in paced(partitions) if partition not in owned]
@@ -144,7 +144,9 @@ def _assign_equally(
         free += its[quota:]
         del its[quota:]
         if longer and len(its) < quota and len(kept) - place > longer:
-            quota -= 1  # larger shares go to members that have one, else to the last
+            # Larger shares go to members that already have a larger share, or else to the last
+            # members.
+            quota -= 1
         elif longer:
             longer -= 1
         capacity[member_id] = quota - len(its)

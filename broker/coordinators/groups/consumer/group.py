@@ -48,8 +48,6 @@ class ConsumerGroupState(Enum):
 
 
 class ConsumerGroup(ReconcilingGroup[StoredSubscriber, tuple[Uuid, int], StoredCurrent]):
-    """One consumer group."""
-
     __slots__ = (
         "assigned_since",
         "extra_holders",
@@ -98,13 +96,17 @@ class ConsumerGroup(ReconcilingGroup[StoredSubscriber, tuple[Uuid, int], StoredC
         super().replay(record)
 
     def _note_partitions(self, member_id: str, following: StoredCurrent) -> None:
-        """Uses operations on whole sets, since one member may have 100,000 partitions."""
+        """Update `held`, `extra_holders` and `assigned_since` for a member's next state.
+
+        This uses operations on whole sets, since one member may have 100,000 partitions.
+        """
         before, after = _held_by(self.current(member_id)), _held_by(following)
         gained, lost = (after - before, before - after) if before and after else (after, before)
         earlier_epochs = self.assigned_since.get(member_id, {}).items()
         since = {epoch: kept for epoch, some in earlier_epochs if (kept := some & after)}
         if gained:
-            epoch = max(following.member_epoch, following.previous_epoch)  # -2 if away
+            # A static member that is away has the member epoch -2.
+            epoch = max(following.member_epoch, following.previous_epoch)
             since[epoch] = since[epoch] | gained if epoch in since else gained
         put(self.assigned_since, member_id, since or None)
         still_held = lost.intersection(self.extra_holders)

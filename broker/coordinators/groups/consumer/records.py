@@ -72,7 +72,7 @@ class ClassicSide:
 
     session_timeout_ms: int
     protocols: tuple[tuple[str, bytes], ...]
-    """(name, metadata), in order of preference."""
+    """The member's protocols as (name, metadata), in order of preference."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,7 +84,7 @@ class StoredSubscriber:
     client_id: str
     client_host: str
     topics: tuple[str, ...]
-    """Sorted, without duplicates."""
+    """The subscribed topics, sorted and without duplicates."""
     rebalance_timeout_ms: int
     assignor: str | None
     regex: str = ""
@@ -105,10 +105,10 @@ class StoredRegex:
     """The topics that matched a regular expression when it was last resolved."""
 
     topics: tuple[str, ...]
-    """Sorted."""
+    """The names of the matching topics, sorted."""
     metadata_version: int
     timestamp_ms: int
-    """Wall time."""
+    """The wall time at which the expression was resolved."""
 
 
 class StoredCurrent(Progress[tuple[Uuid, int]]):

@@ -23,7 +23,7 @@ class ConsumerHeartbeatResult:
     member_epoch: int
     heartbeat_interval_ms: int
     assignment: TopicPartitions | None
-    """None if it is the same as in the last response."""
+    """The member's partitions, or None if they are the same as in the last response."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,14 +36,16 @@ class ConsumerHeartbeat(KindRequest[ConsumerHeartbeatResult]):
     client_id: str
     client_host: str
     rebalance_timeout_ms: int
-    """-1 if unchanged since the last heartbeat. In the fields below, None means the same."""
+    """The rebalance time-out, or -1 if it is unchanged since the last heartbeat. In the fields
+    below, None means unchanged.
+    """
     topics: tuple[str, ...] | None
     assignor: str | None
     owned: TopicPartitions | None
     regex: str | None = None
-    """Empty if the member has removed its expression."""
+    """The member's regular expression. It is empty if the member has removed its expression."""
     may_describe: Callable[[str], bool] = _sees_all
-    """Whether the client may describe a topic. Expressions match no others."""
+    """Returns whether the client may describe a topic. Expressions match only such topics."""
 
     def check(self) -> None:
         """Raise INVALID_REQUEST if a field is invalid."""
@@ -70,7 +72,7 @@ class DescribedConsumer:
     subscriber: StoredSubscriber
     member_epoch: int
     assigned: TopicPartitions
-    """Includes the partitions that the member has yet to give up."""
+    """The member's partitions, including those that it has yet to give up."""
     target: TopicPartitions
 
 
@@ -86,6 +88,9 @@ class ConsumerGroupDescription:
 
 @dataclass(frozen=True, slots=True)
 class DescribeConsumers(KindRequest[ConsumerGroupDescription]):
-    """Raises GROUP_ID_NOT_FOUND if the group does not exist or is of another kind."""
+    """A request to describe a consumer group.
+
+    It fails with GROUP_ID_NOT_FOUND if the group does not exist or is of another kind.
+    """
 
     group_id: str

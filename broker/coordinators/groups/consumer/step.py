@@ -56,8 +56,10 @@ class Step:
     owned: TopicPartitions | None
     """The partitions that the member reports to use, or None if it reported none."""
     may_describe: Callable[[str], bool] | None = None
-    """Whether the client may describe a topic, for the expressions of the group. None for classic
-    members, which have no expressions. Those of the group then keep their topics."""
+    """Returns whether the client may describe a topic, to resolve the group's expressions. It is
+    None for a classic member, which has no expression. The group's expressions then keep their
+    topics.
+    """
 
 
 def take_step(

@@ -32,8 +32,9 @@ STATIC_LEAVE_EPOCH: Final = -2
 """A static member leaves temporarily. Its partitions stay reserved for it."""
 SMALL_SIZE_MAX: Final = 500
 MEMBER_SIZE: Final = 10
-"""A group is small, and never waits for its next assignment, up to this many partitions. A member
-counts as MEMBER_SIZE partitions. Such an assignment takes a few milliseconds."""
+"""The size of a member, in partitions. A group up to SMALL_SIZE_MAX partitions is small, and never
+waits for its next assignment, because that takes only a few milliseconds.
+"""
 SHOWN_LENGTH_MAX: Final = 255
 """The most characters of a client's text that a message repeats."""
 _UNGROUPED_MAX: Final = 2_000
@@ -158,7 +159,10 @@ class ModernGroup(Group, Generic[MemberT, UnitT, CurrentT]):
         """Return tombstones for the target's epoch and for the records that only this kind has."""
 
     def tombstones(self) -> list[ModernRecord]:
-        """The group's epoch comes last, so the group exists until all batches are written."""
+        """Return tombstones for all records of the group except its offsets.
+
+        The group's epoch comes last, so the group exists until all batches are written.
+        """
         members = self.member_tombstones({**self.members, **self.targets, **self.currents})
         return [*members, *self._other_tombstones(), self.epoch_record(None)]
 
@@ -176,8 +180,11 @@ class ModernGroup(Group, Generic[MemberT, UnitT, CurrentT]):
             self._interval_ms = interval_ms
 
     def start_interval(self, now_ms: int) -> None:
-        """The interval begins at the deadline that follows an assignment. Counted from the start of
-        the assignment, it could end before the requests that have waited meanwhile are decided."""
+        """Start the assignment interval, at the first deadline after an assignment.
+
+        If it were counted from the start of the assignment, it could end before the requests that
+        have waited meanwhile are decided.
+        """
         if self._interval_ms:
             self._next_assignment_ms, self._interval_ms = now_ms + self._interval_ms, 0
 
@@ -204,8 +211,11 @@ class ModernGroup(Group, Generic[MemberT, UnitT, CurrentT]):
                 self.sessions[member_id] -= by_ms
 
     def expire_unknown_members(self, now_ms: int) -> None:
-        """After a load. If a damaged batch was given up, an assignment may lack its member, and
-        would keep its partitions for ever."""
+        """After a load, make assignments without a member due for removal.
+
+        If a damaged batch was given up, an assignment may lack its member, and would keep its
+        partitions for ever.
+        """
         for member_id in chain(self.currents, self.targets):
             if member_id not in self.members:
                 self.sessions[member_id] = now_ms
@@ -221,7 +231,10 @@ class ModernGroup(Group, Generic[MemberT, UnitT, CurrentT]):
 
 
 def pause_before_change() -> None:
-    """Let a burst of joins or leaves share one slice of a turn. Each costs several heartbeats."""
+    """Pause before a join or a leave, so that a burst of them shares one slice of a turn.
+
+    Each costs as much as several heartbeats.
+    """
     pause(FREE_STEPS + 1)
 
 

@@ -19,7 +19,9 @@ from storage.process.slicing import paced
 
 WAITING_INTERVAL_MS: Final = 500
 WAITING_MS_A_MEMBER: Final = 10
-"""Longer intervals in a large group, so that waiting members do not overload their coordinator."""
+"""The waiting interval per member. It is longer in a large group, so that waiting members do not
+overload their coordinator.
+"""
 
 
 class _Member(Protocol):
@@ -89,7 +91,10 @@ class ReconcilingGroup(ModernGroup[MemberT, UnitT, ProgressT]):
             raise self._wrong_epoch(request.member_id)
 
     def check_reader(self, member_id: str | None, member_epoch: int) -> None:
-        """Raises UNKNOWN_MEMBER_ID or STALE_MEMBER_EPOCH (classic members: ILLEGAL_GENERATION)."""
+        """Check that a member that reads offsets uses its current epoch.
+
+        Raises UNKNOWN_MEMBER_ID or STALE_MEMBER_EPOCH, or ILLEGAL_GENERATION for a classic member.
+        """
         if member_id is not None or member_epoch >= 0:
             self.check_member(member_id or "")
             if member_epoch != self.current(member_id or "").member_epoch:

@@ -59,7 +59,10 @@ class Progress(Generic[UnitT]):
 
 
 class ModernRecord(GroupPart):
-    """Its fields are those of the key, then `value`, then the `kind` of its group."""
+    """A record of a consumer, share or streams group.
+
+    Its fields are those of the key, then `value`, then the `kind` of its group.
+    """
 
     __slots__ = ()
     value: Any
@@ -141,7 +144,7 @@ class Schemas:
         return key, VERSION.pack(0) + schema.to_message(record.value).encode(0)
 
     def decode(self, key: bytes, value: bytes | None) -> ModernRecord:
-        """Raises DecodeError if the record is damaged, or if its value has a later version."""
+        """Decode a record. Raises DecodeError if it is damaged, or its value's version is newer."""
         schema = self._schemas[read_version(key)]
         names = schema.key_type.decode(key, schema.key_type.MAX_VERSION, 2)
         stored = None
@@ -157,5 +160,8 @@ def _fields(instance: Any) -> list[Any]:
 
 
 def flatten(topics: Iterable[Any]) -> TopicPartitions:
-    """The inverse of `by_topic`, for messages with the fields `topic_id` and `partitions`."""
+    """Return the partitions in messages with the fields `topic_id` and `partitions`.
+
+    This is the inverse of `by_topic`.
+    """
     return frozenset((topic.topic_id, index) for topic in topics for index in topic.partitions)

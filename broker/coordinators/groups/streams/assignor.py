@@ -40,7 +40,7 @@ def assign(
     offsets: Mapping[str, TaskOffsets],
     zones: Mapping[str, str],
 ) -> dict[str, Tasks]:
-    """Return the target of each member. There must be at least one.
+    """Return the target of each member. There must be at least one member.
 
     `processes` has the process of each member, and `former` its last target. `offsets` has the
     state that each process reports to have, and `zones` the zone of each process.

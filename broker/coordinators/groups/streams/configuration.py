@@ -42,7 +42,7 @@ class Status(IntEnum):
     SHUTDOWN_APPLICATION = 4
     ASSIGNMENT_DELAYED = 5
     MISSING_CLIENT_TAGS = 6
-    """Clients of version 0 do not know this one."""
+    """Clients of version 0 do not know this status."""
 
 
 def some_of(names: Iterable[str]) -> str:
@@ -54,25 +54,25 @@ def some_of(names: Iterable[str]) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Configuration:
-    """A topology on the topics of one moment."""
+    """The result of fitting a topology to the cluster's topics at one moment."""
 
     metadata_hash: int
-    """Changes with the id or the number of partitions of any of the topology's topics."""
+    """A hash that changes with the id or the partition count of any of the topology's topics."""
     problem: tuple[Status, str] | None = None
     """Why no task can run, or None."""
     partition_counts: Mapping[str, int] = field(default_factory=dict)
     task_counts: Mapping[str, int] = field(default_factory=dict)
-    """By subtopology. Empty if there is a problem."""
+    """The number of tasks of each subtopology. It is empty if there is a problem."""
     missing: tuple[ManagedTopic, ...] = ()
     """The topics to create, with their numbers of partitions."""
 
 
 class _WrongPartitions(Exception):
-    """The text is the detail of INCORRECTLY_PARTITIONED_TOPICS."""
+    """A topic has a wrong partition count. The text is the detail of the status."""
 
 
 def configure(topology: Topology, view: TopicsView) -> Configuration:
-    """`topology` has passed the checks of validation.py."""
+    """Fit a topology to the topics in `view`. It must have passed the checks of validation.py."""
     found = {name: view.topics[name] for name in topology.topics if name in view.topics}
     metadata_hash = crc32(repr(found).encode())
     existing = {name: count for name, (_, count) in found.items()}

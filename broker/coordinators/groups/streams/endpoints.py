@@ -46,12 +46,13 @@ class Endpoints:
     def __init__(self) -> None:
         self.rows: tuple[EndpointRow, ...] = ()
         self.endpoint_epoch = 0
-        """0 if no member has an endpoint, which is what a new client assumes."""
+        """A hash of the table. It is 0 if no member has an endpoint, as a new client assumes."""
         self._known: dict[tuple[Endpoint, Tasks, int], tuple[EndpointRow, int]] = {}
-        self._configuration: Configuration | None = None  # for which the rows are current
+        # The rows are current for this configuration.
+        self._configuration: Configuration | None = None
 
     def invalidate(self) -> None:
-        """The members or their tasks may have changed."""
+        """Mark the rows as outdated, because the members or their tasks may have changed."""
         self._configuration = None
 
     def refresh(

@@ -63,8 +63,6 @@ class Unstored:
 
 
 class StreamsGroup(ReconcilingGroup[StoredMember, TaskCopy, CurrentTasks]):
-    """One streams group."""
-
     __slots__ = ("description", "topology", "unstored")
 
     kind = STREAMS

@@ -47,7 +47,10 @@ def decide_heartbeat(
     turn: Turn[Record],
     rules: StreamsRules,
 ) -> StreamsHeartbeatResult:
-    """Raises the errors of `check_joining` and `check_staying`."""
+    """Respond to the heartbeat of a member that joins or stays.
+
+    Raises the errors of `check_joining` and `check_staying`.
+    """
     now_ms = turn.moment.now_ms
     member_id = known_id = request.member_id
     is_joining = request.member_epoch == JOIN_EPOCH

@@ -65,7 +65,10 @@ class StreamsKind(GroupKind[StreamsGroup]):
             replace_by_classic(group, request, ticket, turn, self._surroundings)
 
     def _heartbeat(self, request: StreamsHeartbeat, ticket: Ticket, turn: Turn[Record]) -> None:
-        """A member of a group that does not exist gets UNKNOWN_MEMBER_ID, and joins again."""
+        """Respond to a heartbeat.
+
+        A member of a group that does not exist gets UNKNOWN_MEMBER_ID, and joins again.
+        """
         group_id = request.group_id
         former = self._surroundings.groups.get(group_id)
         is_free = former is None or (isinstance(former, ClassicGroup) and not former.members)

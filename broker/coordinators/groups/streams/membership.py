@@ -26,7 +26,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 
 
 def check_joining(group: StreamsGroup, request: StreamsHeartbeat, max_size: int) -> str:
-    """Return the member's id so far, which is another one for a static member that returns.
+    """Check a joining member. Return its id, or the former id of a static member that returns.
 
     Raises UNRELEASED_INSTANCE_ID, GROUP_MAX_SIZE_REACHED or INVALID_REQUEST.
     """
@@ -52,7 +52,10 @@ def check_joining(group: StreamsGroup, request: StreamsHeartbeat, max_size: int)
 
 
 def check_staying(group: StreamsGroup, request: StreamsHeartbeat) -> None:
-    """Raises UNKNOWN_MEMBER_ID, FENCED_INSTANCE_ID, FENCED_MEMBER_EPOCH or INVALID_REQUEST."""
+    """Check the heartbeat of a member that is in the group.
+
+    Raises UNKNOWN_MEMBER_ID, FENCED_INSTANCE_ID, FENCED_MEMBER_EPOCH or INVALID_REQUEST.
+    """
     group.check_member(request.member_id, request.instance_id)
     current = group.current(request.member_id)
     check_epoch(current, request.member_epoch, as_granted(request.owned, current))

@@ -105,7 +105,7 @@ class TopologyRecord(ModernRecord):
 class DescriptionRecord(ModernRecord):
     group_id: str
     value: bytes | None
-    """See description.py."""
+    """The packed description of the topology (description.py), or None for a tombstone."""
     kind: str = STREAMS
 
 

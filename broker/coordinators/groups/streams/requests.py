@@ -26,7 +26,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.levels import Level
 
 HOST_LENGTH_MAX: Final = 255
-"""Every member receives the hosts of all others."""
+"""The longest host of an endpoint. Every member receives the hosts of all others."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,17 +35,17 @@ class StreamsHeartbeatResult:
     heartbeat_interval_ms: int
     statuses: Mapping[Status, str]
     assignment: Tasks | None = None
-    """None if the member knows it. The same applies to `endpoints`."""
+    """The member's tasks, or None if the member knows them. `endpoints` is None likewise."""
     endpoint_epoch: int = 0
     endpoints: tuple[EndpointRow, ...] | None = None
     needs_description: bool = False
     missing_topics: tuple[ManagedTopic, ...] = ()
-    """The handler creates them, with the rights of the member."""
+    """The missing internal topics. The handler creates them, with the rights of the member."""
 
 
 @dataclass(frozen=True, slots=True)
 class StreamsHeartbeat(KindRequest[StreamsHeartbeatResult]):
-    """A field is None if it has not changed since the last heartbeat."""
+    """The heartbeat of a member. A field is None if it is unchanged since the last heartbeat."""
 
     group_id: str
     member_id: str
@@ -98,13 +98,13 @@ class StreamsHeartbeat(KindRequest[StreamsHeartbeatResult]):
 
 @dataclass(frozen=True, slots=True)
 class StoreDescription(KindRequest[None]):
-    """A member sends the description of its topology."""
+    """The request with which a member sends the description of its topology."""
 
     group_id: str
     member_id: str
     topology_epoch: int
     description: bytes | None
-    """None if it is too large to store."""
+    """The packed description, or None if it is too large to store."""
 
     def check(self) -> None:
         if not self.group_id.strip() or not self.member_id.strip():
@@ -115,7 +115,10 @@ class StoreDescription(KindRequest[None]):
 
 @dataclass(frozen=True, slots=True)
 class DescribeStreams(KindRequest[tuple[StreamsGroup, Configuration]]):
-    """The result has a copy of the group. Raises GROUP_ID_NOT_FOUND, also for another kind."""
+    """A request for a copy of a streams group, and its configuration.
+
+    It fails with GROUP_ID_NOT_FOUND if the group does not exist or is of another kind.
+    """
 
     group_id: str
 

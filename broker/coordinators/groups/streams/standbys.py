@@ -19,7 +19,7 @@ _SPREAD_MAX: Final = 8
 """New copies of one member's tasks take turns among this many domains. If the member fails, the
 copies can then take over without upsetting the balance."""
 _PASSES_MAX: Final = 8
-"""Bounds the work of balancing. The next assignment continues it."""
+"""The most passes of balancing in one assignment. The next assignment continues the work."""
 
 
 def place_standbys(
@@ -105,7 +105,7 @@ class _Loads:
         for member, count in counts.items():
             insort(self._members.setdefault(domains[member], []), (count, member))
         self._firsts = sorted(members[0] for members in self._members.values())
-        """The lightest member of each domain."""
+        """The member with the fewest tasks in each domain."""
 
     def lightest(self, excluded: Container[str]) -> str:
         """Return the member with the fewest tasks outside the `excluded` domains."""

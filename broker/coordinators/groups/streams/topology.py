@@ -58,9 +58,9 @@ class ManagedTopic:
 
     name: str
     partition_count: int = 0
-    """0 if it follows from the topics that are read."""
+    """The number of partitions, or 0 if it follows from the topics that are read."""
     replication_factor: int = 0
-    """0 or -1 for the cluster's default."""
+    """The replication factor, or 0 or -1 for the cluster's default."""
     configs: tuple[tuple[str, str], ...] = ()
 
 
@@ -109,7 +109,10 @@ if TYPE_CHECKING:
 
 
 def read_topology(message: sent.Topology | stored.StreamsGroupTopologyValue) -> Topology:
-    """Raises KeyError if a copartition group has an index outside its list of topics."""
+    """Convert a message to a topology.
+
+    Raises KeyError if a copartition group has an index outside its list of topics.
+    """
     parts = [_read_subtopology(part) for part in message.subtopologies]
     return Topology(message.epoch, tuple(sorted(parts)))
 

@@ -22,14 +22,19 @@ from ottla.protocol.messages import streams_group_heartbeat_request as sent
 
 SUBTOPOLOGIES_MAX: Final = 1_000
 SUBTOPOLOGY_ID_BYTES_MAX: Final = 128
-"""A member's record repeats each id up to four times. Kafka Streams uses small numbers as ids."""
+"""The longest id of a subtopology. A member's record repeats each id up to four times. Kafka
+Streams uses small numbers as ids.
+"""
 ENTRIES_MAX: Final = 10_000
-"""Topics, their settings, and the entries of copartition groups together."""
+"""The most topics, topic settings and entries of copartition groups in a topology, together."""
 TOPOLOGY_BYTES_MAX: Final = 512 * 1024
 
 
 def checked_topology(message: sent.Topology) -> Topology:
-    """Raises STREAMS_INVALID_TOPOLOGY, STREAMS_INVALID_TOPOLOGY_EPOCH or INVALID_REQUEST."""
+    """Check a client's topology, and return it.
+
+    Raises STREAMS_INVALID_TOPOLOGY, STREAMS_INVALID_TOPOLOGY_EPOCH or INVALID_REQUEST.
+    """
     if message.epoch < 0:
         raise ProtocolError(
             ErrorCode.STREAMS_INVALID_TOPOLOGY_EPOCH, "the topology epoch must not be negative"
