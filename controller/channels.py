@@ -35,6 +35,10 @@ PADDING: Final = bytes(9 * 1024)
 """Fills the response that precedes a session or a replication stream. It exceeds a jumbo frame, and
 fits into TCP's initial window. A path that loses only large packets (an MTU black hole) therefore
 fails like a closed port. Otherwise each new connection would work until it carries data."""
+HEARTBEAT_PADDING: Final = bytes(1500)
+"""Makes a broker's periodic heartbeat exceed an Ethernet frame. If a path begins to lose large
+packets, all sessions on it then end together. Otherwise each would last until it carries a large
+change, and the controller would fence the first broker instead of handing over."""
 
 _PING_TIMEOUTS: Final = ("grpc.http2.ping_timeout_ms", "grpc.keepalive_timeout_ms")
 _BOTH_ENDS: Final = (

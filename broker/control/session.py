@@ -14,6 +14,7 @@ from broker.control.locator import KnownController
 from broker.control.metadata_cache import MetadataCache
 from controller import distance
 from controller.active.leases import LONGER_MAX
+from controller.channels import HEARTBEAT_PADDING
 from controller.decisions.upgrades import THIS_RELEASE
 from controller.generated import control_pb2 as pb
 from controller.metadata.codec import decode_records
@@ -22,6 +23,7 @@ from controller.metadata.staging import replay
 from controller.metadata.state import ClusterState, Record
 from controller.timeouts import UsualDelay
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.levels import Level
 from storage.process.slicing import Steps, run_steps
 
 logger = logging.getLogger(__name__)
@@ -166,6 +168,7 @@ class ControlSession:
         )
         with contextlib.suppress(grpc.aio.AioRpcError, asyncio.InvalidStateError):
             while True:
+                padding = b"" if self._beat_now.is_set() else self._padding()
                 self._beat_now.clear()
                 disks, self._disks = self._disks, None
                 await call.write(
@@ -182,12 +185,18 @@ class ControlSession:
                         disks=disks,
                         number=self._confirmation.on_heartbeat() if self._confirmation else 0,
                         handover_offset=self._handover_offset,
+                        padding=padding,
                     )
                 )
                 software = seen = None
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(self._heartbeat_ms / 1000):
                         await self._beat_now.wait()
+
+    def _padding(self) -> bytes:
+        """Return no padding on a long line, where each further packet risks a long silence."""
+        has_successors = rules_of(self._cache.state) >= Level.SUCCESSORS
+        return HEARTBEAT_PADDING if has_successors and not distance.is_far() else b""
 
     async def _read(self, call: Call, group: asyncio.TaskGroup) -> ProtocolError:
         receiver = MetadataReceiver(self._cache)

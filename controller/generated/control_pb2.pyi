@@ -280,6 +280,7 @@ class SessionRequest(_message.Message):
     NUMBER_FIELD_NUMBER: _builtins.int
     HANDOVER_OFFSET_FIELD_NUMBER: _builtins.int
     IS_FULL_FIELD_NUMBER: _builtins.int
+    PADDING_FIELD_NUMBER: _builtins.int
     cluster_id: _builtins.str
     """In the first message alone."""
     broker_id: _builtins.int
@@ -295,6 +296,8 @@ class SessionRequest(_message.Message):
     """The latest handover_offset of this session. The broker has given up its confirmation."""
     is_full: _builtins.bool
     """Each log directory is full, stuck or offline, so a new replica could not store records."""
+    padding: _builtins.bytes
+    """From level 31 on: see HEARTBEAT_PADDING in controller/channels.py."""
     @_builtins.property
     def software(self) -> Global___Software:
         """In the first message alone."""
@@ -322,10 +325,11 @@ class SessionRequest(_message.Message):
         number: _builtins.int = ...,
         handover_offset: _builtins.int = ...,
         is_full: _builtins.bool = ...,
+        padding: _builtins.bytes = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["disks", b"disks", "seen", b"seen", "software", b"software"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["applied_offset", b"applied_offset", "broker_epoch", b"broker_epoch", "broker_id", b"broker_id", "cluster_id", b"cluster_id", "controller_epoch", b"controller_epoch", "disks", b"disks", "handover_offset", b"handover_offset", "is_full", b"is_full", "number", b"number", "ready", b"ready", "seen", b"seen", "software", b"software"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["applied_offset", b"applied_offset", "broker_epoch", b"broker_epoch", "broker_id", b"broker_id", "cluster_id", b"cluster_id", "controller_epoch", b"controller_epoch", "disks", b"disks", "handover_offset", b"handover_offset", "is_full", b"is_full", "number", b"number", "padding", b"padding", "ready", b"ready", "seen", b"seen", "software", b"software"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

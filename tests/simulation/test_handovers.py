@@ -45,6 +45,7 @@ class LossyNetwork(FirewalledNetwork):
         super().__init__(*arguments)
         self.black_holes = set()
         self.blocked = set()
+        self.only_replication = False
 
     def is_lost(self, host, message):
         is_large = isinstance(message, bytes) and len(message) > PACKET_BYTES_MAX
@@ -58,7 +59,8 @@ class LossyNetwork(FirewalledNetwork):
         send = end.stream.send
 
         def send_or_block(source, message):
-            if self.is_lost(source.host, message):
+            is_spared = self.only_replication and kind != "replication"
+            if self.is_lost(source.host, message) and not is_spared:
                 self.blocked.add(source)
             send(source, message)
 
@@ -203,6 +205,12 @@ async def lose_large_packets_of_a_leader(story):
     await story.demand_service(transfers=0)
 
 
+async def lose_large_packets_to_the_followers(story):
+    """The path to the controller is intact, so the leader's padded heartbeats arrive."""
+    story.world.network.only_replication = True
+    await lose_large_packets_of_a_leader(story)
+
+
 async def lose_large_packets_of_the_controller(story):
     story.world.network.black_holes.update(story.active_node(is_combined=False))
     story.world.brokers[1].process.pause()
@@ -247,7 +255,7 @@ async def connect_over_a_slow_line(story):
 GUARDS = [
     (close_the_port_of_the_controller, 3, (Succession, "choose", lambda *_, **__: None)),
     (close_the_port_after_a_fencing, 3, (isr_change, "_eligible_successor", lambda *_: ())),
-    (lose_large_packets_of_a_leader, 3, (replication_service, "PADDING", b"")),
+    (lose_large_packets_to_the_followers, 3, (replication_service, "PADDING", b"")),
     (lose_large_packets_of_the_controller, 3, (controller_service, "PADDING", b"")),
     (cut_the_controller_off_five_times, 1, (Leases, "_doubts_itself", lambda *_: False)),
     (connect_over_a_slow_line, 3, (FollowerStream, "_on_welcome_part", lambda *_: None)),
@@ -264,6 +272,10 @@ def test_the_cluster_keeps_serving_but_only_with_its_guard(
     monkeypatch.setattr(*removal)
     with pytest.raises(Violation):
         play(script, controllers=controllers)
+
+
+def test_the_cluster_keeps_serving_if_all_large_packets_of_a_leader_are_lost():
+    play(lose_large_packets_of_a_leader)
 
 
 def test_leaders_that_are_all_cut_off_from_each_other_resign_ever_more_rarely():

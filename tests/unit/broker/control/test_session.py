@@ -8,6 +8,7 @@ import pytest
 from broker.control.locator import KnownController
 from broker.control.metadata_cache import MetadataCache
 from broker.control.session import ControlSession, MetadataReceiver
+from controller import distance
 from controller.active.sessions import BrokerSession
 from controller.decisions.upgrades import THIS_RELEASE
 from controller.generated import control_pb2 as pb
@@ -18,6 +19,7 @@ from controller.metadata.state import ProducerIdsAllocated
 from controller.state_machine import Applied
 from controller.timeouts import UsualDelay
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
+from ottla.core.levels import Level
 from storage.process.slicing import finish
 from tests.support.broker.fake_controller import CLUSTER, FakeCall, FakeController
 from tests.support.controller.cluster_states import Cluster
@@ -163,6 +165,32 @@ def test_metadata_is_caught_up_once_the_first_change_is_whole() -> None:
         await harness.running
         assert harness.session.caught_up
 
+    run(test)
+
+
+@pytest.mark.parametrize(
+    ("level", "is_far", "is_large"),
+    [
+        (Level.SUCCESSORS, False, True),
+        (Level.SUCCESSORS, True, False),
+        (Level.SUCCESSORS - 1, False, False),
+    ],
+)
+def test_periodic_heartbeats_exceed_an_ethernet_frame_on_a_short_line(
+    monkeypatch: pytest.MonkeyPatch, level: int, is_far: bool, is_large: bool
+) -> None:
+    async def test() -> None:
+        harness = Harness()
+        harness.cache.install(Cluster(level=level).state, 1, 1)
+        call = await harness.call()
+        await call.up.get()
+        assert ((await call.up.get()).ByteSize() > 1500) is is_large
+        harness.session.beat()
+        assert not (await call.up.get()).padding
+        call.close()
+        await harness.running
+
+    monkeypatch.setattr(distance, "is_far", lambda: is_far)
     run(test)
 
 
