@@ -10,6 +10,7 @@ import re
 from collections.abc import Mapping
 from pathlib import Path
 
+from docs.generator.lasting_faults import lasting_faults_table, load_rows
 from docs.generator.plots import bar_chart
 from docs.generator.results import Figure, Result, figure_table
 from docs.generator.tables import table
@@ -52,6 +53,7 @@ def measured_files(results: Results, readme: str) -> dict[str, str]:
         for name, result in results.items()
     }
     blocks |= {"campaigns": _campaigns(results), "runs": _runs(results)}
+    blocks["lasting-faults"] = lasting_faults_table(load_rows("ottla"), load_rows("kafka"))
     for name, (title, figures) in plots.items():
         if figures:
             files[f"docs/reference/plots/{name}"] = bar_chart(title, figures)

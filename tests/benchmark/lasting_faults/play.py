@@ -100,7 +100,10 @@ def create_topic() -> None:
     # A group's first request creates the offsets topic, which would disturb the first play.
     settings = {"bootstrap.servers": BOOTSTRAP, "group.id": "first", "log_level": 0}
     with contextlib.closing(Consumer(settings)) as consumer:
-        consumer.committed([TopicPartition(TOPIC, 0)], timeout=_RECOVERY_SECONDS_MAX)
+        for _ in attempts("a group coordinator", pause_seconds=0.5):
+            with contextlib.suppress(KafkaException):
+                consumer.committed([TopicPartition(TOPIC, 0)], timeout=5)
+                break
 
 
 def play(fault: Fault, nodes: Nodes, network: Network) -> Outcome:
