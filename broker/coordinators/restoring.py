@@ -47,7 +47,7 @@ class RestoredCoordinators:
     async def groups_with_offsets(self, restored_topics: set[str]) -> list[str]:
         found = []
         for group in await self._groups.list_groups():
-            if group.kind == "share":  # other brokers have its offsets
+            if group.kind == "share":  # Other brokers store the offsets of a share group.
                 found.append(group.group_id)
                 continue
             offsets = await self._groups.fetch(FetchRequest(group.group_id, None))
@@ -96,7 +96,10 @@ class RestoredCoordinators:
 
 
 async def read_outcomes(store: Store, manifest: Manifest) -> dict[str, StoredTransaction]:
-    """By transactional id. Those in a damaged partition are left out. Raises StoreError."""
+    """Return the outcomes of the transactions in a restore point, by transactional id.
+
+    Ids in a damaged partition are left out. Raises StoreError if the archive cannot be read.
+    """
     found: dict[str, StoredTransaction] = {}
     topic = next((one for one in manifest.topics if one.name == TRANSACTIONS), None)
     for partition in topic.partitions if topic else ():

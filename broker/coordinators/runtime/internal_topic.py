@@ -32,7 +32,7 @@ _LOOK_MS: Final = 5
 
 
 async def wait_until(is_ready: Callable[[], bool]) -> None:
-    """Return once `is_ready`, or after `NEWS_MS_MAX`."""
+    """Wait until `is_ready` returns True, but at most `NEWS_MS_MAX`."""
     for _ in range(NEWS_MS_MAX // _LOOK_MS):
         if is_ready():
             return
@@ -40,7 +40,7 @@ async def wait_until(is_ready: Callable[[], bool]) -> None:
 
 
 class TopicCreator(Protocol):
-    """broker.control.client.ControllerClient."""
+    """The part of broker.control.client.ControllerClient that creates topics."""
 
     async def create_topics(
         self, topics: Sequence[NewTopic], *, validate_only: bool, timeout_ms: int
@@ -48,7 +48,7 @@ class TopicCreator(Protocol):
 
 
 class InternalTopic:
-    """The topic. One request at a time creates it, and others that need it wait for the result."""
+    """A coordinator's topic. One request at a time creates it, and others wait for the result."""
 
     __slots__ = (
         "_controller",
@@ -77,7 +77,10 @@ class InternalTopic:
         min_isr: int = MIN_ISR,
         settings: Mapping[str, str] | None = None,
     ) -> None:
-        """`min_isr`: see `settings_of`. `settings` replace those that it returns."""
+        """Describe the topic, which is created on first use.
+
+        `min_isr` is passed to `settings_of`, and `settings` override the values that it returns.
+        """
         self._settings = settings or {}
         self._min_isr = min_isr
         self._replication_setting = replication_setting
@@ -127,8 +130,8 @@ class InternalTopic:
     async def ensure(self) -> TopicMetadata:
         """Return the topic, and create it if it does not exist.
 
-        COORDINATOR_NOT_AVAILABLE, with the reason: there are too few brokers, or the controller did
-        not create the topic in time. The client then retries.
+        Raises COORDINATOR_NOT_AVAILABLE with the reason if there are too few brokers, or if the
+        controller did not create the topic in time. The client then retries.
         """
         topic = self.metadata
         if topic is not None:
@@ -154,7 +157,7 @@ class InternalTopic:
         return topic
 
     async def _create(self) -> str | None:
-        """Return the cause and the remedy if the topic cannot be created."""
+        """Create the topic. Returns the cause and the remedy if that fails, or else None."""
         self._is_wanted = True
         factor, broker_count = self._replication_factor, len(self._metadata.state.brokers)
         if broker_count < factor:

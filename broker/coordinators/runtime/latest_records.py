@@ -29,7 +29,9 @@ from ottla.record.control import ControlRecordType, control_record_type
 from storage.process.slicing import FREE_STEPS, paced, pause
 
 Entry: TypeAlias = tuple[int, bytes | None, bytes | None, int | None]
-"""(base offset of the batch, key, value, producer id if the record's transaction is open)."""
+"""A record to replay: (base offset of its batch, key, value, producer id). The producer id is None
+unless the record's transaction is open.
+"""
 _Values: TypeAlias = dict[bytes | None, tuple[int, bytes | None]]
 
 _HEADER: Final = struct.Struct(">qi4xb4xhi16xq6xi")
@@ -56,9 +58,9 @@ class LatestRecords:
         self._open: dict[int, _Values] = {}
 
     def add(self, data: bytes, offset: int) -> int:
-        """Take the records from `offset` on out of whole batches. Return the offset after them.
+        """Add the records from `offset` on from whole batches. Return the offset after them.
 
-        DecodeError: a batch is damaged.
+        Raises DecodeError if a batch is damaged.
         """
         position = 0
         while position < len(data):
@@ -128,7 +130,7 @@ class LatestRecords:
         return position, offset
 
     def _add_unusual(self, data: bytes, position: int, header: BatchHeader, offset: int) -> None:
-        """The general decoder also reports what is damaged."""
+        """Add one batch with the general decoder, which also reports damage."""
         pause()
         if header.is_control:
             if header.producer_id in self._open:
@@ -139,7 +141,7 @@ class LatestRecords:
             values = self._open.setdefault(header.producer_id, {})
         for record in paced(iter_records(data, position, header)):
             if record.offset >= offset:
-                self._history.pop(record.key, None)  # it must have no gaps
+                self._history.pop(record.key, None)  # A key's history must have no gaps.
                 values.pop(record.key, None)
                 values[record.key] = header.base_offset, record.value
                 self.record_count += 1
@@ -170,12 +172,12 @@ class LatestRecords:
         for entry in sorted(undecided, key=lambda entry: entry[0]):
             yield entry
             offset, value = self._latest.get(entry[1], (-1, None))
-            if offset > entry[0]:  # it replaces the record of the transaction
+            if offset > entry[0]:  # A later record replaces the record of the transaction.
                 yield offset, entry[1], value, None
 
 
 def _rest_of_varint(data: bytes, cursor: int, first_byte: int) -> tuple[int, int]:
-    """Return the zigzag value and its end."""
+    """Read the rest of a varint. Return its zigzag value and the position after it."""
     value = first_byte & 127
     for shift in range(7, 35, 7):
         value |= (data[cursor] & 127) << shift

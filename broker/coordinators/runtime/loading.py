@@ -26,7 +26,8 @@ READ_BYTES_MAX: Final = 256 * 1024
 """The most bytes of one read. A larger batch is read whole. A smaller read has few whole blocks,
 and the batches outside them are checked one by one. Without any block, the check takes 2 ms."""
 REPAIR_WAIT_MS: Final = 500
-"""After this wait for a repair, the load fails and is retried, so that other shards can load."""
+"""How long a load waits for a repair. It then fails and is retried, so that other shards can load.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,7 +36,7 @@ class LoadResult:
     """Everything below this offset is replayed (exclusive)."""
     record_count: int
     skipped_count: int
-    """Records of kinds that this version does not know."""
+    """The number of records of kinds that this version does not know."""
 
 
 async def replay_log(
@@ -48,11 +49,11 @@ async def replay_log(
 ) -> LoadResult:
     """Replay `partition` into `machine` up to the log end, in slices of time.
 
-    If the topic `is_compacted`, only the latest record of each key is replayed; see
-    `LatestRecords` for `with_history`.
+    If the topic `is_compacted`, only the latest record of each key is replayed. `LatestRecords`
+    explains `with_history`.
 
-    ProtocolError: the leadership changed, the log cannot be read, or a batch waits for its repair.
-    DecodeError: a record is invalid, or a newer release wrote it.
+    Raises ProtocolError if the leadership changes, the log cannot be read, or a batch waits for its
+    repair. Raises DecodeError if a record is invalid, or if a newer release wrote it.
     """
     offset = partition.log_start_offset
     replay = _Replay(machine)
@@ -136,7 +137,10 @@ def _replay_marker(
 async def wait_loaded(
     partition: ReplicatedPartition, leader_epoch: int, result: LoadResult
 ) -> None:
-    """Wait until all replayed records are committed; ProtocolError if the leadership changes."""
+    """Wait until all replayed records are committed.
+
+    Raises ProtocolError if the leadership changes.
+    """
     await partition.wait_committed(result.end_offset, leader_epoch)
     _check_epoch(partition, leader_epoch)
 

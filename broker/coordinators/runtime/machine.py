@@ -42,7 +42,10 @@ class Moment:
 
     @property
     def expiry_timestamp_ms(self) -> int:
-        """The time by which stored state expires."""
+        """The wall time with which the expiry of stored state is decided.
+
+        It is never unconfirmed.
+        """
         return self.timestamp_ms - self.unconfirmed_ms
 
 
@@ -52,7 +55,7 @@ class Turn(Generic[RecordT]):
 
     moment: Moment
     records: list[RecordT] = field(default_factory=list)
-    """1. Appended and replayed, in this order. They form several batches if one is too small."""
+    """1. The records to append and replay, in order. If they exceed a batch, they form several."""
     responses: list[tuple[Ticket, object]] = field(default_factory=list)
     """2. Responses, sent once `records` and all earlier records are committed. A ProtocolError is
     raised to the request, and any other value is its result. A later turn may respond to the ticket
@@ -60,7 +63,7 @@ class Turn(Generic[RecordT]):
     notes: list[str] = field(default_factory=list)
     """3. Lines for the node's log."""
     counts: list[tuple[str, str, int]] = field(default_factory=list)
-    """4. (what, label, how many), for the metrics."""
+    """4. The changes of metrics, as (what, label, how many)."""
     producer: tuple[int, int] | None = None
     """(producer id, producer epoch) of the transaction to which `records` belong. They take effect
     once the transaction's marker commits them."""
@@ -91,9 +94,10 @@ class Coordinator(Protocol[RecordT]):
         ...
 
     def decode(self, key: bytes, value: bytes | None) -> RecordT | None:
-        """The inverse of `encode`. None if this version does not know the kind of record.
+        """Decode what `encode` returned. Returns None if this version does not know the kind.
 
-        DecodeError: a record of a known kind is damaged, or its value has an unknown version.
+        Raises DecodeError if a record of a known kind is damaged, or if its value has an unknown
+        version.
         """
         ...
 
@@ -129,7 +133,7 @@ class Coordinator(Protocol[RecordT]):
 
 
 def read_version(data: bytes) -> int:
-    """Return the version at the start of a key or a value. DecodeError if it is too short.
+    """Return the version at the start of a key or a value. Raises DecodeError if it is too short.
 
     The version of a key identifies the kind of record, and the version of a value its layout.
     """

@@ -35,13 +35,13 @@ _NOT_COORDINATOR: Final = frozenset(
 class AppendedBatch(Protocol):
     @property
     def last_offset(self) -> int:
-        """Inclusive."""
+        """The offset of the batch's last record (inclusive)."""
         ...
 
 
 class BatchSlice(Protocol):
     def read(self) -> bytes:
-        """Whole record batches, checked. Raises DamagedBatch."""
+        """Return whole record batches. Raises DamagedBatch if their check fails."""
         ...
 
 
@@ -56,7 +56,7 @@ class ReplicatedPartition(Protocol):
 
     @property
     def high_watermark(self) -> int:
-        """Exclusive."""
+        """The offset below which all records are committed (exclusive)."""
         ...
 
     @property
@@ -73,11 +73,11 @@ class ReplicatedPartition(Protocol):
         internal: bool = False,
         expected_leader_epoch: int | None = None,
     ) -> AppendedBatch:
-        """Append one batch before returning. ProtocolError: nothing was appended."""
+        """Append one batch before returning. After a ProtocolError, nothing is appended."""
         ...
 
     def append_marker(self, marker: TransactionMarker) -> AppendedBatch:
-        """Append the marker that ends a transaction. ProtocolError: nothing was appended."""
+        """Append the marker that ends a transaction. After a ProtocolError, nothing is appended."""
         ...
 
     def wait_committed(self, next_offset: int, leader_epoch: int) -> asyncio.Future[None]:

@@ -76,12 +76,12 @@ def _settle(response: asyncio.Future[ResponseT], convert: Callable[[], ResponseT
         settle = partial(response.set_result, convert())
     except Exception as error:
         settle = partial(response.set_exception, error)
-    if not response.done():  # it may be cancelled during a pause
+    if not response.done():  # The response may have been cancelled during a pause.
         settle()
 
 
 def refusal(code: ErrorCode, message: str) -> asyncio.Future[Any]:
-    """A future that has already failed."""
+    """Return a future that has already failed with this code."""
     future: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
     future.set_exception(ProtocolError(code, message))
     return future

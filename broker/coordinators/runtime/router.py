@@ -15,7 +15,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.hashing import coordinator_partition
 
 _FIRST_LEADER_EPOCH: Final = 0
-"""In this epoch, the partition is new and its log is short, so it loads quickly."""
+"""The leader epoch of a new partition. Its log is short, so it loads quickly."""
 
 
 class Router(Generic[MachineT]):
@@ -48,8 +48,8 @@ class Router(Generic[MachineT]):
     ) -> asyncio.Future[Any]:
         """Call `CoordinatorRuntime.submit` for the partition of `key`.
 
-        The coordinator decides before this method returns, unless the topic is new. NOT_COORDINATOR
-        if the topic does not exist.
+        The coordinator decides before this method returns, unless the topic is new. The future
+        fails with NOT_COORDINATOR if the topic does not exist.
         """
         partition = self.partition_of(key)
         if partition is None or self._is_opening(partition):
@@ -63,10 +63,9 @@ class Router(Generic[MachineT]):
         return await self._runtime.submit(partition.index, decide)
 
     async def wait_partition(self, key: str) -> PartitionMetadata:
-        """Return the partition of `key`. If it is new and this broker leads it, wait until it is
-        ready.
+        """Return the partition of `key`. Raises NOT_COORDINATOR if the topic does not exist.
 
-        NOT_COORDINATOR if the topic does not exist.
+        If the partition is new and this broker leads it, this waits until it is ready.
         """
 
         def is_ready() -> bool:

@@ -31,10 +31,12 @@ from storage.process.measures import Durations
 logger = logging.getLogger(__name__)
 
 LOADS_MAX: Final = 4
-"""Shards that load at once. More would not be faster on one core, but need more memory."""
+"""The most shards that load at once. More would not be faster on one core, but need more memory."""
 _WARNINGS_AT_FIRST: Final = 10
 _WARNING_EVERY: Final = 120
-"""Failed loads. A damaged batch can wait for days, and then leaves a line every ten minutes."""
+"""After the first warnings, only every so many failed loads are logged. A damaged batch can wait
+for days, and then leaves a line every ten minutes.
+"""
 _FAR_MS: Final = 2**62
 
 
@@ -53,11 +55,12 @@ class CoordinatorRuntime(Generic[MachineT]):
         with_history: tuple[bytes, ...] = (),
         after_step: Callable[[int, MachineT], None] | None = None,
     ) -> None:
-        """`make_machine(index)` returns an empty state. `partition_at` may raise ProtocolError.
+        """Create a runtime without shards.
 
-        `is_compacted`: a record replaces all earlier ones of its key, so a load skips those.
-        `with_history`: see `LatestRecords`.
-        `after_step(index, machine)` is called after each decision, and must not submit another.
+        `make_machine(index)` returns an empty state. `partition_at` may raise ProtocolError.
+        `is_compacted` means that a record replaces all earlier records of its key, so a load skips
+        those. `LatestRecords` explains `with_history`. `after_step(index, machine)` is called after
+        each decision, and must not submit another.
         """
         self._replay_log = partial(replay_log, is_compacted=is_compacted, with_history=with_history)
         self.topic = topic
@@ -211,7 +214,7 @@ class CoordinatorRuntime(Generic[MachineT]):
             self._after_step(shard.index, shard.machine)
 
     def _schedule(self, shard: Shard[MachineT]) -> None:
-        """Call this whenever the shard's deadline may have become earlier."""
+        """Schedule a shard's deadline. Call this whenever it may have become earlier."""
         if (deadline := shard.next_deadline()) is not None:
             self._deadlines.wake_by(shard.index, deadline)
             if deadline < self._asleep_until_ms:

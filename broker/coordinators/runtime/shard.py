@@ -28,8 +28,9 @@ RESPONSES_PER_TURN: Final = 32
 sent, and a classic group's round ends with one for each member."""
 
 PART_BYTES: Final = 32 * 1024
-"""A decision with more bytes of records is written in parts of this size, with pauses in between.
-A commit of 100,000 offsets would otherwise occupy the event loop for a second."""
+"""The size of the parts in which a large decision is written, with pauses in between. A commit of
+100,000 offsets would otherwise occupy the event loop for a second.
+"""
 
 PRODUCER_REFUSALS: Final = frozenset(
     {ErrorCode.TRANSACTION_COORDINATOR_FENCED, ErrorCode.INVALID_PRODUCER_EPOCH}
@@ -114,7 +115,10 @@ class Shard(Generic[MachineT]):
         counts: Counter[tuple[str, str]],
         on_progress: Callable[[Shard[MachineT]], None] = lambda shard: None,
     ) -> None:
-        """`on_progress` is called after each step, which may have changed the next deadline."""
+        """Create a shard that has yet to load.
+
+        `on_progress` is called after each step, which may have changed the next deadline.
+        """
         self.index = index
         self.leader_epoch = leader_epoch
         self.partition = partition
@@ -177,7 +181,7 @@ class Shard(Generic[MachineT]):
             future.add_done_callback(partial(self._on_done, ticket))
 
     def tell(self, decide: Callable[[MachineT, Turn[Any]], None]) -> bool:
-        """Like `submit`, without a response. Return False if the shard is not active."""
+        """Run a decision that has no response. Return False if the shard is not active."""
         machine = self.machine
         if machine is None or self.is_closed or not self._leads():
             return False
@@ -220,7 +224,7 @@ class Shard(Generic[MachineT]):
     ) -> None:
         """Decide, append and replay; no other step runs in between."""
         if machine is not self.machine:
-            return  # it was discarded while the step waited, and the request has failed
+            return  # The machine was discarded while the step waited, and the request has failed.
         turn: Turn[Any] = Turn(self._moment())
         try:
             decide(turn)
@@ -289,8 +293,8 @@ class Shard(Generic[MachineT]):
     ) -> None:
         """Append the marker that ends a producer's transaction, and replay it in the same step.
 
-        `future` is done once the marker is committed. Besides the errors of `submit`:
-        TRANSACTION_COORDINATOR_FENCED, INVALID_PRODUCER_EPOCH.
+        `future` is done once the marker is committed. It can fail with the errors of `submit`,
+        TRANSACTION_COORDINATOR_FENCED or INVALID_PRODUCER_EPOCH.
         """
 
         def decide(machine: MachineT, ticket: Ticket, turn: Turn[Any]) -> None:
@@ -312,7 +316,7 @@ class Shard(Generic[MachineT]):
         self.submit(ticket, future, decide)
 
     def _append_batch(self, builder: BatchBuilder, producer: tuple[int, int] | None) -> int:
-        if self.is_closed:  # during a pause
+        if self.is_closed:  # The shard was closed during a pause.
             raise ProtocolError(ErrorCode.NOT_COORDINATOR)
         if producer is None:
             batch = builder.build()
@@ -402,8 +406,12 @@ class Shard(Generic[MachineT]):
                 self.tell(partial(self._apply_deadlines, self._moment()))
 
     def _apply_deadlines(self, moment: Moment, machine: MachineT, turn: Turn[Any]) -> None:
-        """`moment` is when the step was queued. A session whose heartbeat waits behind this step
-        had not expired by then, however long the shard was busy."""
+        """Let the machine apply the deadlines that had passed at `moment`, when the step was
+        queued.
+
+        A session whose heartbeat waits behind this step had not expired by then, however long the
+        shard was busy.
+        """
         self._is_deadline_queued = False
         turn.moment = moment
         machine.on_deadline(turn)

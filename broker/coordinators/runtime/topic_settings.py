@@ -41,8 +41,9 @@ MIN_ISR: Final = 2
 LOOK_SECONDS: Final = 1.0
 CHANGE_TIMEOUT_MS: Final = 5_000
 _NAMES_BYTES: Final = 132 * 1024
-"""For the headers of a batch and a record, and four names of 32 KiB: group, protocol type, protocol
-and leader."""
+"""The space for the headers of a batch and a record, and for four names of 32 KiB: group, protocol
+type, protocol and leader.
+"""
 
 _OF_ALL: Final = {
     "cleanup.policy": "compact",
@@ -57,14 +58,14 @@ _OWN: Final = {
 
 
 class MetadataSource(Protocol):
-    """broker.control.metadata_cache.MetadataCache."""
+    """The part of broker.control.metadata_cache.MetadataCache that provides the metadata."""
 
     @property
     def state(self) -> ClusterState: ...
 
 
 class Settings(Protocol):
-    """broker.control.config_admin.ConfigAdmin."""
+    """The part of broker.control.config_admin.ConfigAdmin that changes settings."""
 
     async def alter(
         self,
@@ -88,7 +89,7 @@ def settings_of(name: str, replica_count: int, min_isr: int = MIN_ISR) -> Mappin
 
 
 def record_bytes_max(state: ClusterState, name: str) -> int:
-    """The most bytes that the members of a group may need in one record of the topic `name`."""
+    """Return the most bytes that a group's members may need in one record of the topic `name`."""
     configs = {**_OF_ALL, **state.configs.get((TOPIC, name), {})}
     batch_bytes = min(int(configs["max.message.bytes"]), int(configs["segment.bytes"]))
     return max(batch_bytes - _NAMES_BYTES, batch_bytes // 2)
