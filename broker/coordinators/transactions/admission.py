@@ -87,7 +87,7 @@ def client_code(code: ErrorCode, *, is_implicit: bool, is_abortable: bool) -> Er
 
 
 class AdmittingPartition(Protocol):
-    """broker.replication.partition.Partition."""
+    """The part of broker.replication.partition.Partition that admissions need."""
 
     @property
     def topic(self) -> str: ...
@@ -145,13 +145,13 @@ class _Refused:
     producer_epoch: int
     sequence: int
     until_s: float
-    """When the broker stops waiting for it, in the loop's time. The client may have given up
-    too."""
+    """The loop's time at which the broker stops waiting for the batch. The client may have given up
+    too.
+    """
 
 
 def _check_first(partition: AdmittingPartition, origin: BatchOrigin, sequence: int) -> None:
-    """Raises OUT_OF_ORDER_SEQUENCE_NUMBER if an earlier batch of the transaction must come
-    first."""
+    """Raise OUT_OF_ORDER_SEQUENCE_NUMBER if the transaction's first batch is still missing."""
     if not origin.is_implicit or sequence == 0:
         return
     if partition.usable_log.producers.get(origin.producer_id) is None:
@@ -173,8 +173,10 @@ class Admissions:
     """The batches that wait for their admission at this broker's partitions."""
 
     def __init__(self, gate: TransactionGate, *, verifies: bool) -> None:
-        """`verifies` is the setting transaction.partition.verification.enable. Without it, the
-        coordinator is asked only about batches that add their partition themselves."""
+        """Create empty queues. `verifies` is the setting transaction.partition.verification.enable.
+
+        Without it, the coordinator is asked only about batches that add their partition themselves.
+        """
         self._gate = gate
         self.verifies = verifies
         self._waiting: dict[_Key, deque[_Waiting]] = {}
@@ -339,10 +341,10 @@ class Admissions:
     def _check_turn(
         self, key: _Key, partition: AdmittingPartition, origin: BatchOrigin, sequence: int
     ) -> None:
-        """Raises NOT_ENOUGH_REPLICAS while the producer must send an earlier batch again.
+        """Raise NOT_ENOUGH_REPLICAS while the producer must send an earlier batch again.
 
         Before transaction.version 2, a partition accepts any first sequence of a producer that it
-        does not know. It would append the later batch, and the earlier one would be out of order
+        does not know. It would append the later batch, and the earlier batch would be out of order
         for ever.
         """
         refused = self._refused.get(key)

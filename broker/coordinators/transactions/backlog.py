@@ -8,11 +8,13 @@ from collections.abc import Hashable
 from typing import Final
 
 BEHIND_COUNT: Final = 500
-"""With so many active completions, new transactions wait."""
+"""The number of active completions from which new transactions wait."""
 ACTIVE_MAX: Final = 1_000
 STALLED_MAX: Final = 10_000
 DELAY_MS_MAX: Final = 3_000
-"""Below the time-out of an admission, and of the requests of clients."""
+"""The longest delay of a new transaction. It is below the time-outs of an admission and of clients'
+requests.
+"""
 
 
 class Backlog:
@@ -37,7 +39,10 @@ class Backlog:
         return len(self._active) >= BEHIND_COUNT
 
     async def add(self, key: Hashable) -> bool:
-        """Waits while `ACTIVE_MAX` completions are active. False if this one is under way."""
+        """Add a completion, and wait first while `ACTIVE_MAX` completions are active.
+
+        Returns False if this completion is already under way.
+        """
         await self._slots.acquire()
         if key in self:
             self._slots.release()

@@ -35,14 +35,15 @@ ADMIT_SECONDS_MAX: Final = 5.0
 CONCURRENT_RETRY_MS: Final = 10
 CONCURRENT_MS_MAX: Final = 500
 """How long a batch waits here for the end of the previous transaction (KIP-890). A client would
-retry only after its own, longer pause. Usually the coordinator itself waits so long, but not
-one of release 0.4 or earlier."""
+retry only after its own, longer pause. Usually the coordinator does this waiting, but a coordinator
+of release 0.4 or earlier does not.
+"""
 
 ResponseT = TypeVar("ResponseT")
 
 
 class LocalWriter(Protocol):
-    """broker.coordinators.transactions.marker_writer.MarkerWriter."""
+    """The part of marker_writer.MarkerWriter that the channel needs."""
 
     async def write(
         self, marker: TransactionMarker, partitions: Sequence[TopicPartition]
@@ -50,7 +51,7 @@ class LocalWriter(Protocol):
 
 
 class LocalCoordinator(Protocol):
-    """broker.coordinators.transactions.transaction_coordinator.TransactionCoordinator."""
+    """The part of transaction_coordinator.TransactionCoordinator that the channel needs."""
 
     def partition_of(self, transactional_id: str) -> PartitionMetadata | None: ...
 
@@ -66,7 +67,7 @@ class LocalCoordinator(Protocol):
 
 
 class TransactionChannel:
-    """A `MarkerChannel` and a `TransactionGate`. `coordinator` is set once it exists."""
+    """Implements `MarkerChannel` and `TransactionGate`. `coordinator` is set once it exists."""
 
     def __init__(
         self,
@@ -91,7 +92,7 @@ class TransactionChannel:
     async def write_markers(
         self, broker_id: int, writes: Sequence[MarkerWrite]
     ) -> list[dict[TopicPartition, ErrorCode]]:
-        """See `MarkerChannel`."""
+        """Write markers to partitions that `broker_id` leads. `MarkerChannel` has the results."""
         if broker_id == self._node_id:
             return list(
                 await asyncio.gather(*(self._writer.write(w.marker, w.partitions) for w in writes))
@@ -133,7 +134,7 @@ class TransactionChannel:
         *,
         verify_only: bool,
     ) -> asyncio.Future[dict[TopicPartition, ErrorCode]]:
-        """See `TransactionGate`."""
+        """Ask the coordinator to verify or add partitions. `TransactionGate` has the results."""
         admitted: asyncio.Future[dict[TopicPartition, ErrorCode]] = (
             asyncio.get_running_loop().create_future()
         )

@@ -18,7 +18,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 DRAIN_MS_MAX: Final = 1_000
 """How long a hold waits for the commits that were decided before it."""
 HOLD_MS_MAX: Final = 2_000
-"""From the call of `hold` until the hold lapses."""
+"""The time from the call of `hold` until the hold expires."""
 POLL_MS: Final = 2
 TOKENS_MAX: Final = 64
 
@@ -55,7 +55,9 @@ class CommitHold:
         self._stuck: dict[str, tuple[int, StoredTransaction]] = {}
         """The commits for which a hold has waited in vain."""
         self._used: deque[Hashable] = deque(maxlen=TOKENS_MAX)
-        """A repeated or late call must not begin a second hold that passes for the first."""
+        """The tokens of recent holds. A repeated or late call must not begin a second hold that is
+        mistaken for the first.
+        """
 
     def is_held(self, prepared: Prepared) -> bool:
         """Whether the markers of the transaction must wait."""
@@ -145,7 +147,11 @@ class CommitHold:
 def _unfinished(
     commits: dict[str, tuple[int, StoredTransaction]], machines: dict[int, TransactionMachine]
 ) -> dict[str, tuple[int, StoredTransaction]]:
-    """Compares by identity: without KIP-890, a producer's next transaction may be equal."""
+    """Return the commits that are not complete yet.
+
+    Transactions are compared by identity, because without KIP-890 a producer's next transaction may
+    be equal.
+    """
     return {
         name: (index, stored)
         for name, (index, stored) in commits.items()

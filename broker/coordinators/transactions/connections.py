@@ -14,12 +14,14 @@ from typing import Final
 from broker.coordinators.transactions.requests import ProducerIdentity
 
 PRODUCERS_MAX: Final = 20_000
-"""Beyond this number, the producer that has been silent longest is forgotten. Each needs about
-250 bytes."""
+"""The most producers that are remembered, at about 250 bytes each. Beyond it, the producer that has
+been silent longest is forgotten.
+"""
 LATE_REQUESTS_MAX: Final = 2
 """A producer with more refused requests in one epoch counts as behind a pool of connections."""
 RETRIES_MAX: Final = 10
-"""How often in a row such a producer is asked to retry. That takes librdkafka up to 8 s."""
+"""How often in a row a producer behind a pool is asked to retry. That takes librdkafka up to 8 s.
+"""
 
 
 @dataclass(slots=True)
@@ -43,7 +45,7 @@ class ProducerConnections:
 
     def __init__(self) -> None:
         self._producers: OrderedDict[int, _Producer] = OrderedDict()
-        """Least recently used first."""
+        """The producers, least recently used first."""
 
     def admit(self, transactional_id: str, identity: ProducerIdentity, connection: int) -> bool:
         """Note a request. Return False if the producer has used a newer connection."""

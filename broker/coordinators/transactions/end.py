@@ -41,7 +41,7 @@ def prepare(
     is_bumped: bool,
     next_producer_id: int = NO_PRODUCER_ID,
 ) -> StoredTransaction:
-    """The transaction once its end is decided: in PREPARE_COMMIT or PREPARE_ABORT."""
+    """Return the transaction with its end decided, in PREPARE_COMMIT or PREPARE_ABORT."""
     return replace(
         stored,
         producer_epoch=min(stored.producer_epoch + is_bumped, EPOCH_MAX),
@@ -136,7 +136,10 @@ def _prepare(
 
 
 def complete(stored: StoredTransaction, timestamp_ms: int) -> StoredTransaction:
-    """The transaction after all its markers are committed. As in Kafka, it keeps its start time."""
+    """Return the transaction as it is after all its markers are committed.
+
+    As in Kafka, it keeps its start time.
+    """
     identity = identity_after(stored)
     is_rotated = identity.producer_id != stored.producer_id
     return replace(

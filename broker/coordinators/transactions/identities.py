@@ -29,24 +29,25 @@ from ottla.core.errors import ErrorCode, ProtocolError
 
 
 def identity_of(stored: StoredTransaction) -> ProducerIdentity:
-    """The latest identity that the producer received or, in PREPARE_*, that the markers carry."""
+    """Return the latest identity that the producer received or, in PREPARE_*, that of
+    the markers.
+    """
     return ProducerIdentity(stored.producer_id, stored.producer_epoch)
 
 
 def identity_after(stored: StoredTransaction) -> ProducerIdentity:
-    """The identity of the producer once `stored`, a transaction that is ending, is complete."""
+    """Return the identity of the producer once the ending transaction `stored` is complete."""
     if stored.next_producer_id != NO_PRODUCER_ID:
         return ProducerIdentity(stored.next_producer_id, 0)
     return identity_of(stored)
 
 
 def may_go_on_from(stored: StoredTransaction, identity: ProducerIdentity) -> bool:
-    """Whether a producer with the previous `identity` may continue with the stored one.
+    """Whether a producer with the previous `identity` may continue with the stored identity.
 
     The stored identity must have been created for the same producer: by its InitProducerId, or by
-    the end of its transaction (KIP-890).
-
-    False once another producer has started, and in ONGOING, because the end is not decided yet.
+    the end of its transaction (KIP-890). Returns False once another producer has started, and in
+    ONGOING, because the end is not decided yet.
     """
     if identity.producer_id == stored.producer_id:
         is_before = 0 <= identity.producer_epoch == stored.producer_epoch - 1
@@ -81,7 +82,7 @@ def check_producer(
 
 
 def not_the_producer(stored: StoredTransaction, identity: ProducerIdentity) -> ProtocolError:
-    """Why `identity`, which is not that of `stored`, is refused."""
+    """Return the error that refuses `identity`, which is not the identity in `stored`."""
     is_later = (
         identity.producer_id == stored.producer_id
         and identity.producer_epoch > stored.producer_epoch

@@ -92,12 +92,16 @@ class TransactionMachine:
         self._prepared: dict[str, None] = {}
         """Ids in PREPARE_*, in the order in which they were decided."""
         self._unclaimed: dict[str, None] = {}
-        """Those of them whose markers nobody is writing. Claims are not in the log."""
+        """The ids in PREPARE_* whose markers nobody is writing. Claims are not in the log."""
         self._deadlines: Deadlines[str] = Deadlines()
         self._open_since: dict[str, tuple[int, int]] = {}
-        """Of each open transaction: its start timestamp, and when it was first seen (monotonic)."""
+        """For each open transaction, its start timestamp and the monotonic time when it was first
+        seen.
+        """
         self._added_offsets: dict[str, int] = {}
-        """Of open transactions: the offset after the last record, unless it was loaded."""
+        """For each open transaction, the offset after its last record. A loaded transaction has
+        none.
+        """
         self._is_live = False
         self._sweep = Sweep(settings.cleanup_interval_ms)
         """Finds ids that nobody uses."""
@@ -173,7 +177,9 @@ class TransactionMachine:
             if record.transaction is not None:
                 self._schedule(record.transactional_id, record.transaction, turn.moment)
                 turn.on_replayed = partial(self._note_added, record.transactional_id)
-        if not turn.records:  # it has the partitions, whatever becomes of other transactions
+        # The transaction has the partitions already, so the response need not wait for other
+        # transactions.
+        if not turn.records:
             turn.seen_offset = self._added_offsets.get(request.transactional_id)
 
     def _note_added(self, transactional_id: str, end_offset: int) -> None:
@@ -225,7 +231,7 @@ class TransactionMachine:
         return bool(self._unclaimed)
 
     def claim(self, ticket: Ticket, turn: Turn[Record]) -> None:
-        """The transactions to complete, as a list of Prepared. Later calls omit them."""
+        """Respond with a list of Prepared: the transactions to complete. Later calls omit them."""
         turn.respond(ticket, [Prepared(name, self.transactions[name]) for name in self._unclaimed])
         self._unclaimed.clear()
 
@@ -237,14 +243,15 @@ class TransactionMachine:
             self._unclaimed[transactional_id] = None
 
     def is_prepared(self, prepared: Prepared) -> bool:
-        """False if the transaction is complete already.
+        """Whether this very transaction still waits for its completion.
 
-        Without KIP-890, another marker would then end the producer's next transaction.
+        Without KIP-890, another marker for a complete transaction would end the producer's next
+        one.
         """
         return self.transactions.get(prepared.transactional_id) is prepared.transaction
 
     def decided_commits(self) -> list[tuple[str, StoredTransaction]]:
-        """The transactions in PREPARE_COMMIT, also those whose record is not committed yet."""
+        """Return the transactions in PREPARE_COMMIT, even if that record is not committed yet."""
         decided = ((name, self.transactions[name]) for name in self._prepared)
         return [item for item in decided if item[1].state is TransactionState.PREPARE_COMMIT]
 
@@ -261,14 +268,14 @@ class TransactionMachine:
     # ---- tools
 
     def describe(self, transactional_id: str, ticket: Ticket, turn: Turn[Record]) -> None:
-        """The result is a StoredTransaction; TRANSACTIONAL_ID_NOT_FOUND."""
+        """Respond with a StoredTransaction. Raises TRANSACTIONAL_ID_NOT_FOUND for an unknown id."""
         stored = self.transactions.get(transactional_id)
         if stored is None:
             raise ProtocolError(ErrorCode.TRANSACTIONAL_ID_NOT_FOUND)
         turn.respond(ticket, stored)
 
     def list_transactions(self, ticket: Ticket, turn: Turn[Record]) -> None:
-        """The result is a list of TransactionListing."""
+        """Respond with a list of TransactionListing."""
         now_ms = turn.moment.timestamp_ms
         turn.respond(
             ticket,
@@ -294,8 +301,10 @@ class TransactionMachine:
             self._deadlines.wake_by(name, due_ms + -due_ms % self._settings.abort_interval_ms)
 
     def _left_ms(self, name: str, stored: StoredTransaction, moment: Moment) -> int:
-        """The time until the timeout. The monotonic clock counts too, because a clock that was
-        ahead may have stamped the start."""
+        """Return the time until a transaction times out.
+
+        The monotonic clock counts too, because a clock that was ahead may have stamped the start.
+        """
         start_ms, since = stored.start_timestamp_ms, self._open_since.get(name)
         if since is None or since[0] != start_ms:
             since = self._open_since[name] = start_ms, moment.now_ms
@@ -315,7 +324,8 @@ class TransactionMachine:
             if stored is None or stored.state is not TransactionState.ONGOING:
                 continue
             if self._left_ms(name, stored, moment):
-                self._schedule(name, stored, moment)  # the deadline is an earlier one's
+                # The deadline belonged to an earlier transaction.
+                self._schedule(name, stored, moment)
                 continue
             turn.append(Record(name, prepare(stored, turn, is_commit=False, is_bumped=True)))
             turn.count("timed_out")
@@ -327,7 +337,9 @@ class TransactionMachine:
             self._sweep_some(turn)
 
     def on_time_jump(self, turn: Turn[Record]) -> None:
-        """A test has moved the wall time."""
+        """Schedule all time-outs and the expiry of ids again, after a test has moved the
+        wall time.
+        """
         for name, stored in self.transactions.items():
             self._schedule(name, stored, turn.moment)
         self._sweep.restart(turn.moment.now_ms)

@@ -21,10 +21,11 @@ logger = logging.getLogger(__name__)
 WRITES_PER_CALL: Final = 500
 PARTITIONS_PER_WRITE: Final = 2_000
 PARTITIONS_PER_CALL: Final = 8_000
-"""Below the limit of the receiver. With the longest topic names, the call is still below the size
-limit of a message."""
+"""The most partitions in one call. It is below the receiver's limit, and keeps a call with the
+longest topic names below the size limit of a message.
+"""
 CLOCK_SKEW_MS_MAX: Final = 60_000
-"""Between a coordinator and the active controller."""
+"""The largest expected difference between the clocks of a coordinator and the active controller."""
 
 NoteMissed: TypeAlias = Callable[[Sequence[MissedMarker]], Awaitable[None]]
 
@@ -38,7 +39,7 @@ _DONE: Final = frozenset(
 
 
 class StateSource(Protocol):
-    """broker.control.metadata_cache.MetadataCache."""
+    """The part of broker.control.metadata_cache.MetadataCache that provides the metadata."""
 
     @property
     def state(self) -> ClusterState: ...
@@ -61,8 +62,10 @@ class _Outbox:
         self._sending: asyncio.Task[None] | None = None
 
     async def write(self, write: MarkerWrite) -> Mapping[TopicPartition, ErrorCode]:
-        """Returns a code for each partition. Raises ProtocolError if the broker cannot be
-        reached."""
+        """Send a marker, and return a code for each partition.
+
+        Raises ProtocolError if the broker cannot be reached.
+        """
         future: asyncio.Future[Mapping[TopicPartition, ErrorCode]] = (
             asyncio.get_running_loop().create_future()
         )
@@ -83,7 +86,7 @@ class _Outbox:
             await self._send_some()
 
     def _take(self) -> list[tuple[MarkerWrite, asyncio.Future[Mapping[TopicPartition, ErrorCode]]]]:
-        """The oldest writes that fit into one call, at least one."""
+        """Remove and return the oldest writes that fit into one call, at least one."""
         count = partitions = 0
         for write, _ in self._waiting:
             partitions += len(write.partitions)
@@ -181,7 +184,7 @@ class MarkerSender:
                 return False
 
     async def _store_missed(self, stored: StoredTransaction, marker: TransactionMarker) -> bool:
-        """Returns False if the controller does not respond."""
+        """Let the controller store the markers of deleted topics. Returns False if that fails."""
         missed = [*_missed_markers(self._metadata.state, stored, marker)]
         if missed and self._note_missed is not None:
             try:
@@ -191,8 +194,7 @@ class MarkerSender:
         return True
 
     def _by_leader(self, left: set[TopicPartition]) -> dict[int, list[TopicPartition]]:
-        """The partitions in `left`, by leader. Those that no longer exist are removed from
-        `left`."""
+        """Return the partitions in `left` by leader, and remove the deleted ones from `left`."""
         state = self._metadata.state
         found: dict[int, list[TopicPartition]] = {}
         for topic, index in [*left]:
@@ -243,11 +245,11 @@ class MarkerSender:
 def _missed_markers(
     state: ClusterState, stored: StoredTransaction, marker: TransactionMarker
 ) -> Iterator[MissedMarker]:
-    """The markers for deleted topics to which the transaction may have written."""
+    """Yield the markers for deleted topics to which the transaction may have written."""
     for topic, undeletion in state.undeletable_topics():
         is_later = stored.start_timestamp_ms > undeletion.deleted_timestamp_ms + CLOCK_SKEW_MS_MAX
         if is_later and topic.name in state.topic_ids:
-            continue  # it wrote to the new topic of this name
+            continue  # The transaction wrote to the new topic of this name.
         partitions = state.deleted_partitions[topic.topic_id]
         known = state.missed_markers.get(topic.topic_id, {})
         for name, index in stored.partitions:

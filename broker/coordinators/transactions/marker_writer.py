@@ -17,13 +17,13 @@ WAIT_MS: Final = 5_000
 
 
 class Partitions(Protocol):
-    """broker.replication.manager.ReplicaManager."""
+    """The part of broker.replication.manager.ReplicaManager that finds a partition."""
 
     def partition(self, topic: str, index: int) -> Any: ...
 
 
 class Groups(Protocol):
-    """broker.coordinators.groups.group_coordinator.GroupCoordinator."""
+    """The part of GroupCoordinator that ends a transaction in __consumer_offsets."""
 
     def end_transaction(self, index: int, marker: TransactionMarker) -> asyncio.Future[None]: ...
 

@@ -40,9 +40,13 @@ logger = logging.getLogger(__name__)
 COUNT_MS: Final = 1_000
 _COUNT_MS_MAX: Final = 10_000
 _GROWTH_PER_COUNT_MAX: Final = 50_000
-"""A broker counts less often while it cannot reach the limit meanwhile."""
+"""The assumed largest growth in `COUNT_MS`. A broker counts less often while it cannot reach the
+limit meanwhile.
+"""
 _ENTRIES_PER_PAUSE_MS: Final = 50
-"""A search for idle entries that freed too little is followed by a pause: 10 s for 500,000."""
+"""Determines the pause after a search for idle entries that freed too little: 10 s for 500,000
+entries.
+"""
 REPORTED_MS: Final = 15 * 60_000
 """How long the problem lasts after the limit was reached."""
 _ENTRIES_PER_TURN: Final = 2_000
@@ -70,7 +74,7 @@ class ProducerLimit:
         self.entries_max = settings.producer_entries_max
         self.entries = 0
         self.is_full = False
-        """While it is False, `check` need not be called."""
+        """Whether the limit is reached. While it is not, `check` need not be called."""
         self.forgotten = 0
         self.refused = 0
 
@@ -123,7 +127,10 @@ class ProducerLimit:
         self.is_full = self.entries >= self.entries_max
 
     async def _reduce(self) -> None:
-        """Count again by partition, since an open log may have no replica."""
+        """Count again by partition, and forget idle entries if the limit is still reached.
+
+        The first count may be too high, since an open log may have no replica.
+        """
         sizes: dict[Partition, int] = {}
 
         def count(partition: Partition) -> None:
@@ -189,7 +196,7 @@ class ProducerLimit:
 
 
 def _used_ms(partition: Partition, producer: Producer) -> int:
-    """When the producer last wrote to the partition.
+    """Return when the producer last wrote to the partition.
 
     A replica that copies an old log sees all its producers at once. Only the timestamps of their
     records show that they are idle. Otherwise, such a copy would keep new producers out.

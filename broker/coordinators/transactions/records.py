@@ -34,7 +34,7 @@ EPOCH_GIVEN_MAX: Final = EPOCH_MAX - 1
 TEXT_BYTES_MAX: Final = 32_767
 """Limit for a transactional id, because the key's format has an int16 for its length."""
 TIMEOUT_OF_RESTORED: Final = 0
-"""No producer may ask for this time-out."""
+"""The time-out that marks a restored id. No producer may ask for it."""
 
 VERSION_CLASSIC: Final = 0
 VERSION_BUMPING: Final = 2
@@ -84,10 +84,12 @@ class StoredTransaction:
 
 @dataclass(frozen=True, slots=True)
 class RestoreMark:
-    """The partition has all its ids of this restore point."""
+    """Marks that the partition has all its transactional ids from this restore point."""
 
     producer_id_end: int = 0
-    """Exclusive. Lower ids that are unknown belong to the old cluster."""
+    """The end of the old cluster's producer ids (exclusive). Unknown ids below it belong to that
+    cluster.
+    """
     manifest_key: str = ""
 
 
@@ -95,9 +97,9 @@ class RestoreMark:
 class Record:
     transactional_id: str
     transaction: StoredTransaction | None
-    """None means a tombstone."""
+    """The id's state, or None for a tombstone."""
     mark: RestoreMark | None = None
-    """If set, the other fields are empty."""
+    """The mark of a restore. If it is set, the other fields are empty."""
 
 
 def encode(record: Record) -> tuple[bytes, bytes | None]:
@@ -130,7 +132,7 @@ def _encode_value(transaction: StoredTransaction) -> bytes:
 
 
 def decode(key: bytes, value: bytes | None) -> Record | None:
-    """The inverse of `encode`; None for unknown kinds of keys.
+    """Decode what `encode` returned. Returns None for unknown kinds of keys.
 
     Raises DecodeError for damaged data, and for a version or a state that this release does not
     know.

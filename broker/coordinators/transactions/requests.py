@@ -81,11 +81,11 @@ def fenced_code(code: ErrorCode, *, is_new: bool) -> ErrorCode:
 
 
 def id_pattern(pattern: str | None) -> Any:
-    """Returns an object with `fullmatch`, or None for no filter. Raises
-    INVALID_REGULAR_EXPRESSION.
+    """Compile a filter of ids into an object with `fullmatch`. Returns None for no filter.
 
     The syntax is that of RE2, as in Kafka (KIP-1152): it matches in linear time, without back
-    references and look-around. A pattern must match the whole id.
+    references and look-around. A pattern must match the whole id. Raises INVALID_REGULAR_EXPRESSION
+    if it is invalid or too long.
     """
     if not pattern:
         return None

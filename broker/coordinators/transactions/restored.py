@@ -26,10 +26,10 @@ from ottla.core.errors import ErrorCode, ProtocolError
 
 
 def settled(stored: StoredTransaction, *, is_whole: bool, is_final: bool) -> StoredTransaction:
-    """The outcome of an id in a restore point. A spent epoch means that no commit is confirmed.
+    """Return the outcome of an id in a restore point. With a spent epoch, no commit is confirmed.
 
-    `is_whole`: the restore aborts no record of this producer, and lacks no partition.
-    `is_final`: the cluster stopped at the point, and its decided commits are completed.
+    `is_whole` means that the restore aborts no record of this producer, and lacks no partition.
+    `is_final` means that the cluster stopped at the point, and completed its decided commits.
     """
     state = stored.state
     is_named = stored.is_restored or stored.client_version >= VERSION_BUMPING

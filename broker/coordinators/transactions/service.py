@@ -31,7 +31,7 @@ _Context: TypeAlias = (
 )
 
 PARTITIONS_MAX: Final = 20_000
-"""Limit for one call."""
+"""The most partitions in one call."""
 
 
 class TransactionService(TransactionsServicer):

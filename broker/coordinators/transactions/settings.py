@@ -82,12 +82,15 @@ class TransactionSettings:
     record_bytes_max: int = 1_000_000
     """Size limit of one batch of records. A larger record gets its own batch."""
     partitions_max: int = 10_000
-    """Limit for one transaction, because its record contains all partitions."""
+    """The most partitions of one transaction, because a single record contains all of them."""
     given: frozenset[str] = given_names()
 
     @property
     def chosen_topic_settings(self) -> dict[str, str]:
-        """A minimum that the operator has set applies to a new topic of any size."""
+        """The topic's min.insync.replicas, if the operator has set it.
+
+        That value applies to a new topic with any number of replicas.
+        """
         if "transaction.state.log.min.isr" not in self.given:
             return {}
         return {"min.insync.replicas": str(self.topic_min_isr)}

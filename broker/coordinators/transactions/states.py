@@ -12,7 +12,7 @@ from typing import Final
 
 
 class TransactionState(IntEnum):
-    """Values are those of the log (Kafka's TransactionState)."""
+    """The state of a transactional id. The values are those of Kafka's log."""
 
     EMPTY = 0
     """The producer has its id and epoch, but has begun no transaction.
@@ -44,10 +44,10 @@ class TransactionState(IntEnum):
     """
 
     PREPARE_ABORT = 3
-    """As PREPARE_COMMIT, with abort markers.
+    """The abort is decided. The state is like PREPARE_COMMIT, with abort markers.
 
-    Previous: ONGOING; under KIP-890 also EMPTY, COMPLETE_COMMIT and COMPLETE_ABORT, without
-    partitions: an abort gives a new epoch.
+    Previous: ONGOING. Under KIP-890 also EMPTY, COMPLETE_COMMIT and COMPLETE_ABORT, without
+    partitions, because an abort gives a new epoch.
     """
 
     COMPLETE_COMMIT = 4

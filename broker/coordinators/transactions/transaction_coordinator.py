@@ -58,7 +58,7 @@ _Decide = Callable[[TransactionMachine, Ticket, Turn[Any]], None]
 
 
 class Replicas(Protocol):
-    """broker.replication.manager.ReplicaManager."""
+    """The part of broker.replication.manager.ReplicaManager that transactions need."""
 
     def partition(self, topic: str, index: int) -> ReplicatedPartition: ...
 
@@ -116,15 +116,16 @@ class TransactionCoordinator:
         """Called when a group's coordinator asks about the offsets of a transaction."""
         self.connections = ProducerConnections()
         self.offset_connections = ProducerConnections()
-        """Those of TxnOffsetCommit. A producer may have another connection to the group's
-        coordinator, also if that is the same broker."""
+        """The connections of TxnOffsetCommit requests. A producer may have a separate connection to
+        the group's coordinator, even if that is the same broker.
+        """
         self._decided = asyncio.Event()
         self._to_read: set[int] = set()
         """Partitions with unclaimed transactions. `_decided` is set while there are any."""
         self.commit_hold = CommitHold(self.runtime, self._look_again_at_all)
         self._waiting = WaitingRequests()
         self._backlog = Backlog()
-        """(partition, leader epoch, transactional id) whose markers are being written."""
+        """The completions that are under way, as (partition, leader epoch, transactional id)."""
         replicas.add_leadership_listener(self._on_leadership)
 
     async def run(self) -> None:
@@ -134,7 +135,7 @@ class TransactionCoordinator:
             tasks.create_task(self._complete_all())
 
     def partition_of(self, transactional_id: str) -> PartitionMetadata | None:
-        """The partition that owns the id; None while __transaction_state does not exist."""
+        """Return the partition that owns the id, or None while __transaction_state is missing."""
         return self._router.partition_of(transactional_id)
 
     # ---- producers
@@ -142,8 +143,11 @@ class TransactionCoordinator:
     async def init_producer_id(
         self, transactional_id: str, timeout_ms: int, expected: ProducerIdentity | None
     ) -> ProducerIdentity:
-        """Give a producer its id and epoch. Errors: INVALID_TRANSACTION_TIMEOUT, INVALID_REQUEST,
-        CONCURRENT_TRANSACTIONS, PRODUCER_FENCED, and the coordinator's own codes."""
+        """Give a producer its id and epoch.
+
+        Raises INVALID_TRANSACTION_TIMEOUT, INVALID_REQUEST, CONCURRENT_TRANSACTIONS,
+        PRODUCER_FENCED, or one of the coordinator's own codes.
+        """
         if not transactional_id:
             raise ProtocolError(ErrorCode.INVALID_REQUEST, "the transactional id is empty")
         if not 0 < timeout_ms <= self._settings.timeout_ms_max:
@@ -181,12 +185,11 @@ class TransactionCoordinator:
         client_version: int = VERSION_CLASSIC,
         verify_only: bool = False,
     ) -> asyncio.Future[list[ErrorCode]]:
-        """Returns a code for each partition; see `decide_add`.
+        """Add or verify partitions. The result has a code for each; see `decide_add`.
 
-        If the previous transaction is being completed, the request waits for that.
-
-        While the markers are behind, the response that begins a transaction is delayed. The
-        decision is not, because the producer's EndTxn must not overtake it.
+        If the previous transaction is being completed, the request waits for that. While the
+        markers are behind, the response that begins a transaction is delayed. The decision is not,
+        because the producer's EndTxn must not overtake it.
         """
         request = AddRequest(
             transactional_id, identity, tuple(partitions), client_version, verify_only
@@ -278,8 +281,10 @@ class TransactionCoordinator:
         )
 
     async def list_transactions(self) -> list[TransactionListing]:
-        """All transactions of the partitions that this broker leads. Raises
-        COORDINATOR_LOAD_IN_PROGRESS."""
+        """Return all transactions of the partitions that this broker leads.
+
+        Raises COORDINATOR_LOAD_IN_PROGRESS while a partition is loading.
+        """
         listings: list[TransactionListing] = []
         indexes = self.runtime.indexes
         futures = [self.runtime.submit(i, TransactionMachine.list_transactions) for i in indexes]
@@ -308,7 +313,10 @@ class TransactionCoordinator:
     # ---- completion
 
     def _look_if_decided(self, index: int, machine: TransactionMachine) -> None:
-        """Runs after each step, so it notices EndTxn, a fence, a time-out and a load alike."""
+        """Queue the partition for completions if it has unclaimed transactions.
+
+        This runs after each step, so it notices EndTxn, a fence, a time-out and a load alike.
+        """
         if machine.has_unclaimed:
             self._to_read.add(index)
             self._decided.set()
@@ -332,9 +340,10 @@ class TransactionCoordinator:
                     tasks.create_task(self._complete_some(self._to_read.pop(), tasks))
 
     async def _complete_some(self, index: int, tasks: asyncio.TaskGroup) -> None:
-        """The read follows the decision at once, so both wait for the same commit.
+        """Claim the decided transactions of a partition, and start their completions.
 
-        A skipped transaction is read again when the hold or the other completion has ended.
+        The claim follows the decision at once, so both wait for the same commit. A skipped
+        transaction is claimed again when the hold or the other completion has ended.
         """
         leader_epoch = self.runtime.leader_epoch(index) or 0
         try:
@@ -354,7 +363,7 @@ class TransactionCoordinator:
                 self._backlog.remove(key)
 
     async def _complete(self, key: tuple[int, int, str], prepared: Prepared) -> None:
-        """Make one attempt. If the transaction is still prepared then, it is read again."""
+        """Try once to complete a transaction. If it stays prepared, it is claimed again."""
         index, _, transactional_id = key
         try:
             await self._write_markers_and_record(key, prepared)
@@ -393,7 +402,7 @@ class TransactionCoordinator:
 
 
 class ProducerIds:
-    """The rest of this broker's block.
+    """The unused rest of this broker's block of producer ids.
 
     No producer id is used twice. A block is committed in the metadata before its first id is used.
     The ids that a broker has not used when it stops are lost for ever. So is the rest of a block
@@ -405,7 +414,7 @@ class ProducerIds:
     def __init__(self, is_outdated: Callable[[], bool] = lambda: False) -> None:
         self._is_outdated = is_outdated
         self.before_block: Callable[[], Awaitable[None]] | None = None
-        """It may refuse a new block with a ProtocolError."""
+        """A function that runs before each new block, and may refuse it with a ProtocolError."""
         self._next = 0
         self._end = 0  # exclusive
         self._lock = asyncio.Lock()
@@ -416,7 +425,7 @@ class ProducerIds:
         return self._next < self._end and not self._is_outdated()
 
     def maybe_take(self) -> int | None:
-        """An id from the current block, or None if the block is used up."""
+        """Return an id from the current block, or None if the block is used up."""
         if self._is_outdated():
             self._next = self._end
         if self._next >= self._end:
@@ -426,8 +435,11 @@ class ProducerIds:
         return producer_id
 
     async def take(self, allocate: Callable[[], Awaitable[tuple[int, int]]]) -> int:
-        """An id. If the current block is used up, `allocate` returns a new one (first, count). Its
-        errors are passed on."""
+        """Return an unused id.
+
+        If the current block is used up, `allocate` returns a new block as (first, count). Its
+        errors are passed on.
+        """
         async with self._lock:
             while (producer_id := self.maybe_take()) is None:
                 if self.before_block is not None:
