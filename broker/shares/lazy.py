@@ -81,7 +81,7 @@ class LazyShareGroups:
         groups.outside_state = self
 
     def open(self) -> ShareGroups:
-        """Raises UNSUPPORTED_VERSION if the cluster cannot have share groups."""
+        """Return the `ShareGroups`. Raises UNSUPPORTED_VERSION if the cluster cannot have any."""
         if self._opened is None:
             from broker.shares.groups.share_groups import ShareGroups
 

@@ -11,11 +11,13 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from storage.process.slicing import paced
 
 TYPES_MAX: Final = 20_000
-"""Acknowledge types for one partition in one request. No member can have more records locked."""
+"""The most acknowledge types for one partition in one request. No member can have more records
+locked.
+"""
 
 
 class AcknowledgeType(IntEnum):
-    """With Kafka's numbers."""
+    """The outcome that a member reports for a record, with Kafka's numbers."""
 
     GAP = 0
     """The offset has no record, because compaction removed it from its batch."""
@@ -34,7 +36,7 @@ class Acknowledgement(NamedTuple):
 
 
 class AcknowledgementBatch(Protocol):
-    """As clients send it: with one type for all offsets, or with one for each offset."""
+    """Acknowledgements as clients send them, with one type for all offsets or one for each."""
 
     @property
     def first_offset(self) -> int: ...

@@ -35,7 +35,10 @@ class ShareLeader:
         self.sessions = ShareSessions(sessions_max)
 
     def serve(self, request: ShareRequest) -> asyncio.Future[Results]:
-        """Raises the errors of the session. Cancel the future if nobody awaits the response."""
+        """Serve a request. Cancel the returned future if nobody awaits the response.
+
+        Raises the errors of the session.
+        """
         is_fetch = request.budget is not None
         if request.session_epoch == OPENING_EPOCH:
             if not is_fetch:

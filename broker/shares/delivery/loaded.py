@@ -24,7 +24,7 @@ UNUSED_COUNTS_MAX: Final = 1_000
 
 
 class LoadedPartitions:
-    """A fetch loads a share partition. The share partition itself decides when it is unloaded."""
+    """The loaded share partitions. A fetch loads one, and it decides itself when to unload."""
 
     def __init__(
         self,
@@ -40,7 +40,7 @@ class LoadedPartitions:
         self.clock = clock
         self.by_group: dict[str, dict[ShareKey, SharePartition]] = {}
         self.counts: dict[tuple[str, str], Counts] = {}
-        """By group id and topic name."""
+        """The counts of records, by group id and topic name."""
         self._replicas = replicas
         self._metadata = metadata
         self._settings = settings
@@ -49,7 +49,7 @@ class LoadedPartitions:
         self._unused_counts: dict[tuple[str, str], None] = {}  # the oldest first
         self._rules: dict[str, Rules] = {}  # only of groups in `by_group`
         self.version = 0
-        """Rises with each change of metadata after which sessions must read all partitions."""
+        """A counter of the metadata changes after which sessions must read all their partitions."""
         metadata.subscribe(self._on_metadata)
 
     def _on_metadata(self, delta: MetadataDelta) -> None:
@@ -58,7 +58,10 @@ class LoadedPartitions:
             self.version += 1
 
     def find(self, key: ShareKey) -> SharePartition | None:
-        """None if it is not loaded. Raises ProtocolError unless this broker leads the partition."""
+        """Return a share partition, or None if it is not loaded.
+
+        Raises ProtocolError unless this broker leads the partition.
+        """
         found = self.by_group.get(key.group_id, {}).get(key)
         if found is not None and found.stays_open():
             return found
@@ -66,7 +69,10 @@ class LoadedPartitions:
         return None
 
     def load(self, key: ShareKey) -> SharePartition:
-        """Return the share partition, which may still be loading. Raises like `find`."""
+        """Return the share partition, which may still be loading.
+
+        Raises ProtocolError unless this broker leads the partition, or if too many are loaded.
+        """
         partition = self.find(key)
         if partition is None:
             if self._size >= PARTITIONS_MAX:

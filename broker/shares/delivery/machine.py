@@ -41,7 +41,7 @@ class Counts:
     acquired: int = 0
     accepted: int = 0
     released: int = 0
-    """By an acknowledgement, or by the end of a share session."""
+    """The records released by an acknowledgement, or by the end of a share session."""
     rejected: int = 0
     renewed: int = 0
     lock_timeouts: int = 0
@@ -54,7 +54,8 @@ class Offer(NamedTuple):
 
     offset: int
     counted_offset: int
-    """`records_max` counts from here on. The available records below it are already deducted."""
+    """The offset from which `records_max` counts. Available records below it are already deducted.
+    """
     records_max: int
     is_suspect: bool = False
 
@@ -95,7 +96,7 @@ class ShareMachine:
     def __init__(
         self, start_offset: int, stored: Iterable[StateBatch], rules: Rules, counts: Counts
     ) -> None:
-        """`stored` is in order, without overlaps, and not below `start_offset`."""
+        """Begin with `stored`, which must be sorted, disjoint and not below `start_offset`."""
         self.runs = Runs(start_offset)
         self.counts = counts
         self.has_changes = False
@@ -116,7 +117,7 @@ class ShareMachine:
     # ---- delivering
 
     def offer(self, records_max: int, rules: Rules) -> Offer | None:
-        """What to read for `acquire`. None if the limit of records in flight allows nothing."""
+        """Return what to read for `acquire`, or None if too many records are in flight."""
         if self._may_redeliver:
             following = iter(self.runs)
             if (first := next(filter(_is_available, following), None)) is None:
@@ -212,7 +213,8 @@ class ShareMachine:
     ) -> None:
         """Apply all of the ascending `ranges`, or none. Offsets below the start are ignored.
 
-        INVALID_RECORD_STATE: `owner` has no lock on an offset, or the group forbids renewals.
+        Raises INVALID_RECORD_STATE if `owner` has no lock on an offset, or if the group forbids
+        renewals.
         """
         for acknowledgement in ranges:
             self._check_locked(owner, acknowledgement, rules)
@@ -253,7 +255,7 @@ class ShareMachine:
                 raise not_locked(max(first_offset, run.first_offset))
 
     def release_all(self, owner: Hashable, rules: Rules) -> None:
-        """The share session of `owner` has ended."""
+        """Release all records of `owner`, whose share session has ended."""
         for run in self.runs:
             if run.owner == owner:
                 self.counts.released += run.size
@@ -292,7 +294,7 @@ class ShareMachine:
             self._settle(log_start_offset)
 
     def dead_letters(self) -> list[DeadLetter]:
-        """The dead letters to write. Each is returned until `on_dead_letter` reports it."""
+        """Return the dead letters to write. Each is returned until `on_dead_letter` reports it."""
         return [
             DeadLetter(run.first_offset, run.last_offset, run.delivery_count, run.cause)
             for run in self.runs
@@ -347,7 +349,7 @@ class ShareMachine:
         return sum(run.size for run in self.runs if run.state is _ACQUIRED)
 
     def unfinished_by_delivery_count(self) -> dict[int, int]:
-        """The numbers of records that were delivered and are not finished."""
+        """Return the numbers of delivered records that are not finished, by delivery count."""
         found: Counter[int] = Counter()
         for run in self.runs:
             if run.delivery_count and run.state not in FINISHED:

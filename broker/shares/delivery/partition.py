@@ -48,7 +48,7 @@ IDLE_MS: Final = 60_000
 """A share partition without work is unloaded after one to two such periods."""
 RESPONSES_PER_TURN: Final = 4
 DEAD_LETTER_WRITES_MAX: Final = 128
-"""Concurrent calls of `DeadLetters.write` for one share partition."""
+"""The most concurrent calls of `DeadLetters.write` for one share partition."""
 
 
 class Delivery(NamedTuple):
@@ -69,14 +69,14 @@ class Subscriber(Protocol):
 
 class Waiter(Protocol):
     rank: int
-    """A fetch that began to wait earlier has a lower one."""
+    """The place in the queue. A fetch that began to wait earlier has a lower rank."""
 
     def on_change(self, partition: SharePartition) -> None:
-        """The share partition has records to deliver, or is closed."""
+        """Handle that the share partition has records to deliver, or is closed."""
         ...
 
     def on_confirmed(self, partition: SharePartition) -> None:
-        """The share coordinator has confirmed the state, whether or not there are records."""
+        """Handle that the share coordinator has confirmed the state, with or without records."""
         ...
 
 
@@ -112,7 +112,9 @@ class SharePartition:
         self.error: ProtocolError | None = None
         """Why the share partition is closed."""
         self.is_reading = False
-        """Whether it waits for the disk, or skips offsets that are not for consumers."""
+        """Whether the share partition waits for the disk, or skips offsets that are not for
+        consumers.
+        """
         self._host = host
         self._loop = asyncio.get_running_loop()
         self._tasks: dict[asyncio.Task[None], None] = {}
@@ -128,7 +130,7 @@ class SharePartition:
 
     @property
     def machine(self) -> ShareMachine | None:
-        """None while the state is loading."""
+        """The delivery state, or None while it is loading."""
         return self.stored.machine
 
     @property
@@ -175,7 +177,7 @@ class SharePartition:
         return Delivery(records, [*batches.split(acquired, budget.range_records)])
 
     def available_bytes(self, bytes_max: int) -> int:
-        """The size of the log from the next delivery on, or `bytes_max` if it is larger."""
+        """Return the size of the log from the next delivery on, but at most `bytes_max`."""
         rules = self.rules
         offer = self._offer(1, rules)
         if offer is None:
@@ -237,7 +239,7 @@ class SharePartition:
         self._serve()
 
     def wake(self) -> None:
-        """The high watermark or the leadership has changed."""
+        """Wake sessions and waiting fetches after a change of high watermark or leadership."""
         self._wake_subscribers()
         if not self._is_scheduled and (self.waiters or not self._leads):
             self._is_scheduled = True
@@ -265,7 +267,11 @@ class SharePartition:
     def acknowledge(
         self, owner: Hashable, ranges: Sequence[Acknowledgement], on_stored: Stored
     ) -> None:
-        """Raise INVALID_RECORD_STATE, or call `on_stored`: at once if there are only renewals."""
+        """Apply acknowledgements, and call `on_stored` once they are stored.
+
+        If there are only renewals, it is called at once. Raises INVALID_RECORD_STATE instead if the
+        acknowledgements are refused.
+        """
         machine, rules, now_ms = self.machine, self.rules, self._host.clock.now_ms()
         if machine is None:
             raise not_locked(ranges[0].first_offset)
@@ -340,7 +346,7 @@ class SharePartition:
         for letter in letters:
             machine.on_dead_letter(letter)
         self._archiving = None
-        self.stored.request_round()  # its end begins the next dead letters
+        self.stored.request_round()  # The end of that round starts the next dead letters.
 
     # ---- closing
 

@@ -222,7 +222,7 @@ class Poll:
         """Acquire records, or only measure them while the fetch waits for `min_bytes`."""
         entry = self._open.get(partition)
         if entry is None:
-            return  # it has become idle
+            return  # The partition has become idle.
         is_open = partition.stays_open()  # closing calls `on_change`, which may finish the poll
         if self._is_done:
             return

@@ -27,9 +27,11 @@ if TYPE_CHECKING:
     from storage.segments.slices import LogSlice
 
 BATCHES_MAX: Final = 1_000
-"""The headers that one response may read, which takes about 2 ms."""
+"""The most batch headers that one response may read. Reading them takes about 2 ms."""
 CHECKED_BYTES_MAX: Final = 2 * 1024 * 1024
-"""A response ends with the old batch that reaches this size, since its check cannot pause."""
+"""The most bytes of old batches that a response checks, since the check cannot pause. The batch
+that reaches this size is the last.
+"""
 
 _LAST: Final = itemgetter(1)
 
@@ -43,11 +45,12 @@ class Budget:
     is_strict: bool = False
     """Whether `records` also applies in the middle of a batch (KIP-1206)."""
     range_records: int = 0
-    """`batch_size` of ShareFetch: a range of this size ends with its batch. 0: no limit."""
+    """The `batch_size` of ShareFetch, or 0 for no limit. A range of this size ends with its batch.
+    """
     batches: int = BATCHES_MAX
     checked_bytes: int = CHECKED_BYTES_MAX
     is_untouched: bool = True
-    """The first batch of a response may exceed `size` (KIP-74)."""
+    """Whether the response is still empty. Its first batch may exceed `size` (KIP-74)."""
 
     @property
     def is_spent(self) -> bool:
@@ -64,7 +67,7 @@ class Batches:
     check: SliceCheck | None
 
     def holding(self, first_offset: int, last_offset: int) -> LogSlice:
-        """The whole batches with these offsets (inclusive)."""
+        """Return the whole batches that contain these offsets (inclusive)."""
         first = bisect_left(self.spans, first_offset, key=_LAST)
         last = bisect_left(self.spans, last_offset, key=_LAST)
         start, end = self.positions[first], self.positions[last + 1]
@@ -85,14 +88,14 @@ class Batches:
 
 
 def readable_end(replica: Partition, rules: Rules) -> int:
-    """Exclusive."""
+    """Return the offset below which the group may read (exclusive)."""
     return (
         replica.consumer_view.last_stable_offset if rules.committed_only else replica.high_watermark
     )
 
 
 def readable_bytes(replica: Partition, offer: Offer, budget: Budget, rules: Rules) -> int:
-    """The size of the log from the offer on, or `budget.size` if it is larger."""
+    """Return the size of the log from the offer on, or `budget.size` if it is larger."""
     found = replica.read(
         offer.offset, budget.size, committed_only=rules.committed_only, at_least_one=True
     )
@@ -166,9 +169,10 @@ def _mark_aborted(replica: Partition, spans: list[Span], candidates: list[tuple[
 
 
 def reset_offset(replica: Partition, rules: Rules, timestamp_ms: int) -> int:
-    """Where a group without a start offset begins, by share.auto.offset.reset.
+    """Return where a group without a start offset begins, by share.auto.offset.reset.
 
-    OFFSET_NOT_AVAILABLE: the high watermark of a new leader may still be too low (KIP-207).
+    Raises OFFSET_NOT_AVAILABLE if the high watermark of a new leader may still be too low
+    (KIP-207).
     """
     if rules.auto_offset_reset == "earliest":
         return replica.consumer_view.start_offset

@@ -11,11 +11,14 @@ from ottla.core.configs import group_configs as names
 
 @dataclass(frozen=True, slots=True)
 class Rules:
-    """A group's settings can change at any time, so each decision receives the current rules."""
+    """The settings of one share group.
+
+    They can change at any time, so each decision receives the current rules.
+    """
 
     lock_duration_ms: int = 30_000
     delivery_count_limit: int = 5
-    """Inclusive."""
+    """The most deliveries of a record (inclusive)."""
     in_flight_records_max: int = 2_000
     may_renew: bool = True
     has_dead_letters: bool = False
@@ -27,10 +30,10 @@ class Rules:
         return delivery_count >= self._suspect_count
 
     def suspects_max(self, delivery_count: int, records: int) -> int:
-        """How many suspects one delivery may contain, if `records` became suspect together.
+        """Return how many suspects one delivery may contain, if `records` became suspect together.
 
-        The number halves with each failure, and the last attempt has a single record. A record
-        that crashes its consumer thus reaches the limit without its neighbours.
+        The number halves with each failure, and the last attempt has a single record. A record that
+        crashes its consumer thus reaches the limit without its neighbours.
         """
         if delivery_count >= self.delivery_count_limit - 1:
             return 1

@@ -18,7 +18,7 @@ OVERSHOOT_RECORDS_MAX: Final = 10_000
 """How far a delivery may exceed its limits to end with a whole batch. It is the largest batch that
 librdkafka produces by default."""
 Span: TypeAlias = tuple[int, int, bool]
-"""(first offset, last offset, whether these offsets are for consumers). Both are inclusive."""
+"""A range as (first offset, last offset, whether it is for consumers). Both ends are inclusive."""
 
 
 @dataclass(slots=True)
@@ -35,7 +35,7 @@ class Run:
     awaited_write: int | None = None
     """The number of the first write that contains this state. None once the state is stored."""
     cause: DeadLetterCause | None = None
-    """None unless the state is ARCHIVING."""
+    """Why the records are given up. It is None unless the state is ARCHIVING."""
     suspects: int = 0
     """The size of the run when its first part was delivered as suspect; 0 before. Not stored."""
 

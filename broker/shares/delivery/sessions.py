@@ -24,7 +24,7 @@ _EPOCH_MAX: Final = 2**31 - 1
 
 SESSION_PARTITIONS_MAX: Final = 10_000
 ALL_PARTITIONS_MAX: Final = 200_000
-"""Of all sessions of one user together."""
+"""The most partitions of all sessions of one user together."""
 
 
 class Member(NamedTuple):
@@ -50,10 +50,10 @@ class SessionPartition:
     key: ShareKey
     session: ShareSession = field(repr=False)
     rank: int
-    """A partition with a lower rank is served first."""
+    """The place in the session's order. A partition with a lower rank is served first."""
     partition: SharePartition | None = None
     awaited_round: int | None = None
-    """The member receives no records until this round of the stored state has succeeded."""
+    """The round of the stored state that must succeed before the member receives records."""
     must_report: bool = True
     """Whether the next response names the partition even without records: it is new, or failed."""
 
@@ -108,7 +108,7 @@ class ShareSession:
     """Makes the request in progress respond without records."""
 
     def to_read(self, *, is_all: bool) -> list[SessionPartition]:
-        """The changed partitions, in the order in which they are served."""
+        """Return the changed partitions, or all with `is_all`, in the order of serving."""
         entries = sorted(
             self.partitions.values() if is_all else self.changed, key=attrgetter("rank")
         )
@@ -140,7 +140,7 @@ class ShareSessions:
         return [*self._by_connection.get(connection_id, {}).values()]
 
     def displaced_by(self, member: Member, owner: str) -> ShareSession | None:
-        """The session that has to be removed, so that this member can open one."""
+        """Return the session that must be removed so that this member can open one, or None."""
         if member in self._sessions or len(self._sessions) < self._sessions_max:
             return None
         found = self._holders.displaced_by(owner)
@@ -157,7 +157,7 @@ class ShareSessions:
     ) -> ShareSession:
         """Apply a request to its session. After the closing epoch, the caller calls `remove`.
 
-        SHARE_SESSION_NOT_FOUND, INVALID_SHARE_SESSION_EPOCH, SHARE_SESSION_LIMIT_REACHED.
+        Raises SHARE_SESSION_NOT_FOUND, INVALID_SHARE_SESSION_EPOCH or SHARE_SESSION_LIMIT_REACHED.
         """
         session = self._sessions.get(member)
         if session is None:
@@ -236,7 +236,7 @@ class ShareRequest:
     connection_id: str
     session_epoch: int
     partitions: Mapping[ShareKey, Sequence[AcknowledgementBatch]] = field(default_factory=dict)
-    """With their acknowledgements. A fetch also adds these partitions to its session."""
+    """The partitions with their acknowledgements. A fetch also adds them to its session."""
     has_renewals: bool = False
     check_topic: Callable[[Uuid], None] | None = None
     """Raises ProtocolError if the client may not read a topic."""
@@ -249,7 +249,8 @@ class ShareRequest:
     owner: str = ""
     """The user or the address for which a new session counts."""
     identity: Hashable = None
-    """What determines the results of both checks, besides the client's principal."""
+    """All that determines the results of `check_topic` and `check_leader`, besides the principal.
+    """
 
 
 @dataclass(slots=True)

@@ -28,7 +28,7 @@ Stored: TypeAlias = Callable[[ProtocolError | None], None]
 
 
 class StateUser(Protocol):
-    """The share partition."""
+    """The methods of the share partition that `StoredState` calls."""
 
     async def machine_of(self, state: ShareState) -> ShareMachine: ...
     def on_confirmed(self) -> None: ...
@@ -66,7 +66,7 @@ class StoredState:
         )
 
     def request_round(self, on_stored: Stored | None = None) -> int:
-        """Return the number of the next round. `on_stored` needs a loaded machine."""
+        """Request another round, and return its number. `on_stored` needs a loaded machine."""
         if on_stored is not None:
             self._in_next_round.append(on_stored)
         self._is_wanted.set()
@@ -122,7 +122,10 @@ class StoredState:
 
 
 def _for_clients(error: ProtocolError) -> ProtocolError:
-    """Java's consumer fails on a code that it does not expect from a partition's leader."""
+    """Translate an error of the share coordinator into a code that clients expect.
+
+    Java's consumer fails on a code that it does not expect from a partition's leader.
+    """
     match error.code:
         case ErrorCode.UNKNOWN_TOPIC_OR_PARTITION | ErrorCode.KAFKA_STORAGE_ERROR:
             return error

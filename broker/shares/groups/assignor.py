@@ -41,7 +41,7 @@ def assign(
 
 
 def _in_order(partitions: TopicPartitions) -> list[_Partition]:
-    """Like `sorted`, but with pauses."""
+    """Return the partitions in sorted order, with pauses for the event loop."""
     return [(topic_id, i) for topic_id, indexes in by_topic(paced(partitions)) for i in indexes]
 
 

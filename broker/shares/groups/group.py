@@ -48,7 +48,7 @@ class ShareGroup(ModernGroup[StoredMember, tuple[Uuid, int], StoredCurrent]):
         self.waiting_since_ms: int | None = None
         """Since when a subscribed partition has lacked its state. None if all have one."""
         self.work_due_ms = 0
-        """From when on a heartbeat starts the next `StateWork`."""
+        """The time from which a heartbeat starts the next `StateWork`."""
 
     def replay(self, record: ModernRecord, *, is_live: bool = True) -> None:
         super().replay(record)

@@ -65,7 +65,10 @@ class ShareKind(GroupKind[ShareGroup]):
         }
 
     def _group(self, group_id: str, *, may_be_new: bool = False) -> ShareGroup:
-        """Raises GROUP_ID_NOT_FOUND, also for an id that has only offsets."""
+        """Return a share group, or with `may_be_new` a new one if the id is unused.
+
+        Raises GROUP_ID_NOT_FOUND otherwise, also for an id that has only offsets.
+        """
         if group_id not in self._surroundings.groups:
             if self._surroundings.has_offsets(group_id):
                 raise self._is_of_another_kind(group_id)

@@ -74,7 +74,7 @@ class StoredMember:
     client_id: str
     client_host: str
     topics: tuple[str, ...]
-    """Sorted, without duplicates."""
+    """The subscribed topics, sorted and without duplicates."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,7 +104,7 @@ StoredTopics: TypeAlias = Mapping[Uuid, StoredTopic]
 
 @dataclass(frozen=True, slots=True)
 class TopicsRecord(ModernRecord):
-    """Kafka's ShareGroupStatePartitionMetadata."""
+    """The topics that have states for a group (Kafka's ShareGroupStatePartitionMetadata)."""
 
     group_id: str
     value: StoredTopics | None

@@ -23,7 +23,7 @@ class ShareHeartbeatResult:
     member_epoch: int
     heartbeat_interval_ms: int
     assignment: TopicPartitions | None
-    """None if the member knows its partitions."""
+    """The member's partitions, or None if the member knows them."""
     is_work_due: bool = False
     """Whether the caller must send `PlanWork`."""
 
@@ -37,7 +37,8 @@ class ShareHeartbeat(KindRequest[ShareHeartbeatResult]):
     client_host: str
     rack_id: str | None
     topics: tuple[str, ...] | None
-    """None if unchanged since the last heartbeat, like `rack_id`."""
+    """The subscribed topics. Like `rack_id`, they are None if unchanged since the last heartbeat.
+    """
 
     def check(self) -> None:
         """Raise INVALID_REQUEST if a field is invalid."""
@@ -69,14 +70,20 @@ class ShareGroupDescription:
 
 @dataclass(frozen=True, slots=True)
 class DescribeShareGroup(KindRequest[ShareGroupDescription]):
-    """Raises GROUP_ID_NOT_FOUND if the group does not exist or is of another kind."""
+    """A request to describe a share group.
+
+    It fails with GROUP_ID_NOT_FOUND if the group does not exist or is of another kind.
+    """
 
     group_id: str
 
 
 @dataclass(frozen=True, slots=True)
 class ListTopics(KindRequest[StoredTopics]):
-    """The result is empty if the group does not exist or is of another kind."""
+    """A request for a group's stored topics.
+
+    The result is empty if the group does not exist or is of another kind.
+    """
 
     group_id: str
 
@@ -90,7 +97,7 @@ class StateWork:
     initializations: Mapping[Uuid, tuple[range, int | None]] = field(default_factory=dict)
     """The partitions that need a state, and the start offset for those that have none."""
     reset_epoch: int | None = None
-    """Set if a reset may follow: a state epoch that no earlier reset of the group has used."""
+    """A state epoch that no earlier reset of the group has used, if a reset may follow."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,7 +124,7 @@ class PlanDeletion(KindRequest[StateWork]):
 
     group_id: str
     topic_ids: frozenset[Uuid] | None
-    """None for all topics of the group."""
+    """The topics whose states are deleted, or None for all topics of the group."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -31,7 +31,9 @@ WAIT_SECONDS_MAX: Final = 5.0
 ResultT = TypeVar("ResultT")
 logger = logging.getLogger(__name__)
 FIRST_STATE_EPOCH: Final = 0
-"""Below the epoch of every reset. A repeated or delayed initialization thus replaces no state."""
+"""The state epoch of a first initialization. It is below the epoch of every reset, so a repeated or
+delayed initialization replaces no state.
+"""
 CALLS_MAX: Final = 100
 """The most calls to the share coordinator that one request or job has in flight."""
 
@@ -78,7 +80,8 @@ class Jobs:
 
     def _start(self, group_id: str, job: Coroutine[Any, Any, ResultT]) -> asyncio.Task[ResultT]:
         task = self._tasks[group_id] = asyncio.create_task(run_coroutine(job))
-        task.add_done_callback(lambda _: job.close())  # it has not begun if cancelled at once
+        # A job that is cancelled at once has not begun, so its coroutine must be closed.
+        task.add_done_callback(lambda _: job.close())
         task.add_done_callback(lambda _: self._tasks.pop(group_id))
         return task
 

@@ -115,9 +115,10 @@ def with_topics(
 def _initializations(
     topics: StoredTopics, names: frozenset[str], view: TopicsView
 ) -> dict[Uuid, tuple[range, int | None]]:
-    """In a topic that is new to the group, share.auto.offset.reset decides where to start.
+    """Return the partitions to initialize, and their start offset, by topic id.
 
-    A partition that is added later starts at 0, since producers may find it before the group does.
+    In a topic that is new to the group, share.auto.offset.reset decides where to start. A partition
+    that is added later starts at 0, since producers may find it before the group does.
     """
     return {
         topic_id: (range(topic.planned_count), 0 if topic.initialized_count else None)

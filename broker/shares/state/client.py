@@ -25,9 +25,9 @@ RETRY_MS_MAX: Final = 15_000
 NETWORK_MS_MAX: Final = 1_000
 """How much longer than the coordinator's own timeout a call may take."""
 QUEUED_MAX: Final = 20_000
-"""Operations in one queue. Further ones fail at once."""
+"""The most operations in one queue. Further operations fail at once."""
 REQUEST_BATCHES_MAX: Final = 500
-"""State batches in one request, unless a single operation has more."""
+"""The most state batches in one request, unless a single operation has more."""
 
 _RETRIED: Final = frozenset(
     {
@@ -64,7 +64,8 @@ class ShareStateClient(Submitter):
         self._transport = transport
         self._clock = clock
         self._queues: dict[int | None, deque[_Queued]] = {}
-        """By partition. The queue of None waits for the topic to be created."""
+        """The queue of each partition. The queue with the key None waits for the topic's creation.
+        """
         self._tasks: dict[int | None, asyncio.Task[None]] = {}
 
     def submit(self, operation: Operation) -> asyncio.Future[Any]:

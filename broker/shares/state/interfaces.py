@@ -36,7 +36,7 @@ class DeliveryState(IntEnum):
 
     AVAILABLE = 0
     ACQUIRED = 1
-    """Never stored: a lock ends with the leader that granted it."""
+    """A member has locked the record. This is never stored, since a lock ends with its leader."""
     ACKNOWLEDGED = 2
     ARCHIVING = 3
     """The record waits for its dead letter to be written."""
@@ -58,15 +58,17 @@ class ShareState:
 
     state_epoch: int
     start_offset: int | None
-    """Inclusive. None until the partition's leader applies share.auto.offset.reset."""
+    """The first unfinished offset (inclusive). It is None until the partition's leader applies
+    share.auto.offset.reset.
+    """
     batches: tuple[StateBatch, ...] = ()
-    """In order, without overlaps, and not below `start_offset`."""
+    """The states of offsets, in order, without overlaps, and not below `start_offset`."""
     leader_epoch: int | None = None
-    """Of the leader that read the state last. None if no leader has read it."""
+    """The epoch of the leader that read the state last, or None if no leader has read it."""
 
     @property
     def delivery_complete_count(self) -> int:
-        """The offsets from `start_offset` on that are finished. They do not count as lag."""
+        """The number of finished offsets from `start_offset` on. They do not count as lag."""
         return sum(
             last - first + 1
             for first, last, state, _ in self.batches
@@ -74,7 +76,7 @@ class ShareState:
         )
 
     def lag(self, log_start_offset: int, high_watermark: int) -> int:
-        """The unfinished offsets from `start_offset` on that the log has."""
+        """Return the number of unfinished offsets from `start_offset` on that the log has."""
         first_offset = max(self.start_offset or 0, log_start_offset)
         finished = sum(
             len(range(max(first, first_offset), min(last + 1, high_watermark)))
@@ -88,10 +90,11 @@ class ShareStates(Protocol):
     """The share coordinators of the cluster, on this broker or on others.
 
     Each method returns a future that is done once the result is committed. Requests of the same
-    turn of the loop travel together, so use `asyncio.gather` for many keys.
+    turn of the loop are sent together, so use `asyncio.gather` for many keys.
 
     A future fails only with ProtocolError. COORDINATOR_NOT_AVAILABLE follows retries for a limited
-    time, and the outcome is then unknown. UNKNOWN_TOPIC_OR_PARTITION: the topic is deleted.
+    time, and the outcome is then unknown. UNKNOWN_TOPIC_OR_PARTITION means that the topic is
+    deleted.
     """
 
     def initialize(
@@ -100,14 +103,15 @@ class ShareStates(Protocol):
         """Replace the state with an empty one. The partition's leader has to read it again.
 
         A request with the stored state epoch is a retry and changes nothing, so a reset needs a
-        higher one. FENCED_STATE_EPOCH: the stored state epoch is higher.
+        higher epoch. Fails with FENCED_STATE_EPOCH if the stored state epoch is higher.
         """
         ...
 
     def read(self, key: ShareKey, leader_epoch: int) -> asyncio.Future[ShareState]:
         """Return the state, and fence all earlier leaders of the partition.
 
-        FENCED_LEADER_EPOCH: a later leader has read it. INVALID_REQUEST: it is not initialized.
+        Fails with FENCED_LEADER_EPOCH if a later leader has read the state, and with
+        INVALID_REQUEST if it is not initialized.
         """
         ...
 
@@ -124,8 +128,8 @@ class ShareStates(Protocol):
         The start offset, and the state and the count of each offset, become the maximum of the
         stored and the written value. Writes may therefore be concurrent, repeated or reordered.
 
-        FENCED_LEADER_EPOCH: a later leader has read the state. FENCED_STATE_EPOCH: the state was
-        initialized or deleted since the caller read it.
+        Fails with FENCED_LEADER_EPOCH if a later leader has read the state, and with
+        FENCED_STATE_EPOCH if the state was initialized or deleted since the caller read it.
         """
         ...
 
@@ -181,9 +185,9 @@ def state_partition(key: ShareKey, partition_count: int) -> int:
 
 
 def parse_key(text: str) -> ShareKey:
-    """Parse a key of FindCoordinator. The group id may contain colons. INVALID_REQUEST.
+    """Parse a key of FindCoordinator. Raises INVALID_REQUEST if it has another form.
 
-    The key is `group id:topic id:partition`, as in Kafka.
+    The key is `group id:topic id:partition`, as in Kafka. The group id may contain colons.
     """
     try:
         group_id, topic_id, index = text.rsplit(":", 2)

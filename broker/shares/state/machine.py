@@ -139,17 +139,17 @@ class ShareStateMachine:
 
     @no_pauses
     def replay_end(self, producer_id: int, *, is_commit: bool) -> bool:
-        """No record of this topic belongs to a transaction."""
+        """Do nothing, because no record of this topic belongs to a transaction."""
         return False
 
     def loaded(self, moment: Moment) -> None:
-        """There are no deadlines to start."""
+        """Do nothing, because there are no deadlines to start."""
 
     def abandon(self, ticket: Ticket, turn: Turn[Record]) -> None:
-        """No request waits for a later decision."""
+        """Do nothing, because no request waits for a later decision."""
 
     def next_deadline(self) -> int | None:
         return None
 
     def on_deadline(self, turn: Turn[Record]) -> None:
-        """Nothing is ever due."""
+        """Do nothing, because nothing is ever due."""

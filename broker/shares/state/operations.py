@@ -12,14 +12,16 @@ from broker.shares.state.interfaces import DeliveryState, ShareKey, ShareState, 
 from ottla.core.errors import ProtocolError
 
 OPERATIONS_MAX: Final = 200
-"""In one request to a coordinator, which decides them in one step of the loop."""
+"""The most operations in one request to a coordinator, which decides them in one step."""
 BATCHES_MAX: Final = 40_000
-"""Of one share partition. Its leader has fewer records in flight, and a snapshot fits in 1 MB."""
+"""The most state batches of one share partition. Its leader has fewer records in flight, and a
+snapshot fits in 1 MB.
+"""
 _INT16_MAX: Final = 32_767
 
 
 class Kind(IntEnum):
-    """The numbers are the keys of Kafka's APIs."""
+    """The kind of an operation. The numbers are the keys of Kafka's APIs."""
 
     INITIALIZE = 83
     READ = 84

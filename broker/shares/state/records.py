@@ -26,7 +26,7 @@ _VALUE: Final = 0
 
 
 class Snapshot(NamedTuple):
-    """Replaces the state, so that all earlier records of the key are outdated."""
+    """A record that replaces the state, so that all earlier records of the key are outdated."""
 
     key: ShareKey
     snapshot_epoch: int
@@ -35,7 +35,7 @@ class Snapshot(NamedTuple):
 
 
 class Update(NamedTuple):
-    """Is merged into the state. It changes no epoch."""
+    """A record that is merged into the state. It changes no epoch."""
 
     key: ShareKey
     snapshot_epoch: int
@@ -82,9 +82,10 @@ def encode(record: Record) -> tuple[bytes, bytes | None]:
 
 
 def decode(key: bytes, value: bytes | None) -> Record | None:
-    """The inverse of `encode`; None for unknown kinds of keys.
+    """Decode what `encode` returned. Returns None for unknown kinds of keys.
 
-    DecodeError: damaged data, or a version or a state that this release does not know.
+    Raises DecodeError for damaged data, and for a version or a state that this release does not
+    know.
     """
     kind = read_version(key)
     if kind not in (_SNAPSHOT, _UPDATE):
@@ -126,7 +127,7 @@ def _batches(stored: Sequence[SnapshotBatch | UpdateBatch]) -> tuple[StateBatch,
 
 
 def _int32(count: int) -> int:
-    """A gap that compaction left counts as finished, and may exceed the field."""
+    """Limit a count to int32. A gap that compaction left counts as finished, and may be larger."""
     return min(count, 2**31 - 1)
 
 

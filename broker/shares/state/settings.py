@@ -63,12 +63,17 @@ class ShareStateSettings:
         maximum=INT_MAX,
     )
     outdated_records_max: int = 10_000
-    """A partition with more is pruned at once, because a new leader has to replay all of them."""
+    """The most outdated records of a partition. With more, it is pruned at once, because a new
+    leader has to replay all of them.
+    """
     given: frozenset[str] = given_names()
 
     @property
     def chosen_topic_settings(self) -> dict[str, str]:
-        """A minimum that the operator has set applies to a new topic of any size."""
+        """The topic's min.insync.replicas, if the operator has set it.
+
+        That value applies to a new topic with any number of replicas.
+        """
         if "share.coordinator.state.topic.min.isr" not in self.given:
             return {}
         return {"min.insync.replicas": str(self.topic_min_isr)}

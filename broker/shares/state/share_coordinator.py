@@ -57,12 +57,18 @@ class StateTopic(InternalTopic):
 
     @property
     def metadata(self) -> TopicMetadata | None:
-        """None also for a user's topic of this name, which the coordinator must not prune."""
+        """The topic's metadata, or None if it does not exist.
+
+        A user's topic of this name does not count, because the coordinator must not prune it.
+        """
         topic = self._metadata.state.topic_named(self.name)
         return topic if topic is not None and topic.internal and topic.partitions else None
 
     async def ensure(self) -> TopicMetadata:
-        """See `InternalTopic`. UNSUPPORTED_VERSION below level 26."""
+        """Return the topic, and create it if it does not exist.
+
+        Raises UNSUPPORTED_VERSION below level 26, and the errors of `InternalTopic.ensure`.
+        """
         state = self._metadata.state
         if not is_internal_topic(state, self.name):
             raise ProtocolError(
@@ -124,9 +130,9 @@ class ShareCoordinator:
         replicas.add_leadership_listener(self._on_leadership)
 
     def partition_of(self, key: str) -> PartitionMetadata | None:
-        """Return the partition of a key of FindCoordinator; None if the topic does not exist.
+        """Return the partition of a key of FindCoordinator, or None if the topic does not exist.
 
-        INVALID_REQUEST: the key does not name a share partition.
+        Raises INVALID_REQUEST if the key does not name a share partition.
         """
         share_key, topic = parse_key(key), self.topic.metadata
         if topic is None:
@@ -161,7 +167,7 @@ class ShareCoordinator:
         return outcomes
 
     async def serve(self, request: bytes) -> bytes:
-        """`execute` for another broker."""
+        """Execute the encoded operations of another broker, and return the encoded outcomes."""
         index, operations, coordinator_epoch = wire.decode_request(request)
         # A delayed request must not follow those that another coordinator has served meanwhile.
         if coordinator_epoch not in (None, self.runtime.leader_epoch(index)):

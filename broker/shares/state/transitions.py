@@ -12,7 +12,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 
 
 def apply(state: ShareState | None, operation: Operation) -> ShareState | None:
-    """Return the next state. `ShareStates` has the errors."""
+    """Return the state after an operation. Raises the errors that `ShareStates` describes."""
     if (fault := operation.fault()) is not None:
         raise ProtocolError(ErrorCode.INVALID_REQUEST, fault)
     match operation.kind:
@@ -67,7 +67,7 @@ def _write(state: ShareState | None, operation: Operation) -> ShareState:
 
 
 def check_leader(state: ShareState, leader_epoch: int) -> None:
-    """FENCED_LEADER_EPOCH if a later leader has read the state."""
+    """Raise FENCED_LEADER_EPOCH if a later leader has read the state."""
     if state.leader_epoch is not None and leader_epoch < state.leader_epoch:
         raise ProtocolError(
             ErrorCode.FENCED_LEADER_EPOCH,

@@ -33,7 +33,7 @@ def encode_request(
 
 
 def decode_request(data: bytes) -> tuple[int, list[Operation], int | None]:
-    """The inverse of `encode_request`. INVALID_REQUEST if the request is damaged or too large."""
+    """Decode what `encode_request` returned. Raises INVALID_REQUEST if damaged or too large."""
     try:
         request = pb.StateRequest.FromString(data)
         if len(request.operations) > OPERATIONS_MAX:
@@ -78,7 +78,7 @@ def encode_response(outcomes: Sequence[Outcome]) -> bytes:
 
 
 def decode_response(data: bytes, count: int) -> list[Outcome]:
-    """UNKNOWN_SERVER_ERROR unless the response has `count` valid outcomes."""
+    """Decode a response. Raises UNKNOWN_SERVER_ERROR unless it has `count` valid outcomes."""
     try:
         outcomes = pb.StateResponse.FromString(data).outcomes
         if len(outcomes) != count:

@@ -23,7 +23,9 @@ from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
 from ottla.record.batch import shift_timestamps
 
 COMMIT_SECONDS_MAX: Final = 45.0
-"""Longer than a stalled follower stays in the ISR by default, because a retry makes duplicates."""
+"""How long an append waits for its commit. It is longer than a stalled follower stays in the ISR by
+default, because a retry makes duplicates.
+"""
 
 
 class Undeliverable(OttlaError):
@@ -68,7 +70,10 @@ def find(state: ClusterState, settings: DeadLetterSettings, name: str) -> TopicM
 
 
 async def create(controller: TopicCreator, name: str) -> None:
-    """Create the topic with the cluster's defaults. Undeliverable; ProtocolError for a retry."""
+    """Create the topic with the cluster's defaults.
+
+    Raises Undeliverable if its name is invalid, and ProtocolError if a retry may succeed.
+    """
     wanted = NewTopic(name, configs={ENABLE: "true", "message.timestamp.type": "CreateTime"})
     (result,) = await controller.create_topics(
         [wanted], validate_only=False, timeout_ms=CREATE_TIMEOUT_MS

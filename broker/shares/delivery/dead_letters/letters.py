@@ -12,7 +12,7 @@ from ottla.record.batch import Record, iter_headers, iter_records
 from ottla.record.build import BatchBuilder
 
 BATCH_BYTES_MAX: Final = 500_000
-"""Of one batch, unless its only record is larger. Topics accept 1 MiB by default."""
+"""The most bytes of one batch, unless its only record is larger. Topics accept 1 MiB by default."""
 
 
 class Letter(NamedTuple):
@@ -51,7 +51,10 @@ def build_letters(
 def _with_records(
     letters: Sequence[Letter], source: bytes
 ) -> Iterator[tuple[Letter, Record | None]]:
-    """Decompresses one batch at a time, and only those with a wanted record."""
+    """Yield each letter with its record, or with None if the record is deleted or unreadable.
+
+    This decompresses one batch at a time, and only batches with a wanted record.
+    """
     done = 0
     for position, header in iter_headers(source):
         begin = done

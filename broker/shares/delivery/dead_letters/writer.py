@@ -1,4 +1,4 @@
-"""`DeadLetters` at the leader of share partitions."""
+"""Implements `DeadLetters` at the leader of share partitions."""
 
 from __future__ import annotations
 
@@ -33,12 +33,12 @@ if TYPE_CHECKING:
 logger = logging.getLogger(__name__)
 
 LETTERS_MAX: Final = 200
-"""In one batch."""
+"""The most letters in one batch."""
 BATCHES_MAX: Final = 16
-"""In flight from one broker."""
+"""The most batches that one broker has in flight."""
 READ_BYTES_MAX: Final = 512 * 1024
 WARNING_INTERVAL_MS: Final = 60_000
-"""A group leaves one line in the log in this time."""
+"""The interval in which each group logs at most one warning."""
 WARNED_GROUPS_MAX: Final = 100
 
 _REFUSALS: Final = frozenset(
@@ -109,7 +109,7 @@ class DeadLetterWriter:
         self._warned_until_ms = 0
 
     def is_enabled(self, group_id: str) -> bool:
-        """See `DeadLetters`."""
+        """Whether the group names a dead letter topic."""
         return bool(destination.topic_name(self._metadata.state, group_id))
 
     async def write(
@@ -120,7 +120,7 @@ class DeadLetterWriter:
         delivery_count: int,
         cause: DeadLetterCause,
     ) -> None:
-        """See `DeadLetters`."""
+        """Write a dead letter for each offset (inclusive), as `DeadLetters.write` describes."""
         if key not in self._queues:
             self._queues[key] = deque()
             self._tasks[key] = asyncio.create_task(self._drain(key, self._queues[key]))
@@ -148,7 +148,7 @@ class DeadLetterWriter:
                 try:
                     async with self._slots:
                         count = await self._deliver(key, letters)
-                except Exception as error:  # also after a bug, the records must keep waiting
+                except Exception as error:  # The records must keep waiting, even after a bug.
                     self.retries += 1
                     if backoff.is_at_max:
                         self._warn(key, f"dead letters have to wait: {str(error) or repr(error)}")
