@@ -1,4 +1,4 @@
-"""See controller/README.md."""
+"""The controller, which decides and stores the cluster's metadata. See controller/README.md."""
 
 import os
 
@@ -7,5 +7,5 @@ import os
 # die in them. Nodes only start other programs and need no handler, so this line overrides the
 # user's environment.
 os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"
-# gRPC's core prints to standard error by itself; what matters of it comes as an exception.
+# gRPC's core prints to standard error by itself. Its important errors also arrive as exceptions.
 os.environ.setdefault("GRPC_VERBOSITY", "NONE")

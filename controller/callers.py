@@ -1,4 +1,4 @@
-"""Which node a caller may act as.
+"""Decides which node a caller may act as.
 
 With TLS between nodes, a certificate of the cluster's authority proves that the caller belongs to
 the cluster. The DNS name ``node-ID`` in it proves which node the caller is. `ottla certs` writes
@@ -41,14 +41,14 @@ SENT_BY_ITSELF: Final = frozenset(
 """Commands that a broker sends about itself. Their `broker_id` is the sender."""
 WARN_SECONDS: Final = 60
 WARNINGS_MAX: Final = 16
-"""Different warnings within WARN_SECONDS."""
+"""The most distinct warnings that are logged within WARN_SECONDS."""
 
 
 class Caller(Protocol):
-    """The other end of a call."""
+    """The node that makes a call, as far as its connection proves it."""
 
     def fault_as(self, node_id: int) -> str | None:
-        """Why the caller may not act as this node; None if it may."""
+        """Return why the caller may not act as this node, or None if it may."""
         ...
 
 
@@ -64,7 +64,7 @@ def names_a_node(names: Collection[str]) -> bool:
 
 
 def certificate_fault(names: Collection[str], node_id: int, *, name_required: bool) -> str | None:
-    """Why the owner of a certificate with these names may not act as the node; None if it may."""
+    """Return why a certificate with these names may not act as the node, or None if it may."""
     expected = identity(node_id)
     if expected in names:
         return None
@@ -79,8 +79,8 @@ def certificate_fault(names: Collection[str], node_id: int, *, name_required: bo
 def check_sender(command: pb.Command, caller: Caller) -> None:
     """Raise ProtocolError if the command comes from another broker than the one that it names.
 
-    INVALID_REGISTRATION for a registration: the broker stops and reports the reason.
-    CLUSTER_AUTHORIZATION_FAILED for any other command.
+    For a registration, the code is INVALID_REGISTRATION, so that the broker stops and reports the
+    reason. For any other command, it is CLUSTER_AUTHORIZATION_FAILED.
     """
     kind = command.WhichOneof("kind")
     if kind not in SENT_BY_ITSELF:
@@ -102,12 +102,12 @@ def check_session(broker_id: int, caller: Caller) -> None:
         raise ProtocolError(ErrorCode.CLUSTER_AUTHORIZATION_FAILED, fault)
 
 
-# Log lines about callers that are refused.
-
-
 class RefusalLog:
-    """Logs each fault at most once in WARN_SECONDS, so that strangers can fill neither the log nor
-    the memory. Any thread may use it."""
+    """Logs why callers are refused. Any thread may use it.
+
+    Each fault is logged at most once in WARN_SECONDS, so that unknown callers can fill neither the
+    log nor the memory.
+    """
 
     def __init__(
         self, logger: logging.Logger, now_seconds: Callable[[], float] = time.monotonic
@@ -118,7 +118,10 @@ class RefusalLog:
         self._warned: dict[str, float] = {}
 
     def warn(self, caller: str, fault: str) -> None:
-        """`fault` must not contain what differs between attempts, such as a port."""
+        """Log a refusal, unless the same fault or too many others were logged recently.
+
+        `fault` must not contain anything that differs between attempts, such as a port.
+        """
         now = self._now_seconds()
         with self._lock:
             recent = {one: at for one, at in self._warned.items() if now - at < WARN_SECONDS}

@@ -22,13 +22,19 @@ KEEPALIVE_MS: Final = 500
 PING_MS_MAX: Final = 1_000
 """A silent connection is closed at most KEEPALIVE_MS + PING_MS_MAX after its last byte."""
 SERVER_PING_MS_MAX: Final = distance.SILENCE_MS_MAX
-"""A server fixes this before it knows the distance of its callers. They reconnect by themselves."""
+"""How long a server waits for the response to a ping. It is the longest time-out, because a server
+sets it before it knows the distance of its callers. Callers reconnect by themselves.
+"""
 MESSAGE_BYTES_MAX: Final = 128 * 1024 * 1024
-"""Also the limit of the internal listener, so that a node accepts what another one may send."""
+"""The largest message that a channel receives. The internal listener has the same limit, so that a
+node accepts whatever another node may send.
+"""
 HANDSHAKE_MS_MAX: Final = 5_000
 """How long a new connection may take to prove that it comes from a node."""
 VOTER_CONNECTIONS_MAX: Final = 256
-"""Connections to the Raft listener. Each other voter needs one, and sometimes a second one."""
+"""The most connections that the Raft listener accepts. Each other voter needs one, and sometimes
+two.
+"""
 CALL_SECONDS_MAX: Final = 15.0
 """How long a call with one request and one response may take on a channel that was replaced."""
 PADDING: Final = bytes(9 * 1024)
@@ -85,8 +91,8 @@ SERVER_OPTIONS: Final = (
     # Never close a connection with "too_many_pings", which servers do after too many pings.
     ("grpc.http2.max_ping_strikes", 0),
     ("grpc.so_reuseport", 0),
-    # What a caller without proof may take: a connection, whose memory is about 30 KB, for this
-    # time. The time also covers HTTP/2's settings. Further connections are closed at once.
+    # An unauthenticated caller may keep a connection, which uses about 30 KB, for this time. The
+    # time also covers HTTP/2's settings. Connections beyond the limit are closed at once.
     ("grpc.server_handshake_timeout_ms", HANDSHAKE_MS_MAX),
     ("grpc.max_allowed_incoming_connections", VOTER_CONNECTIONS_MAX),
 )
@@ -95,7 +101,10 @@ responds to pings without counting them."""
 
 
 def channel_options(ping_ms_max: int = PING_MS_MAX) -> list[tuple[str, object]]:
-    """The options of a new channel. They are fixed, so a long line gets the longest time-out."""
+    """Return the options of a new channel.
+
+    They cannot change later, so a long-distance link gets the longest time-out.
+    """
     ping_ms = max(ping_ms_max, distance.SILENCE_MS_MAX if distance.is_far() else 0)
     return [(name, ping_ms if name in _PING_TIMEOUTS else value) for name, value in CHANNEL_OPTIONS]
 
@@ -103,7 +112,7 @@ def channel_options(ping_ms_max: int = PING_MS_MAX) -> list[tuple[str, object]]:
 def open_channel(
     address: str, credentials: grpc.ChannelCredentials | None, ping_ms_max: int = PING_MS_MAX
 ) -> grpc.aio.Channel:
-    """A channel to host:port; without credentials, plaintext."""
+    """Open a channel to host:port. Without credentials, the channel uses plaintext."""
     options = channel_options(ping_ms_max)
     if credentials is None:
         return grpc.aio.insecure_channel(address, options=options)
@@ -123,7 +132,7 @@ class RetiredChannels:
         task.add_done_callback(lambda ended: self._closing.pop(ended, None))
 
     async def close(self) -> None:
-        """Close all of them at once."""
+        """Close all retired channels at once."""
         closing, self._closing = self._closing, {}
         for task, channel in closing.items():
             task.cancel()

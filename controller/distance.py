@@ -1,15 +1,15 @@
-"""The shortest time-out that suits the lines between this process and other nodes.
+"""The shortest time-out that suits the network links between this process and other nodes.
 
-A saturated line drops packets, also those of heartbeats. TCP repeats a packet after about two round
-trips, and doubles that time after each further loss. A connection over a long or full line is
-therefore silent for seconds now and then, although both ends are well. `UsualDelay` cannot learn
-that, because the first such silence already exceeds its limit.
+A saturated link drops packets, including heartbeats. TCP retransmits a packet after about two round
+trips, and doubles that time after each further loss. A connection over a long or saturated link is
+therefore sometimes silent for seconds, although both ends are healthy. `UsualDelay` cannot learn
+this, because the first such silence already exceeds its limit.
 
-So no peer counts as silent before `silence_ms_min()`. The value comes from the round trips that the
-kernel measures, which a busy or stuck process does not extend. Within one region it is 0.
+No peer therefore counts as silent before `silence_ms_min()`. The value comes from the round trips
+that the kernel measures, which a busy or stuck process does not extend. Within one region it is 0.
 
-A process has one value, that of its worst line. Its connections share the queues of its site, and
-gRPC hides its own sockets. Any thread may call these functions.
+A process uses the value of its worst link for all peers, because its connections share the queues
+of its site, and gRPC hides its own sockets. Any thread may call these functions.
 """
 
 from __future__ import annotations
@@ -20,13 +20,13 @@ from typing import Final
 from ottla.core.system.operating_system import read_tcp_state
 
 ROUND_TRIPS: Final = 30
-"""TCP can repeat a packet four times in so many round trips."""
+"""The shortest time-out, in round trips. TCP can retransmit a packet four times in this time."""
 SILENCE_MS_MAX: Final = 9_000
-"""Kafka's broker.session.timeout.ms."""
+"""The upper limit of `silence_ms_min()`. It equals Kafka's broker.session.timeout.ms."""
 NEAR_MS: Final = 10
 """A round trip up to this long extends no time-out."""
 NOISE_MS: Final = 100
-"""Delayed acknowledgements can add this much to the recent round trips of an empty line."""
+"""Delayed acknowledgements can add this much to the recent round trips of an idle link."""
 
 _round_trips_ms: dict[object, float] = {}
 

@@ -26,7 +26,9 @@ HISTORY_BYTES_MAX: Final = 4 << 20
 """Limit for the changes kept for brokers that reconnect. A broker that needs older ones gets a
 snapshot."""
 HISTORY_CHANGES_MAX: Final = 10_000
-"""Each takes about 200 bytes of memory beside its records, which are often smaller."""
+"""The most changes that are kept. Each change uses about 200 bytes of memory in addition to its
+records, which are often smaller.
+"""
 EPOCH_STARTS_MAX: Final = 1_000
 CHUNK_BYTES: Final = 256 * 1024
 """Size of the records in one message, plus at most one record. gRPC's default limit is 4 MiB."""
@@ -38,7 +40,9 @@ class Change:
 
     offset: int
     chunks: tuple[bytes, ...]
-    """See `chunks_of`. Decoded, a small message takes over ten times the memory."""
+    """The records, as `chunks_of` encodes them. A small decoded message would use over ten times
+    the memory.
+    """
 
     @property
     def size(self) -> int:
@@ -46,7 +50,10 @@ class Change:
 
 
 def chunks_of(records: Iterable[Record]) -> Iterator[bytes]:
-    """The records as encoded `SessionResponse`s with no other field. Each is at most one step."""
+    """Yield the records as encoded `SessionResponse` messages with no other field.
+
+    A message contains the records of at most one step (`by_step`).
+    """
     for part in by_step(records):
         chunk, size = pb.SessionResponse(), 0
         for message in map(record_message, part):
@@ -88,7 +95,8 @@ class MetadataImage:
     same on every controller. A broker can therefore continue from its own offset with any
     controller.
 
-    Only touched on the event loop."""
+    Only the event loop may use the image.
+    """
 
     def __init__(self, history_bytes_max: int = HISTORY_BYTES_MAX) -> None:
         self.state = ClusterState()
@@ -103,7 +111,9 @@ class MetadataImage:
         self._history_bytes = 0
         self._history_bytes_max = history_bytes_max
         self._epoch_starts: deque[tuple[int, int]] = deque(maxlen=EPOCH_STARTS_MAX)
-        """(controller epoch, the offset before it), for the epochs that this process saw begin."""
+        """(controller epoch, offset before that epoch) for each epoch that began while this process
+        ran.
+        """
         self._events: deque[Steps[None]] = deque()
         """The events that are not applied completely, oldest first."""
         self._listeners: list[Callable[[BrokerRegistration], None]] = []
@@ -137,7 +147,7 @@ class MetadataImage:
         asyncio.get_running_loop().call_soon(self._continue)
 
     def apply(self, event: Event) -> Steps[None]:
-        """The steps of one event. The image changes in one of them."""
+        """Apply one event in steps. The image changes within a single step."""
         brokers: list[BrokerRegistration | BrokerUnregistered] = []
         epochs: list[int] = []
         old_leaders: set[int] = set()
@@ -164,7 +174,7 @@ class MetadataImage:
                 self.state = state
                 self._forget_history(offset)
                 self.applied_index = max(self.applied_index, offset)
-                old_leaders.update(state.brokers)  # a snapshot hides its changes
+                old_leaders.update(state.brokers)  # a snapshot does not show which leaders changed
             case _:
                 assert_never(event)
         for broker_id in sorted(old_leaders):
@@ -197,7 +207,8 @@ class MetadataImage:
         self.offset = offset
 
     def has_passed(self, controller_epoch: int, offset: int) -> bool:
-        """Whether this metadata was at `offset` in `controller_epoch`, as far as the image knows.
+        """Return whether this metadata was at `offset` in `controller_epoch`, as far as the image
+        knows.
 
         Metadata from a backup soon reaches any offset again, but in a later epoch.
         """
@@ -205,8 +216,9 @@ class MetadataImage:
         return offset <= next(later, self.offset)
 
     def changes_since(self, offset: int) -> list[Change] | None:
-        """The changes after `offset`, oldest first; None if the history does not reach back that
-        far."""
+        """Return the changes after `offset`, oldest first, or None if the history does not reach
+        back that far.
+        """
         if offset >= self.offset:
             return []
         if offset < self._history_start:

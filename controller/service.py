@@ -164,7 +164,7 @@ class ControllerService(control_pb2_grpc.ControlServicer):
             self.sessions.end_all(self.active.not_controller())
 
     def problems(self) -> Iterator[Problem]:
-        """The bad states of this controller."""
+        """Yield the current problems of this controller."""
         if self._watch is not None:
             yield from self._watch.problems()
         yield from self.mover.problems()
@@ -260,7 +260,9 @@ class ControllerService(control_pb2_grpc.ControlServicer):
             return pb.CallMoverResponse(error_code=ErrorCode.REQUEST_TIMED_OUT, message=message)
 
     async def _call_mover(self, request: pb.CallMoverRequest) -> str:
-        """Responds once the live brokers have applied what the result reports."""
+        """Run a call of the mover. Returns once the live brokers have applied the changes that the
+        result reports.
+        """
         await compute_in_thread(partial(import_module, "controller.mover.calls"))
         from controller.mover.calls import call
 
@@ -333,15 +335,19 @@ class ControllerService(control_pb2_grpc.ControlServicer):
         )
 
     def _voter_levels(self) -> dict[int, int | None]:
-        """The highest level that each voter supports; None if it has not called this one."""
+        """Return the highest level that each voter supports.
+
+        The level is None for a voter that has not called this controller.
+        """
         if self._quorum is None:
             return {self._settings.node_id: Level.LATEST}
         stated = self._quorum.voter_software()
         return {one: None if own is None else own.level_max for one, own in stated.items()}
 
     def _supports_levels(self, command: metadata_pb2.UpdateFeatures) -> bool:
-        """Whether the command raises metadata.version to a level that this release and all nodes
-        support. Raises INVALID_UPDATE_VERSION with the nodes that do not."""
+        """Return whether the command raises metadata.version to a level that this release and all
+        nodes support. Raises INVALID_UPDATE_VERSION with the nodes that do not.
+        """
         now = rules_of(self.image.state)
         wanted = [one.level for one in command.updates if one.name == RULES_FEATURE]
         if not wanted or not now < max(wanted) <= Level.LATEST:
@@ -355,7 +361,7 @@ class ControllerService(control_pb2_grpc.ControlServicer):
         return True
 
     def _check_registration(self, request: pb.ExecuteRequest) -> None:
-        """Raises the errors of registrations.py."""
+        """Check a registration before it is proposed. Raises the errors of registrations.py."""
         command = request.command.register_broker
         now_ms = self._clock.now_ms()
         session = self.sessions.get(command.broker_id)

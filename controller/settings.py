@@ -111,7 +111,7 @@ class ControllerSettings:
         needs="auto.leader.rebalance.enable",
     )
     leader_imbalance_check_ms: int | None = None
-    """Replaces the interval in seconds. Tests need shorter ones."""
+    """If set, replaces `leader_imbalance_check_seconds`. Tests need shorter intervals."""
     brokers_wait_ms: int = 2_000
     """How long a response waits until every live broker has applied a change."""
     redial_ms: int = 500
@@ -125,6 +125,7 @@ class ControllerSettings:
 
     @property
     def ping_ms(self) -> int:
-        """How long a broker may take at least to respond to a ping. An operator who raises the
-        lease wants pauses of that length to be tolerated."""
+        """The shortest time that a broker is allowed for responding to a ping. An operator who
+        raises the lease wants pauses of that length to be tolerated.
+        """
         return self.lease_ms if self.lease_ms > _LEASE_MS else _PING_MS

@@ -69,8 +69,9 @@ class Crossing:
         self._receiver: Callable[[Event], None] | None = None
 
     def connect(self, receiver: Callable[[Event], None]) -> None:
-        """Set the receiver. Call this once, on the loop. It immediately receives the events
-        that were sent before."""
+        """Set the receiver. Call this once, on the loop. The receiver immediately gets the events
+        that were sent before.
+        """
         self._receiver = receiver
         self._drain()
 
@@ -103,7 +104,8 @@ class Crossing:
 
 class MetadataStateMachine:
     """The StateMachine of the metadata log. All methods are called on the quorum's thread.
-    Without `crossing`, the changes are passed to nobody."""
+    Without `crossing`, the changes are not passed on.
+    """
 
     def __init__(self, crossing: Crossing | None = None) -> None:
         self._crossing = crossing
@@ -136,7 +138,7 @@ class MetadataStateMachine:
         return {secret for link in links for secret in _secrets_of(link.security)}
 
     def _decide(self, index: int, command: bytes, secrets: set[str]) -> Decision:
-        """Also adds the secrets in the command to `secrets`."""
+        """Decide an encoded command, and add the secrets that it contains to `secrets`."""
         try:
             message = pb.Command.FromString(command)
             secrets |= _secrets_of(message.change_mirror.link.security)
@@ -168,7 +170,9 @@ class MetadataStateMachine:
 
     @computing()
     def restore(self, data: bytes) -> None:
-        """Raises DecodeError if `data` does not come from `snapshot`."""
+        """Replace the state with a snapshot. Raises DecodeError if `data` does not come from
+        `snapshot`.
+        """
         self._state, self._offset = decode_snapshot(data)
         self._check_level()
         if self._crossing is not None:

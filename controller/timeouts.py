@@ -11,8 +11,9 @@ MARGIN: Final = 6
 STUCK_MS_MIN: Final = 5_000
 STUCK_MS_MAX: Final = 30_000
 GAP_MS_MAX: Final = 600
-"""Only this much of the time between two observations counts. For the rest, the observer stood
-still too, and probably the whole process or machine."""
+"""The most time between two observations that counts. In a longer gap, the observer was paused too,
+and probably the whole process or machine.
+"""
 
 
 class UsualDelay:
@@ -20,7 +21,7 @@ class UsualDelay:
 
     A fixed time-out is too long on a quiet machine and too short on a busy one. Delays on a busy
     machine have a long tail, so their mean and variance say little about the next long one. The
-    estimate is therefore the second longest recent delay: a single hiccup does not count as usual.
+    estimate is therefore the second longest recent delay: a single outlier does not count as usual.
 
     Callers note only delays that ended before they gave up. A longer silence is a failure, and
     learning from it would slow down the detection of the next one.
@@ -42,18 +43,15 @@ class UsualDelay:
         self._noted_at_ms = now_ms
 
     def timeout_ms(self, now_ms: float, least_ms: float, most_ms: float) -> float:
-        """How long to wait for a message, within the inclusive bounds."""
+        """Return how long to wait for a message, within the inclusive bounds."""
         return min(max(least_ms, MARGIN * self._second_ms * self._weight(now_ms)), most_ms)
 
     def _weight(self, now_ms: float) -> float:
         return float(0.5 ** ((now_ms - self._noted_at_ms) / HALF_LIFE_MS))
 
 
-# Decides whether another thread is stuck. Pure: callers pass in `now_ms`.
-
-
 class Stall:
-    """Measures how long another thread has been at the same step of its work.
+    """Measures how long another thread has been at the same step of its work. Pure.
 
     The thread is stuck after STUCK_MS_MIN. If its steps are usually slow, the limit grows up to
     STUCK_MS_MAX. A disk that needs seconds for every write is therefore not stuck at each of them.
@@ -67,7 +65,7 @@ class Stall:
         self._usual = UsualDelay()
 
     def observe(self, step: int | None, now_ms: float) -> None:
-        """`step` is the number of the thread's current step, or None if it has nothing to do."""
+        """Record the number of the thread's current step. `step` is None if the thread is idle."""
         if step is not None and step == self._step:
             self.duration_ms += min(now_ms - self._observed_at_ms, GAP_MS_MAX)
             if self.duration_ms >= STUCK_MS_MIN:
