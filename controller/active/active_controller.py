@@ -58,11 +58,11 @@ logger = logging.getLogger(__name__)
 
 TICK_MS: Final = 50
 STALL_MS: Final = 4 * TICK_MS
-"""Only this much of the time between two ticks counts. For the rest, the process stood still."""
+"""The most time between two ticks that counts. In a longer gap, this process was paused."""
 PROPOSAL_MS: Final = 5_000
 RETRY_MS: Final = 50
 RESIGN_MS: Final = 1_000
-"""How long fencing waits for a successor to take over. A long line extends the time."""
+"""How long fencing waits for a successor to take over. A long-distance link extends the time."""
 
 
 class ActiveController:
@@ -82,8 +82,11 @@ class ActiveController:
         voter_levels: Callable[[], Mapping[int, int | None]] = dict,
         first_users: Sequence[pb.ScramCredentialRecord] = (),
     ) -> None:
-        """`voter_levels` returns the highest level of each voter; None if the voter has not
-        called. If this node creates the cluster, the cluster begins with `first_users`."""
+        """Create the controller, which is not active yet.
+
+        `voter_levels` returns the highest level of each voter, or None for a voter that has not
+        called. If this node creates the cluster, the cluster begins with `first_users`.
+        """
         self.controller_epoch: int | None = None
         self.changed = Signal()
         """Fires when this node becomes the active controller, and when it stops being it."""
@@ -166,8 +169,11 @@ class ActiveController:
     # ---- entering and leaving
 
     def set_stuck(self, is_stuck: bool) -> None:
-        """While its voter is stuck, this node is not the active controller, whatever the voter
-        reported last (SAFETY.md, rule 25)."""
+        """Record whether this node's voter is stuck.
+
+        While the voter is stuck, this node is not the active controller, whatever the voter
+        reported last (SAFETY.md, rule 25).
+        """
         if is_stuck == self._is_stuck:
             return
         if is_stuck and self.controller_epoch is not None:
@@ -240,7 +246,9 @@ class ActiveController:
         return min([Level.LATEST, *known])
 
     def _cannot_store_first_users(self) -> bool:
-        """Whether the cluster would begin without its first users, and nobody could log in."""
+        """Return whether the cluster would begin without its first users, and nobody
+        could log in.
+        """
         return (
             bool(self._first_users)
             and not self._image.state.cluster_id
@@ -289,8 +297,11 @@ class ActiveController:
             session.connection.ping(partial(self._pong, broker_id, session.broker_epoch))
 
     async def _ping_by_dialing(self, broker: BrokerRegistration) -> None:
-        """Ping the broker in the process of the previous active controller. The quorum has probably
-        replaced that process for its silence, and then it will begin no session."""
+        """Ping the broker in the process of the previous active controller.
+
+        The quorum has probably replaced that process because it is silent. In that case the broker
+        will not begin a session.
+        """
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(LONGER_MAX * self._settings.lease_ms / 1000):
                 if await self._responds(broker.internal_host, broker.internal_port):
@@ -302,7 +313,7 @@ class ActiveController:
     # ---- events of sessions
 
     def session_heard(self, session: BrokerSession) -> None:
-        """The broker sent a message. Renew its lease, or unfence it if it is ready."""
+        """Handle a message of a broker: renew its lease, or unfence the broker if it is ready."""
         broker = self._image.state.brokers.get(session.broker_id)
         if broker is None or broker.broker_epoch != session.broker_epoch:
             return
@@ -323,14 +334,16 @@ class ActiveController:
             self._spawn(self._propose_about(broker.broker_id, kind, "is ready: unfence it"))
 
     def session_lost(self, session: BrokerSession) -> None:
-        """The stream of a broker was reset, and the broker has no newer one."""
+        """Handle the reset of a broker's newest stream: dial the broker, and fence it if it
+        refuses.
+        """
         broker = self._image.state.brokers.get(session.broker_id)
         if broker is not None and broker.broker_epoch == session.broker_epoch:
             self._leases.cancel_ping(broker.broker_id)
             self._spawn(self._fence_if_refused(broker, REDIAL_PAUSES_MS))
 
     def _on_broker(self, broker: BrokerRegistration) -> None:
-        """A registration changed."""
+        """Update the session and the lease of a broker whose registration has changed."""
         session = self._sessions.get(broker.broker_id)
         if session is not None and session.broker_epoch != broker.broker_epoch:
             session.end(
@@ -349,7 +362,10 @@ class ActiveController:
             self._leases.renew(broker.broker_id, broker.broker_epoch, self._clock.now_ms())
 
     def _on_removal(self, broker_id: int) -> None:
-        """A broker was unregistered. If it is still running, it must stop."""
+        """Forget an unregistered broker.
+
+        If it is still running, end its session so that it stops.
+        """
         self._leases.forget(broker_id)
         self._must_reach.pop(broker_id, None)
         session = self._sessions.get(broker_id)
@@ -371,15 +387,19 @@ class ActiveController:
                 return
 
     async def _is_dead(self, broker: BrokerRegistration) -> bool:
-        """Dial the broker. No handover waits for one that refuses."""
+        """Dial the broker, and return whether it refuses the connection.
+
+        No handover waits for a broker that refuses.
+        """
         is_dead = await self._refuses(broker.internal_host, broker.internal_port)
         if is_dead and self._sessions.get(broker.broker_id) is None:
             self.confirmations.on_dead(broker.broker_id)
         return is_dead
 
     def _settled(self, broker: BrokerRegistration) -> bool:
-        """Whether there is no need to dial the broker: it is fenced, replaced or connected again,
-        or this node is not the active controller."""
+        """Return whether there is no need to dial the broker: it is fenced, replaced or connected
+        again, or this node is not the active controller.
+        """
         now = self._image.state.brokers.get(broker.broker_id)
         return (
             self.controller_epoch is None
@@ -396,8 +416,9 @@ class ActiveController:
         await self._propose_about(broker_id, kind, f"{why}: fence it")
 
     async def _propose_about(self, broker_id: int, command: pb.Command, why: str) -> None:
-        """Propose a command once. If it fails, the next event that requires it proposes it
-        again."""
+        """Propose a command once. If that fails, the next event that requires the command retries
+        it.
+        """
         if self.controller_epoch is None or broker_id in self._busy:
             return
         self._busy.add(broker_id)
@@ -485,7 +506,7 @@ class ActiveController:
     async def _restore_preferred_leaders(self) -> None:
         settings = self._settings
         check_ms = settings.leader_imbalance_check_ms
-        balanced_offset = None  # of the metadata in which the last check found nothing to do
+        balanced_offset = None  # the metadata offset at which the last check found nothing to do
         while settings.auto_leader_rebalance:
             await asyncio.sleep(
                 check_ms / 1000 if check_ms else settings.leader_imbalance_check_seconds

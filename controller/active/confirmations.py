@@ -21,9 +21,11 @@ from typing import Final, NamedTuple
 from controller.generated import control_pb2 as pb
 
 DURATION_MS_MAX: Final = 900
-"""Less than the second after which a broker without pongs is fenced (leases.py)."""
+"""The longest duration of a confirmation. It is less than the second after which a broker that
+ignores pings is fenced (leases.py).
+"""
 RECENT_MS: Final = 10_000
-"""A predecessor has delivered a handover that is older than this."""
+"""A new active controller assumes that its predecessor has delivered handovers older than this."""
 
 
 class Heartbeat(NamedTuple):
@@ -32,13 +34,16 @@ class Heartbeat(NamedTuple):
 
 
 class Confirmations:
-    """Every controller notes the handovers. Only the active one confirms brokers."""
+    """Tracks confirmations and handovers. Every controller records the handovers, but only the
+    active controller confirms brokers.
+    """
 
     def __init__(self, lease_ms: int) -> None:
         self._duration_ms = min(DURATION_MS_MAX, lease_ms * 9 // 10)
         self._until_ms: dict[int, int] = {}
         self._handovers: dict[int, tuple[int, int]] = {}
-        """By old leader: the offset of its latest handover, and when this node applied it."""
+        """Maps each old leader to the offset of its latest handover, and when this node applied it.
+        """
 
     def on_active(self, broker_ids: Iterable[int], now_ms: int) -> None:
         self._until_ms = dict.fromkeys(broker_ids, now_ms + self._duration_ms)
@@ -52,7 +57,9 @@ class Confirmations:
         self._handovers[old_leader_id] = (offset, now_ms)
 
     def on_heard(self, broker_id: int, known_offset: int) -> bool:
-        """The broker knows of the changes up to this offset. Returns whether a handover ends."""
+        """Record that the broker knows the changes up to `known_offset`. Returns whether this ends
+        a handover.
+        """
         handover = self._handovers.get(broker_id)
         if handover is None or known_offset < handover[0]:
             return False
@@ -63,11 +70,11 @@ class Confirmations:
         self._until_ms.pop(broker_id, None)
 
     def until_ms(self, broker_id: int) -> int:
-        """When the confirmations that a broker has received so far have expired."""
+        """Return the time at which all confirmations that a broker has received so far expire."""
         return self._until_ms.get(broker_id, 0)
 
     def waiting_handovers(self, now_ms: int) -> dict[int, int]:
-        """The offsets of the handovers that delay the metadata, by old leader."""
+        """Return the offsets of the handovers that delay the metadata, by old leader."""
         return {
             broker_id: offset
             for broker_id, (offset, _) in self._handovers.items()
@@ -77,9 +84,10 @@ class Confirmations:
     def confirm(
         self, broker_id: int, heartbeats: Sequence[Heartbeat], offset: int, contact_ms: int
     ) -> pb.Confirmation | None:
-        """Confirm the latest heartbeat for which `contact_ms`, the majority's, is fresh.
+        """Confirm the latest heartbeat for which `contact_ms` is recent enough.
 
-        The caller has checked that no handover waits.
+        `contact_ms` is the time of the last contact with a majority of the voters. Returns None if
+        no heartbeat qualifies. The caller has checked that no handover waits.
         """
         for number, received_ms in reversed(heartbeats):
             duration_ms = self._duration_ms - max(received_ms - contact_ms, 0)

@@ -30,7 +30,10 @@ async def purge_expired_topics(
     propose: Callable[[pb.Command, int], Awaitable[pb.Result]],
     clock: Clock,
 ) -> None:
-    """Run until cancelled. `propose` receives a command and its time limit."""
+    """Purge the deleted topics that can no longer be undeleted, until cancelled.
+
+    `propose` receives a command and its time limit.
+    """
     while True:
         while not image.state.deleted_partitions:
             await image.changed.wait()
@@ -52,12 +55,6 @@ async def purge_expired_topics(
             logger.info("purged the deleted topic %s: ottla.topic.undelete.ms is over", topic.name)
 
 
-# Removes expired delegation tokens from the metadata, at regular intervals.
-#
-# An expired token is of no use to anybody, whether it is removed or not: brokers compare its expiry
-# with their clocks. Only the active controller removes tokens.
-
-
 async def remove_expired_tokens(
     active: ActiveController,
     image: MetadataImage,
@@ -65,7 +62,12 @@ async def remove_expired_tokens(
     clock: Clock,
     interval_ms: int,
 ) -> None:
-    """Run until cancelled. `propose` receives a command and its time limit."""
+    """Remove expired delegation tokens from the metadata at regular intervals, until cancelled.
+
+    An expired token is useless even before it is removed, because brokers compare its expiry with
+    their clocks. Only the active controller removes tokens. `propose` receives a command and its
+    time limit.
+    """
     while True:
         await asyncio.sleep(interval_ms / 1000)
         now_ms = expiry_timestamp_ms(clock)

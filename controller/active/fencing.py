@@ -14,9 +14,9 @@ from collections.abc import Callable, Coroutine
 from typing import Final, TypeAlias
 
 Refuses: TypeAlias = Callable[[str, int], Coroutine[object, object, bool]]
-"""Whether (host, port) refuses connections."""
+"""A function that returns whether (host, port) refuses connections."""
 Responds: TypeAlias = Callable[[str, int], Coroutine[object, object, bool]]
-"""Whether a running process serves (host, port)."""
+"""A function that returns whether a running process serves (host, port)."""
 
 REDIAL_PAUSES_MS: Final = (0, 20, 80, 200, 400)
 """The pause before each attempt. A process that dies may accept connections for a moment after its
@@ -24,7 +24,7 @@ stream has ended."""
 
 
 def refuses(timeout_ms: int) -> Refuses:
-    """Returns a function that dials for at most `timeout_ms`."""
+    """Return a function that dials for at most `timeout_ms`."""
 
     async def dial(host: str, port: int) -> bool:
         try:
@@ -41,7 +41,7 @@ def refuses(timeout_ms: int) -> Refuses:
 
 
 async def responds(host: str, port: int) -> bool:
-    """Whether a process serves (host, port). Waits until it is cancelled if the peer is silent.
+    """Return whether a process serves (host, port). If the peer is silent, wait until cancelled.
 
     The kernel of a paused process accepts a connection too. Only a running process sends something,
     or closes the connection after the caller has closed its own half.

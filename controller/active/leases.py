@@ -1,4 +1,4 @@
-"""Decides which brokers have failed without a word. Pure: callers pass in `now_ms`.
+"""Decides which brokers have failed silently. Pure: callers pass in `now_ms`.
 
 A broker shows two signs of life, and its lease expires if either is missing:
 
@@ -9,7 +9,7 @@ A broker with a busy event loop still responds to pings. `ping_ms` can therefore
 than `lease_ms`.
 
 Both times grow with the usual delay of the broker and of this process (timeouts.py), up to
-LONGER_MAX leases. Time in which this process itself stood still does not count, because messages
+LONGER_MAX leases. Time in which this process itself was paused does not count, because messages
 from that time may still be unread in its sockets.
 
 If all brokers fall silent together, the controller is *deaf*: the fault is probably on its side.
@@ -29,7 +29,9 @@ from controller.timeouts import MARGIN, UsualDelay
 PING_AFTER_MS: Final = 250
 """A broker is pinged after this time without a sign of life."""
 LONGER_MAX: Final = 3
-"""Three default leases are Kafka's session time-out of 9 s."""
+"""A time-out grows to at most this many leases. Three default leases equal Kafka's session time-out
+of 9 s.
+"""
 
 
 class Expiry(Enum):
@@ -44,7 +46,7 @@ class _Lease:
     broker_epoch: int
     renewed_at_ms: int
     alive_at_ms: int
-    """The last heartbeat or response to a ping."""
+    """When the last heartbeat or response to a ping arrived."""
     pinged_at_ms: int | None = None
 
 
@@ -63,12 +65,16 @@ class Leases:
         self._heartbeat_ms = heartbeat_ms
         self._leases: dict[int, _Lease] = {}
         self._delays: defaultdict[int, _Delays] = defaultdict(_Delays)
-        """They outlive a lease, so that a slow broker is not fenced again and again."""
+        """The usual delays of each broker. They outlive a lease, so that a slow broker is not
+        fenced repeatedly.
+        """
         self._own_delay = UsualDelay()
         self._safe_until_ms = 0
         """No lease expires before this time."""
         self._deaf_until_ms: int | None = None
-        """Set from the moment at which all brokers are silent until one is heard."""
+        """When leases may expire although all brokers are silent. It is set from the moment at
+        which all brokers are silent until a broker is heard.
+        """
 
     def renew(self, broker_id: int, broker_epoch: int, now_ms: int) -> None:
         """Renew the lease after a message. Messages of an older incarnation do not count."""
@@ -115,7 +121,7 @@ class Leases:
         return set(self._leases)
 
     def is_heard(self, broker_id: int, now_ms: int) -> bool:
-        """Whether the broker has a lease, and has used less than half of both time-outs."""
+        """Return whether the broker has a lease, and has used less than half of both time-outs."""
         lease = self._leases.get(broker_id)
         return (
             lease is not None
@@ -126,7 +132,7 @@ class Leases:
     # ---- pings
 
     def due_for_ping(self, now_ms: int) -> list[int]:
-        """The brokers to ping. Each has at most one ping without a response."""
+        """Return the brokers to ping. Each has at most one ping without a response."""
         return [
             broker_id
             for broker_id, lease in self._leases.items()
@@ -134,13 +140,13 @@ class Leases:
         ]
 
     def ping(self, broker_id: int, now_ms: int) -> None:
-        """The broker was pinged, and must respond."""
+        """Record that the broker was pinged and must respond."""
         if (lease := self._leases.get(broker_id)) is not None:
             lease.pinged_at_ms = now_ms
             self._safe_until_ms = min(self._safe_until_ms, now_ms + self._ping_ms)
 
     def pong(self, broker_id: int, broker_epoch: int, now_ms: int) -> None:
-        """The broker responded to a ping."""
+        """Record that the broker responded to a ping."""
         lease = self._leases.get(broker_id)
         if lease is None or lease.broker_epoch != broker_epoch or lease.pinged_at_ms is None:
             return
@@ -151,27 +157,33 @@ class Leases:
         lease.alive_at_ms = now_ms
 
     def cancel_ping(self, broker_id: int) -> None:
-        """The connection has ended, so even a live broker cannot respond."""
+        """Stop waiting for a ping whose connection has ended. Even a live broker cannot respond to
+        it.
+        """
         if (lease := self._leases.get(broker_id)) is not None:
             lease.pinged_at_ms = None
 
     # ---- time
 
     def note_own_delay(self, delay_ms: int, now_ms: int) -> None:
-        """This process was `delay_ms` late. Brokers often share its machine, or its load.
-        A short delay extends no time-out."""
+        """Record that this process was `delay_ms` late.
+
+        Brokers often share its machine or its load, so they may be late too. A short delay extends
+        no time-out.
+        """
         if min(self._ping_ms, self._lease_ms) / MARGIN < delay_ms < self._lease_ms:
             self._own_delay.note(delay_ms, now_ms)
 
     def extend(self, by_ms: int, now_ms: int) -> None:
-        """Extend all leases, because this process stood still for `by_ms`."""
+        """Extend all leases, because this process was paused for `by_ms`."""
         for lease in self._leases.values():
             lease.renewed_at_ms = min(lease.renewed_at_ms + by_ms, now_ms)
             if lease.pinged_at_ms is not None:
                 lease.pinged_at_ms = min(lease.pinged_at_ms + by_ms, now_ms)
 
     def expired(self, now_ms: int, silence_ms_min: int = 0) -> list[tuple[int, int, Expiry]]:
-        """(broker id, broker epoch, why) of the expired leases. They stay until `end`.
+        """Return (broker id, broker epoch, reason) for each expired lease. Only `end` removes a
+        lease.
 
         No lease expires within `silence_ms_min` of its last heartbeat (distance.py).
         """
@@ -190,7 +202,9 @@ class Leases:
         return [] if found and self._doubts_itself(now_ms) else found
 
     def _doubts_itself(self, now_ms: int) -> bool:
-        """Whether this controller hears none of several brokers, and still waits for one."""
+        """Return whether all of several brokers are silent, and this controller still waits to hear
+        one of them.
+        """
         if self._deaf_until_ms is None:
             if len(self._leases) < 2 or any(self.is_heard(key, now_ms) for key in self._leases):
                 return False

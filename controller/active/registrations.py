@@ -1,4 +1,4 @@
-"""Which registrations the active controller refuses before it proposes them. Pure.
+"""Decides which registrations the active controller refuses before it proposes them. Pure.
 
 Only the active controller knows whether a broker is alive, so these checks are not part of the
 decision in the metadata log. They therefore apply at every level of metadata.version.
@@ -21,10 +21,12 @@ from ottla.core.identifiers import Uuid
 
 REFUSALS_MAX: Final = 16
 REPORTED_AFTER_MS: Final = 3_000
-"""A restart can be refused for a moment, until its predecessor is fenced."""
+"""Refusals are reported as a problem once they last this long. A restarted broker can be refused
+for a moment, until its previous process is fenced.
+"""
 REPORTED_FOR_MS: Final = 60_000
 UNHEARD: Final = ", unless the first has ended and its lease has not"
-"""Ends a refusal that lasts at most one lease, however long that is."""
+"""The end of the message for a refusal that lasts at most one lease, however long a lease is."""
 RECOVER: Final = (
     "start the controllers with their old metadata folders; if those are lost, stop all nodes and "
     "run 'ottla recover brokers'; if the broker's data is not needed, empty its log.dirs"
@@ -44,11 +46,13 @@ def check_level(state: ClusterState, software: Software) -> None:
 def check_id_is_free(
     state: ClusterState, command: pb.RegisterBroker, *, has_session: bool, was_heard: bool
 ) -> None:
-    """DUPLICATE_BROKER_REGISTRATION unless the registered incarnation is dead (SAFETY.md, rule 23).
+    """Raise DUPLICATE_BROKER_REGISTRATION unless the registered incarnation is dead.
 
-    `has_session`: that incarnation has a session, and `was_heard`: within the time of a lease. A
-    new active controller has no sessions yet. It accepts at once only a process with the same
-    address and directories, which a restart has. Other processes wait for the fencing.
+    See SAFETY.md, rule 23. `has_session` is whether that incarnation has a session. `was_heard` is
+    whether it has sent a message within the time of a lease.
+
+    A new active controller has no sessions yet. It immediately accepts only a process with the same
+    address and directories, as after a restart. Other processes wait until the broker is fenced.
     """
     before = state.brokers.get(command.broker_id)
     if before is None or before.incarnation_id == command.incarnation_id:
@@ -73,9 +77,10 @@ def check_id_is_free(
 def check_data_is_known(
     state: ClusterState, offset: int, command: pb.RegisterBroker, topic_ids: Sequence[Uuid]
 ) -> None:
-    """LOG_DIR_NOT_FOUND if this metadata does not describe the broker's logs (SAFETY.md, rule 24).
+    """Raise LOG_DIR_NOT_FOUND if this metadata does not describe the broker's logs.
 
-    `offset` is that of the metadata. `topic_ids` are some of the topics whose logs the broker has.
+    See SAFETY.md, rule 24. `offset` is the offset of the metadata. `topic_ids` are some of the
+    topics whose logs the broker has.
     """
     if not topic_ids:
         return
@@ -103,7 +108,7 @@ def check_data_is_known(
 def check_nothing_is_forgotten(
     image: MetadataImage, broker_id: int, seen: control_pb2.MetadataPosition
 ) -> None:
-    """LOG_DIR_NOT_FOUND if the broker has seen changes that this metadata lacks (rule 24)."""
+    """Raise LOG_DIR_NOT_FOUND if the broker has seen changes that this metadata lacks (rule 24)."""
     if not image.has_passed(seen.controller_epoch, seen.offset):
         raise ProtocolError(
             ErrorCode.LOG_DIR_NOT_FOUND,
@@ -114,7 +119,7 @@ def check_nothing_is_forgotten(
 
 
 def problem_of(refusal: ProtocolError) -> Problem | None:
-    """The problem behind an error of this module; None for other errors."""
+    """Return the problem that caused an error of this module, or None for other errors."""
     cause = refusal.message or ""
     match refusal.code:
         case ErrorCode.DUPLICATE_BROKER_REGISTRATION:
@@ -131,7 +136,7 @@ class RefusedRegistrations:
 
     def __init__(self) -> None:
         self._recent: dict[Uuid, tuple[Problem, int, int]] = {}
-        """By incarnation: the problem, and the times of the first and the last refusal."""
+        """Maps each incarnation to its problem and the times of its first and last refusal."""
 
     def note(self, command: pb.RegisterBroker, refusal: ProtocolError, now_ms: int) -> None:
         problem = problem_of(refusal)

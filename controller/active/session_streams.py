@@ -121,8 +121,11 @@ class SessionStreams:
                 self._active.session_lost(session)
 
     async def _begin(self, hello: pb.SessionRequest) -> BrokerSession:
-        """Raises NOT_CONTROLLER, INCONSISTENT_CLUSTER_ID, LOG_DIR_NOT_FOUND, STALE_BROKER_EPOCH or
-        INVALID_REGISTRATION."""
+        """Check a broker's first message, and begin its session.
+
+        Raises NOT_CONTROLLER, INCONSISTENT_CLUSTER_ID, LOG_DIR_NOT_FOUND, STALE_BROKER_EPOCH or
+        INVALID_REGISTRATION.
+        """
         controller_epoch = self._active.check_caller(hello.cluster_id, hello.controller_epoch)
         check_nothing_is_forgotten(self._image, hello.broker_id, hello.seen)
         try:

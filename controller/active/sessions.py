@@ -33,14 +33,19 @@ class Connection(Protocol):
 
 
 class BrokerSession:
-    """One stream. `applied_offset` and `ready` are the broker's last reported values."""
+    """The stream of one broker.
+
+    `applied_offset` and `ready` are the broker's last reported values.
+    """
 
     def __init__(self, broker_id: int, broker_epoch: int, applied_offset: int) -> None:
         self.broker_id = broker_id
         self.broker_epoch = broker_epoch
         self.applied_offset = applied_offset
         self.known_offset = applied_offset
-        """The broker has applied the handovers up to here, or has given up its confirmation."""
+        """The offset up to which the broker has applied the handovers, or has given up its
+        confirmation.
+        """
         self.unconfirmed: deque[Heartbeat] = deque(maxlen=UNCONFIRMED_MAX)
         self.ready = False
         self.is_full = False
@@ -56,7 +61,7 @@ class BrokerSession:
         self.disks_ms = 0
         """When `disks` arrived."""
         self.wants_disks = False
-        """Whether the next message asks the broker for a report."""
+        """Whether the next message asks the broker for a disk report."""
         self.wake = asyncio.Event()
         self.wake.set()
         self._sent_offset = applied_offset
@@ -85,7 +90,9 @@ class BrokerSession:
         self.wake.set()
 
     def announce(self, handover_offset: int, controller_epoch: int) -> Iterator[pb.SessionResponse]:
-        """Announce a handover once. 0: this broker loses no partition."""
+        """Send each handover to the broker once. `handover_offset` is 0 if the broker loses no
+        partition.
+        """
         if handover_offset > self._announced_offset:
             self._announced_offset = handover_offset
             yield pb.SessionResponse(
@@ -98,8 +105,11 @@ class BrokerSession:
         controller_epoch: int,
         confirmation: pb.Confirmation | None = None,
     ) -> Iterator[pb.SessionResponse]:
-        """The messages to send. The caller sends all of them, in order, before it calls this
-        again. The image may change between two of them."""
+        """Yield the messages to send to the broker.
+
+        The caller sends all of them, in order, before it calls this method again. The image may
+        change between two messages.
+        """
         offset = image.offset
         confirmed_number = 0 if confirmation is None else confirmation.number
         while self.unconfirmed and self.unconfirmed[0].number <= confirmed_number:
@@ -138,8 +148,11 @@ def _messages(
 
 
 def _announced(message: pb.SessionResponse) -> Iterator[pb.SessionResponse]:
-    """An empty part precedes a long one. gRPC does not show a broker the bytes of an incomplete
-    message, so the broker would take a slow line for a silent controller."""
+    """Yield the message, preceded by an empty part if the message is long.
+
+    gRPC does not show a broker the bytes of an incomplete message. Without the empty part, the
+    broker would mistake a slow link for a silent controller.
+    """
     if message.ByteSize() > UNANNOUNCED_BYTES_MAX:
         yield pb.SessionResponse(
             controller_epoch=message.controller_epoch, offset=message.offset, more=True
@@ -189,5 +202,5 @@ class Sessions:
         return sorted(s.broker_id for s in self._by_broker.values() if s.is_full)
 
     def behind(self, offset: int) -> list[BrokerSession]:
-        """Sessions whose broker has not applied everything up to `offset`."""
+        """Return the sessions whose broker has not applied everything up to `offset`."""
         return [s for s in self._by_broker.values() if s.applied_offset < offset]

@@ -1,15 +1,15 @@
 """Decides when the active controller hands over to a voter that more brokers reach. Pure.
 
 A broker *searches* while it has no session, or while a response is overdue: it asks every
-controller for the active one, about ten times a second. Each controller notes who searches, and
-reports that to the leader of the quorum with its Raft responses. A report therefore proves two
-things: these brokers are alive, and they reach that voter.
+controller for the active one, about ten times a second. Each controller records which brokers
+search, and reports that to the leader of the quorum with its Raft responses. A report therefore
+proves two things: these brokers are alive, and they reach that voter.
 
 The active controller has *lost* a broker that it does not hear, but that another voter reports. It
 hands over if it has lost more brokers than it hears. Dead brokers count on neither side. The
 successor hears more brokers than its predecessor, so a lasting fault causes one handover.
 
-The handover happens only where a broker would be fenced, or has been. A machine or a line that is
+The handover happens only where a broker would be fenced, or has been. A machine or a link that is
 slow but causes no fencing causes no handover either.
 """
 
@@ -24,7 +24,9 @@ received the first response."""
 SEARCHES_MAX: Final = 1_000
 PAUSE_MS_MIN: Final = 2_000
 PAUSE_MS_MAX: Final = 64_000
-"""The pause after a handover doubles up to this time, in case a changing fault makes them circle."""
+"""The pause after a handover doubles up to this time, in case a changing fault causes one handover
+after another.
+"""
 QUIET_MS: Final = 20_000
 """If no handover is needed for this long after a pause, the next pause is short again."""
 
@@ -56,7 +58,7 @@ class Successor(NamedTuple):
 
 
 class Succession:
-    """Chooses the successor and the moment. Its back-off outlives a controller epoch.
+    """Chooses the successor and the time of the handover. The back-off outlives a controller epoch.
 
     If no fencing is due, the lost brokers are fenced already or not yet registered. They then have
     `patience_ms` to reach this controller.
@@ -70,7 +72,7 @@ class Succession:
         self._failed_voter_id: int | None = None
 
     def restart(self) -> None:
-        """Begin the patience again, because this controller has not been listening."""
+        """Restart the wait of `patience_ms`, because this controller has not been listening."""
         self._outnumbered_since_ms = None
 
     def choose(

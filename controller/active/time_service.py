@@ -21,7 +21,9 @@ INTERVAL_MS: Final = 1_000
 
 
 class TimeService:
-    """`other_clocks` is `QuorumAdmin.other_clocks`."""
+    """Decides the cluster's time at regular intervals. `other_clocks` is
+    `QuorumAdmin.other_clocks`.
+    """
 
     def __init__(
         self,
@@ -39,7 +41,7 @@ class TimeService:
         self._heard: dict[int, int] = {}
 
     async def run(self) -> None:
-        """Run until cancelled."""
+        """Decide the time every INTERVAL_MS while the quorum has a leader, until cancelled."""
         while True:
             await asyncio.sleep(INTERVAL_MS / 1000)
             if self._active.leader_id is not None:
@@ -49,7 +51,8 @@ class TimeService:
         """Return the current time. The active controller also sets its node's clock to it."""
         clock, others = self._clock, self._other_clocks()
         is_active = self._active.controller_epoch is not None
-        # A follower hears only the leader's clock. A broker in its process knows the majority's.
+        # A follower receives only the leader's clock. A broker in the same process knows the time
+        # of the majority.
         if (known := clock.time()) is not None and known.has_majority:
             self.keeper.on_confirmed(clock.now_ms(), known)
         self._heard = {one: found for one, found in others.items() if found is not None}
@@ -74,7 +77,10 @@ class TimeService:
         return pb.ClusterTime(**time._asdict(), voter_offsets_ms=offsets_ms)
 
     def confirm(self, jump_ms: int) -> bool:
-        """End the wait. False if the jump is not the one that the operator has seen."""
+        """Accept a jump of the clock, which ends the wait.
+
+        Returns False if the current jump differs from `jump_ms`, which the operator has seen.
+        """
         time = self.decide()
         if not time.jump_ms:
             return True

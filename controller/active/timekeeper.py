@@ -22,11 +22,15 @@ JUMP_PER_WAIT: Final = 24
 """The wait is an hour for each day of a jump."""
 WAIT_MS_MAX: Final = 24 * 3_600_000
 RESTART_MS_MAX: Final = 300_000
-"""A start accepts a clock that is this far ahead of the stored time, inclusive."""
+"""After a start, a clock is accepted if it is at most this far ahead of the stored time."""
 
 
 class Timekeeper:
-    """`stored` is the last time of the previous process. Without one, the first clocks count."""
+    """Keeps the cluster's time.
+
+    `stored` is the last time that the previous process knew. If it is None, the first clocks are
+    trusted.
+    """
 
     def __init__(self, stored: ClusterTime | None = None) -> None:
         self.time = None if stored is None else stored._replace(has_majority=False)
@@ -35,8 +39,11 @@ class Timekeeper:
     def on_clocks(
         self, now_ms: int, timestamps_ms: Sequence[int], *, voter_count: int, is_active: bool
     ) -> ClusterTime:
-        """`timestamps_ms` includes the own clock. Only the active controller counts a wait down:
-        a voter that is cut off must not come to believe its own clock."""
+        """Decide the cluster's time from the voters' clocks, and return it.
+
+        `timestamps_ms` includes this voter's clock. Only the active controller counts down the wait
+        after a jump, so that an isolated voter never starts to trust its own clock.
+        """
         clocks = sorted(timestamps_ms)
         before = self.time or ClusterTime(clocks[0])
         elapsed_ms = 0 if self._decided_ms is None else now_ms - self._decided_ms
@@ -63,7 +70,7 @@ class Timekeeper:
         return self.time
 
     def on_confirmed(self, now_ms: int, time: ClusterTime) -> None:
-        """An operator or the active controller vouches for `time`."""
+        """Accept a time that an operator or the active controller has confirmed."""
         self.time, self._decided_ms = time, now_ms
 
 

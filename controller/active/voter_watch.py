@@ -19,7 +19,9 @@ from storage.process.tasks import repeat
 
 WATCH_MS: Final = 100
 NO_LEADER_MS: Final = 15_000
-"""An election takes at most a few seconds, also on a slow machine."""
+"""A missing leader is reported after this time. An election takes at most a few seconds, even on a
+slow machine.
+"""
 
 
 class VoterWatch:
@@ -38,15 +40,15 @@ class VoterWatch:
         self._without_leader_ms = 0
 
     async def run(self) -> None:
-        """Run until cancelled."""
+        """Check the voter every WATCH_MS, until cancelled."""
         await repeat(WATCH_MS / 1000, self.check)
 
     def check(self) -> None:
-        """Call this every WATCH_MS."""
+        """Check whether the voter is stuck or knows no leader. Call this every WATCH_MS."""
         progress, now_ms = self._voter.progress(), self._clock.now_ms()
         self._thread.observe(progress.turn, now_ms)
         self._disk.observe(progress.disk_write, now_ms)
-        # The leases of a successor run already, so there is no time to wait for the limit.
+        # A successor's leases are already running, so there is no time to wait for the limit.
         is_replaced = progress.has_successor and self._thread.duration_ms > 0
         self._active.set_stuck(is_replaced or self._is_stuck)
         if self._active.leader_id is None and not self._is_stuck:

@@ -52,8 +52,9 @@ class VoterCalls:
         self._removed: deque[int] = deque(maxlen=REMOVED_VOTERS_MAX)
 
     def controllers(self) -> list[str]:
-        """host:port of the voters' internal listeners, for voters that were added with this
-        address."""
+        """Return host:port of the internal listener of each voter that was added with such an
+        address.
+        """
         return [] if self._admin is None else [str(one) for one in self._admin.controllers()]
 
     async def describe(self, request: pb.DescribeQuorumRequest) -> pb.DescribeQuorumResponse:
@@ -160,9 +161,11 @@ class VoterCalls:
         )
 
     def _brokers(self, found: QuorumDescription) -> list[pb.QuorumReplica]:
-        """The brokers that are not voters, with the offset that they have applied. Brokers do not
-        receive entries that change nothing, so a broker with all changes gets the quorum's high
-        watermark."""
+        """Return the brokers that are not voters, each with the offset that it has applied.
+
+        Brokers do not receive entries that change nothing, so a broker with all changes is shown at
+        the quorum's high watermark.
+        """
         known = {*found.voter_set.ids, *(one.node_id for one in found.observers)}
         behind = {session.broker_id for session in self._sessions.behind(self._image.offset)}
         return [
@@ -180,7 +183,7 @@ class VoterCalls:
 
 
 def _check_voter(node_id: int, node: VoterNode) -> None:
-    """Raises INVALID_REQUEST for values that no voter can have."""
+    """Raise INVALID_REQUEST for values that no voter can have."""
     fault = ""
     if node_id < 0:
         fault = f"{node_id} is not a node id"
@@ -196,7 +199,7 @@ def _check_voter(node_id: int, node: VoterNode) -> None:
 
 
 def bounded_timeout(timeout_ms: int) -> int:
-    """How long a caller may wait, in ms. 0 means the maximum."""
+    """Return how long a caller may wait, in ms. A `timeout_ms` of 0 means the maximum."""
     return min(timeout_ms or TIMEOUT_MS_MAX, TIMEOUT_MS_MAX)
 
 
