@@ -17,19 +17,26 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.levels import Level
 
 ACCOUNTS_MAX: Final = 100_000
-"""Every node stores all accounts. Groups may fill half of them, so that a cut-off finds room."""
+"""The most accounts in a cluster, since every node stores all of them. Users with groups may fill
+only half, so that a cut-off always fits.
+"""
 GROUPS_MAX: Final = 100
-"""Of one principal."""
+"""The most groups that one principal can be in."""
 GROUP_CHARACTERS_MAX: Final = 255
 PRINCIPAL_CHARACTERS_MAX: Final = 2_048
-"""The subject of a certificate can be much longer than the name of a user."""
+"""The longest name of a principal. The subject of a certificate can be much longer than a user
+name.
+"""
 _OWN_CUT_OFF: Final = (
     "you cannot cut yourself off, since you could not undo it: use another administrator"
 )
 
 
 def alter_account(state: ClusterState, command: pb.AlterAccount) -> Decision:
-    """UNSUPPORTED_VERSION, CLUSTER_AUTHORIZATION_FAILED, POLICY_VIOLATION, INVALID_REQUEST."""
+    """Change the groups of a principal, cut the principal off, or lift its cut-off.
+
+    Raises UNSUPPORTED_VERSION, CLUSTER_AUTHORIZATION_FAILED, POLICY_VIOLATION or INVALID_REQUEST.
+    """
     if (
         fault := level_fault(state, Level.USER_GROUPS, "groups of users and cut-offs need")
     ) is not None:
@@ -73,7 +80,10 @@ def alter_account(state: ClusterState, command: pb.AlterAccount) -> Decision:
 
 
 def _room(state: ClusterState, accounts_max: int) -> list[Record]:
-    """At the limit, the record that forgets the oldest cut-off that was lifted."""
+    """Return the records that make space for one more account.
+
+    At the limit, they remove the oldest lifted cut-off. Raises POLICY_VIOLATION if there is none.
+    """
     if len(state.accounts) < accounts_max:
         return []
     lifted = [one for one in state.accounts.values() if not (one.is_blocked or one.groups)]
@@ -86,7 +96,7 @@ def _room(state: ClusterState, accounts_max: int) -> list[Record]:
 
 
 def check_change(command: pb.AlterAccount) -> None:
-    """Raises INVALID_REQUEST for a change that is wrong in every cluster."""
+    """Raise INVALID_REQUEST for a change that is wrong in every cluster."""
     if (fault := _fault(command)) is not None:
         raise ProtocolError(ErrorCode.INVALID_REQUEST, fault)
 

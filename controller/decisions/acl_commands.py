@@ -33,8 +33,8 @@ REMOVED_MAX: Final = 10_000
 def create_acls(state: ClusterState, command: pb.CreateAcls) -> Decision:
     """Add entries, with a result for each. An entry that exists already is a success.
 
-    Codes of an entry: INVALID_REQUEST, POLICY_VIOLATION, UNSUPPORTED_VERSION. Of the command:
-    UNSUPPORTED_VERSION.
+    An entry can fail with INVALID_REQUEST, POLICY_VIOLATION or UNSUPPORTED_VERSION. The whole
+    command can fail with UNSUPPORTED_VERSION.
     """
     check_access_level(state)
     result = pb.Result()
@@ -63,8 +63,9 @@ def create_acls(state: ClusterState, command: pb.CreateAcls) -> Decision:
 def delete_acls(state: ClusterState, command: pb.DeleteAcls) -> Decision:
     """Remove the entries that the filters select, with a result for each filter.
 
-    Codes of a filter: INVALID_REQUEST. Of the command: UNSUPPORTED_VERSION, or INVALID_REQUEST if
-    the filters select more than REMOVED_MAX entries. The command then removes nothing.
+    A filter can fail with INVALID_REQUEST. The whole command can fail with UNSUPPORTED_VERSION, or
+    with INVALID_REQUEST if the filters select more than REMOVED_MAX entries. The command then
+    removes nothing.
     """
     check_access_level(state)
     result = pb.Result()
@@ -92,9 +93,10 @@ def delete_acls(state: ClusterState, command: pb.DeleteAcls) -> Decision:
 
 
 def _selected(state: ClusterState, wanted: AclFilter) -> list[Acl]:
-    """The entries that the filter selects. If it names all of an entry, no other is compared.
+    """Return the entries that the filter selects.
 
-    Only a filter for subjects selects their entries: Kafka's tools must not remove what they cannot
+    A filter that names one exact entry is looked up without a scan. Only a filter for subjects
+    selects the entries of subjects, because Kafka's tools must not remove entries that they cannot
     show.
     """
     only = wanted.only_match()
@@ -105,7 +107,7 @@ def _selected(state: ClusterState, wanted: AclFilter) -> list[Acl]:
 
 
 def _checked(message: pb.Acl) -> Acl:
-    """INVALID_REQUEST for an entry that cannot exist."""
+    """Return the entry in the message. Raises INVALID_REQUEST if the entry is invalid."""
     try:
         acl = acl_from_message(message)
     except ValueError:

@@ -21,22 +21,26 @@ from ottla.core.levels import Level
 
 @dataclass(frozen=True, slots=True)
 class Proposer:
-    """What the active controller contributes."""
+    """The sources of the values that the active controller adds to commands."""
 
     settings: ControllerSettings
     clock: Clock
     rng: random.Random
     supports_levels: Callable[[pb.UpdateFeatures], bool]
-    """Returns whether every node supports the levels. INVALID_UPDATE_VERSION names those that do
-    not."""
+    """Returns whether every node supports the levels. Raises INVALID_UPDATE_VERSION with the nodes
+    that do not.
+    """
     level: Callable[[], int] = lambda: Level.LATEST
-    """Returns the finalized level. The metadata log has no fields of a higher one."""
+    """Returns the finalized level. The metadata log must contain no fields of a higher level."""
     full_broker_ids: Callable[[], list[int]] = list
     """Returns the brokers whose heartbeats report that they cannot store records."""
 
 
 def add_to_registration(command: pb.RegisterBroker, proposer: Proposer) -> None:
-    """A broker registers before it knows the level, so it sends fields that may be too new."""
+    """Clear the fields that are too new for the finalized level.
+
+    A broker sends them because it registers before it knows the level.
+    """
     for directory in command.directories if proposer.level() < Level.DIRECTORIES else ():
         directory.path = directory.mount_point = ""
 
@@ -66,7 +70,11 @@ def add_to_mirror_change(command: pb.ChangeMirror, proposer: Proposer) -> None:
 
 
 def add_to_deletions(command: pb.DeleteTopics, proposer: Proposer) -> None:
-    """Raises TOPIC_DELETION_DISABLED, so that the command is never proposed."""
+    """Add the times for an undeletion.
+
+    Raises TOPIC_DELETION_DISABLED if delete.topic.enable is false, so that the command is never
+    proposed.
+    """
     settings = proposer.settings
     if not settings.delete_topic_enable:
         raise ProtocolError(

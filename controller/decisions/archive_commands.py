@@ -35,10 +35,12 @@ from ottla.core.identifiers import Uuid
 from ottla.core.levels import Level
 
 KEY_BYTES_MAX: Final = 1024
-"""The limit of S3, GCS and Azure."""
+"""The longest key of an object in S3, GCS and Azure."""
 LEADER_EPOCH_MAX: Final = 1 << 30
 PRODUCER_ID_MAX: Final = 1 << 62
-"""Both are exclusive. Half of each range stays free for the restored cluster."""
+"""The exclusive limits of a restore's leader epochs and producer ids. Half of each range stays free
+for the restored cluster.
+"""
 
 
 def check_level(state: ClusterState) -> None:
@@ -47,7 +49,10 @@ def check_level(state: ClusterState) -> None:
 
 
 def commit_manifest(state: ClusterState, command: pb.CommitManifest) -> Decision:
-    """INVALID_UPDATE_VERSION unless the manifest follows the head, or is the head."""
+    """Make a manifest the head of the archive.
+
+    Raises INVALID_UPDATE_VERSION unless the manifest follows the head, or is the head.
+    """
     check_level(state)
     head = ArchiveHead(command.head.generation, _checked_key(command.head.manifest_key))
     if head == state.archive_head:
@@ -63,7 +68,9 @@ def commit_manifest(state: ClusterState, command: pb.CommitManifest) -> Decision
 
 
 def raise_floors(state: ClusterState, command: pb.RaiseArchiveFloors) -> Decision:
-    """A floor that is not higher changes nothing. Neither does one of a purged topic."""
+    """Raise the floors of partitions. Floors that are not higher, or whose topic is purged, are
+    ignored.
+    """
     check_level(state)
     raised: dict[tuple[Uuid, int], int] = {}
     for floor in command.floors:
@@ -79,7 +86,7 @@ def raise_floors(state: ClusterState, command: pb.RaiseArchiveFloors) -> Decisio
 def restore_topics(state: ClusterState, command: pb.RestoreTopics) -> Decision:
     """Create all topics with their restores, or none. A repeated command changes nothing.
 
-    The codes are those of a topic in `create_topics`, and in `delete_topics`.
+    Raises the errors that `create_topics` and `delete_topics` report for a topic.
     """
     check_level(state)
     if len(command.sources) != len(command.creation.topics):
@@ -93,7 +100,7 @@ def restore_topics(state: ClusterState, command: pb.RestoreTopics) -> Decision:
     records += _new_restores(state, command)
     wanted = pb.CreateTopics()
     wanted.CopyFrom(command.creation)
-    wanted.validate_only = False  # so that a validation, too, accepts the topics of a repetition
+    wanted.validate_only = False  # so that validating a repeated command also succeeds
     creation = create_topics(state, wanted)
     _check_all(creation.result)
     if command.creation.validate_only:
@@ -115,8 +122,12 @@ def restore_topics(state: ClusterState, command: pb.RestoreTopics) -> Decision:
 
 
 def _replaced_internal_topics(state: ClusterState, command: pb.RestoreTopics) -> list[Record]:
-    """Any client that looks for a coordinator creates an internal topic, also in an empty cluster.
-    The restore of a whole cluster, which keeps topic ids, deletes it. It can be undeleted."""
+    """Return the records that delete the internal topics which the restore replaces.
+
+    Any client that looks for a coordinator creates an internal topic, even in an empty cluster. The
+    restore of a whole cluster, which keeps topic ids, deletes that topic. The topic can be
+    undeleted.
+    """
     deletion = pb.DeleteTopics(
         timestamp_ms=command.deletion.timestamp_ms, undelete_ms=command.deletion.undelete_ms
     )
@@ -163,14 +174,20 @@ def _new_restores(state: ClusterState, command: pb.RestoreTopics) -> Iterator[Re
 
 
 def finish_restores(state: ClusterState, command: pb.RestoredTopics) -> Decision:
-    """A topic without a restore is no error: it may be purged or released."""
+    """Mark restores as finished. A topic without a restore is ignored, since it may be purged or
+    released.
+    """
     check_level(state)
     restores = _restores(state, command)
     return Decision(pb.Result(), [_finished(one) for one in restores if not one.is_finished])
 
 
 def release_restores(state: ClusterState, command: pb.RestoredTopics) -> Decision:
-    """INVALID_REQUEST if a restore is not finished: its replicas would begin without records."""
+    """Remove finished restores from the metadata.
+
+    Raises INVALID_REQUEST if a restore is not finished, because its replicas would begin without
+    records.
+    """
     check_level(state)
     restores = _restores(state, command)
     for restore in restores:

@@ -31,14 +31,16 @@ from storage.process.slicing import paced
 ITEMS_MAX: Final = 10_000
 """Kafka's limit for the records of one request."""
 NAME_BYTES_MAX: Final = 32_767
-"""In UTF-8. Kafka's protocol cannot transfer longer names."""
+"""The longest name of a resource, in UTF-8 bytes. Kafka's protocol cannot transfer longer names."""
 TOKEN_BYTES_MAX: Final = 4096
-"""Every node stores all delegation tokens."""
+"""The largest command that creates a delegation token. Every node stores all tokens."""
 REGISTRATION_BYTES_MAX: Final = 1 << 20
 
 
 def at_most(items: str, called: str = "") -> Callable[[Any], None]:
-    """The check for a command that is limited by the length of its repeated field `items`."""
+    """Return the check for a command that is limited by the length of its repeated field
+    `items`.
+    """
     return lambda command: check_count(getattr(command, items), called or items)
 
 
@@ -59,8 +61,9 @@ def check_quotas(command: pb.AlterQuotas) -> None:
 
 
 def check_values(configs: Mapping[str, str]) -> None:
-    """Raises INVALID_CONFIG for a value that is too long, POLICY_VIOLATION for too many
-    settings."""
+    """Raise INVALID_CONFIG for a value that is too long, or POLICY_VIOLATION for too many
+    settings.
+    """
     check_count(configs, "settings")
     for name, value in configs.items():
         fault = length_fault(name, value)
@@ -81,7 +84,7 @@ def check_configs(command: pb.AlterConfigs) -> None:
 
 
 def check_count(items: Sized, kind: str) -> None:
-    """Raises POLICY_VIOLATION for more items than one command may contain."""
+    """Raise POLICY_VIOLATION for more items than one command may contain."""
     if len(items) > ITEMS_MAX:
         raise ProtocolError(
             ErrorCode.POLICY_VIOLATION,

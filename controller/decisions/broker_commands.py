@@ -61,7 +61,8 @@ def take_office(state: ClusterState, position: Position, command: pb.TakeOffice)
     """Make a controller the active one. Its epoch is the term in which it was elected. The first
     active controller also creates the cluster, with the level and the users of its command.
 
-    INCONSISTENT_CLUSTER_ID; STALE_CONTROLLER_EPOCH if a newer controller is active already.
+    Raises INCONSISTENT_CLUSTER_ID, or STALE_CONTROLLER_EPOCH if a newer controller is active
+    already.
     """
     controller_epoch = position.controller_epoch
     if state.cluster_id and command.cluster_id != state.cluster_id:
@@ -102,14 +103,16 @@ def take_office(state: ClusterState, position: Position, command: pb.TakeOffice)
             own[name] = {**own[name], MIN_INSYNC_REPLICAS: str(state.default_min_insync_replicas)}
             records.append(ConfigsChanged(TOPIC, name, own[name]))
     records.append(active)
-    # Replicas that are eligible because the high watermark stood still lose this eligibility if the
-    # new defaults let it advance again.
+    # Replicas that are eligible because the high watermark could not advance lose this eligibility
+    # if the new defaults let it advance again.
     records += elections_by(state, own=own, defaults=active.election_defaults())
     return Decision(pb.Result(), records)
 
 
 def _topics_that_keep_their_minimum(state: ClusterState, new_default: int) -> list[str]:
-    """The topics that accept writes while a broker is down, and would not with `new_default`."""
+    """Return the topics that accept writes while a broker is down, and would not with
+    `new_default`.
+    """
     old_default = state.default_min_insync_replicas
     of_all = state.configs.get((BROKER, ALL_BROKERS), {})
     if new_default <= old_default or MIN_INSYNC_REPLICAS in of_all:
@@ -202,10 +205,10 @@ def _eligible_again(partition: PartitionMetadata, broker_id: int) -> PartitionMe
 
 
 def _may_have_lost(before: BrokerRegistration | None, command: pb.RegisterBroker) -> bool:
-    """Whether the broker may have lost data in one of its log directories.
+    """Return whether the broker may have lost data in one of its log directories.
 
-    This is so if the last stop of a directory was neither clean nor a mere process crash, or if a
-    directory is missing. It is also so if an incarnation before the previous one wrote the mark of
+    It may if the last stop of a directory was neither clean nor a mere process crash, or if a
+    directory is missing. It also may if an incarnation before the previous one wrote the mark of
     a directory: the disk was restored to an older state (KIP-966 compares the epochs for the same
     reason). A process that ended between its registration and its first mark looks the same, which
     costs an election at most.
@@ -269,9 +272,9 @@ def unregister_broker(state: ClusterState, command: pb.UnregisterBroker) -> Deci
 
     It becomes a last-known member where it was in sync or eligible. If a partition has no such
     replica left, it still waits for the logs of all last-known members, this one included
-    (SAFETY.md, rule 2).
-    BROKER_ID_NOT_REGISTERED; INVALID_REQUEST if the broker is alive (Kafka removes it all the
-    same), or from level 29 on if it may have the only copy of committed records (rules 50, 60).
+    (SAFETY.md, rule 2). Raises BROKER_ID_NOT_REGISTERED, or INVALID_REQUEST if the broker is alive
+    (Kafka removes it anyway). From level 29 on, it also raises INVALID_REQUEST if the broker may
+    have the only copy of committed records (rules 50, 60).
     """
     check_unregistration(state, command.broker_id)
     broker = state.brokers[command.broker_id]
@@ -317,7 +320,9 @@ def check_unregistration(state: ClusterState, broker_id: int) -> None:
 
 
 def _out(state: ClusterState, broker: BrokerRegistration) -> Decision:
-    """The decision that removes an inactive broker from every ISR and from its leaderships."""
+    """Return the decision that removes an inactive broker from every ISR and from its
+    leaderships.
+    """
     electorate = Electorate.of(state, broker)
     broker_id = broker.broker_id
     records: list[Record] = [broker]
@@ -333,7 +338,7 @@ def unfence_broker(state: ClusterState, command: pb.UnfenceBroker) -> Decision:
     """Unfence a broker that has caught up with the metadata. It may lead partitions without a
     leader.
 
-    INVALID_REQUEST if the broker is shutting down.
+    Raises INVALID_REQUEST if the broker is shutting down.
     """
     broker = registered(state, command.broker_id, command.broker_epoch)
     if not broker.fenced:

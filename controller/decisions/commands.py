@@ -73,11 +73,13 @@ class Sender(Enum):
 
 @dataclass(frozen=True, slots=True)
 class CommandKind(Generic[Message]):
-    """One row. `Message` is the type of the command's field."""
+    """One row of COMMANDS. `Message` is the type of the command's field."""
 
     sender: Sender
     decide: Callable[..., Decision]
-    """(state, message) → decision, or (state, position, message) if `by_position`."""
+    """Returns the decision. It receives (state, message), or (state, position, message) if
+    `by_position` is true.
+    """
     check_bounds: Callable[[Message], None] | None = None
     """Raises ProtocolError for a message that exceeds a limit."""
     add: Callable[[Message, Proposer], None] | None = None
@@ -199,7 +201,9 @@ COMMANDS: Final[Mapping[str, CommandKind[Any]]] = {
 
 
 def check_bounds(command: pb.Command) -> None:
-    """Raises ProtocolError with the codes of the table in bounds.py."""
+    """Raise ProtocolError if the command exceeds a size limit. bounds.py lists the limits and
+    codes.
+    """
     kind = command.WhichOneof("kind")
     if kind is not None and (check := COMMANDS[kind].check_bounds) is not None:
         check(getattr(command, kind))
@@ -212,15 +216,13 @@ def add_to_command(command: pb.Command, proposer: Proposer) -> None:
         add(getattr(command, kind), proposer)
 
 
-# Decides one command. Pure, and the same on every controller.
-#
-# Validation is part of the decision, because only the metadata log orders two concurrent requests.
-# `index` is the position of the command in that log. A rejected command gives an error result and
-# no exception.
-
-
 def decide(state: ClusterState, index: int, command: pb.Command) -> Decision:
-    """The result of `command`, and the records that carry it out."""
+    """Return the result of `command`, and the records that carry it out.
+
+    The function is pure, and decides the same on every controller. Validation is part of the
+    decision, because only the metadata log orders two concurrent requests. `index` is the position
+    of the command in that log. A rejected command returns an error result and raises no exception.
+    """
     try:
         return _decide(state, index, command)
     except ProtocolError as error:

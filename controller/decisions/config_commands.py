@@ -61,8 +61,9 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.levels import Level
 
 GROUPS_MAX: Final = 10_000
-"""Limit for groups with their own settings. Any client may name one, and all controllers store
-it."""
+"""Limit for groups with their own settings. Any client may name a group, and all controllers store
+its settings.
+"""
 SUBSCRIPTIONS_MAX: Final = 1_000
 """Limit for subscriptions to client metrics. Each is compared with every client that asks."""
 
@@ -83,9 +84,10 @@ def alter_configs(state: ClusterState, command: pb.AlterConfigs) -> Decision:
     """Make all changes to the settings of one resource, or none. A repeated command changes
     nothing.
 
-    UNKNOWN_TOPIC_OR_PARTITION, BROKER_ID_NOT_REGISTERED; INVALID_CONFIG for a topic or a group,
-    INVALID_REQUEST for a broker as in Kafka (KAFKA-13609), for a subscription to client metrics and
-    for resources of other types; POLICY_VIOLATION for too many groups or subscriptions.
+    Raises UNKNOWN_TOPIC_OR_PARTITION or BROKER_ID_NOT_REGISTERED if the resource does not exist. An
+    invalid value raises INVALID_CONFIG for a topic or a group. It raises INVALID_REQUEST for a
+    broker, as in Kafka (KAFKA-13609), for a subscription to client metrics and for resources of
+    other types. Too many groups or subscriptions raise POLICY_VIOLATION.
     """
     key = (command.resource_type, command.resource_name)
     resource = _resource(state, *key)
@@ -134,7 +136,7 @@ def check_change(kind: str, key: str, value: str, operation: ConfigOperation) ->
 
 
 def _elections_after_demotion(state: ClusterState, broker_id: int) -> list[Record]:
-    """The records that move leaderships when a broker is demoted, or promoted again."""
+    """Return the records that move leaderships when a broker is demoted, or promoted again."""
     before = Electorate.of(state)
     electorate = replace(before, demoted=before.demoted ^ {broker_id})
     demoted = electorate.demoted
@@ -155,7 +157,7 @@ def elections_by(
     of_all: Values | None = None,
     defaults: Values | None = None,
 ) -> list[Record]:
-    """The records that elect leaders again where settings change who may lead a partition.
+    """Return the records that elect leaders again where settings change who may lead a partition.
 
     The arguments are the new values: `own` by topic, `of_all` for all brokers, `defaults` of the
     active controller. None means that they stay the same.
@@ -192,7 +194,7 @@ def _rules(state: ClusterState, values: Values) -> ElectionRules:
 
 
 def _resource(state: ClusterState, kind: str, name: str) -> _Resource:
-    """The rules for a resource that exists or may be created."""
+    """Return the rules for a resource that exists or may be created."""
     match kind:
         case "topic":
             if name not in state.topic_ids:
@@ -245,8 +247,9 @@ def _check_count(state: ClusterState, kind: str, name: str, most: int, told: str
 
 
 def _subscription_fault(values: Values) -> str | None:
-    """What is wrong with a subscription, or None. Raises INVALID_CONFIG for an invalid `match`
-    and for an interval that is no number, as Kafka does."""
+    """Return what is wrong with a subscription, or None if it is valid. Raises INVALID_CONFIG for
+    an invalid `match` and for an interval that is no number, as Kafka does.
+    """
     interval = values.get(INTERVAL_MS, "0")
     if number_fault(parse_int, None, None)(interval) is not None:
         raise ProtocolError(
@@ -315,7 +318,9 @@ def _check_list(spec: ConfigSpec) -> None:
 def _changed_list(
     state: ClusterState, change: pb.ConfigChange, values: Values, resource: _Resource
 ) -> str:
-    """The current list with the missing entries appended, or without the entries to subtract."""
+    """Return the current list with the missing entries appended, or without the entries to
+    subtract.
+    """
     spec = resource.specs.get(change.key)
     if spec is not None:
         _check_list(spec)

@@ -46,9 +46,9 @@ def refused(error: ProtocolError) -> pb.Result:
 
 
 def registered(state: ClusterState, broker_id: int, broker_epoch: int) -> BrokerRegistration:
-    """The registration of a broker, if it still has this broker epoch (SAFETY.md, rule 12).
+    """Return the registration of a broker, if it still has this broker epoch (SAFETY.md, rule 12).
 
-    BROKER_ID_NOT_REGISTERED; STALE_BROKER_EPOCH if another incarnation is registered.
+    Raises BROKER_ID_NOT_REGISTERED, or STALE_BROKER_EPOCH if another incarnation is registered.
     """
     broker = state.brokers.get(broker_id)
     if broker is None:
@@ -73,8 +73,8 @@ _kind_of: Final = attrgetter(
 class _OncePerKind:
     """Decides a change once for all partitions that differ only in identity and epochs.
 
-    The thousands of partitions of a broker are of few kinds. The quorum's thread sends no heartbeat
-    while it elects their leaders.
+    A broker has thousands of partitions, but few kinds of them. Speed matters, because the quorum's
+    thread sends no heartbeat while it elects their leaders.
     """
 
     def __init__(
@@ -111,10 +111,13 @@ def partition_changes(
     *,
     group_of: Callable[[PartitionMetadata], Hashable] | None = None,
 ) -> list[Record]:
-    """Apply `change` to all partitions for which `concerns` is true. Returns the records of those
-    that changed. `change` must not depend on which partition it is, nor on its epochs:
-    partitions that are alike share one result. If it looks up more about a partition, `group_of`
-    must return that."""
+    """Apply `change` to all partitions for which `concerns` is true, and return the records of
+    those that changed.
+
+    `change` must not depend on the identity or the epochs of a partition, because partitions that
+    are alike share one result. If `change` looks up more about a partition, `group_of` must return
+    that information.
+    """
     change = _OncePerKind(change) if group_of is None else _once_per_group(change, group_of)
     records: list[Record] = []
     for topic in state.topics.values():
@@ -137,7 +140,11 @@ def topic_changes(
     change: Callable[[PartitionMetadata, ElectionRules], PartitionMetadata],
     rules: ElectionRules | None = None,
 ) -> Iterator[Record]:
-    """The same for one topic. `rules` defaults to the topic's own rules."""
+    """Apply `change` to the topic's partitions for which `concerns` is true, and yield the records
+    of those that changed.
+
+    `rules` defaults to the topic's own rules.
+    """
     changed: list[PartitionMetadata] = []
     for partition in topic.partitions:
         if concerns(partition):
@@ -150,7 +157,7 @@ def topic_changes(
 
 
 def records_of(changed: Mapping[Uuid, Mapping[int, PartitionMetadata]]) -> list[Record]:
-    """The records of partitions that changed, by topic id and index."""
+    """Return the records of partitions that changed, by topic id and index."""
     return [
         record
         for topic_id, partitions in changed.items()
@@ -159,7 +166,7 @@ def records_of(changed: Mapping[Uuid, Mapping[int, PartitionMetadata]]) -> list[
 
 
 def shown_ids(broker_ids: Sequence[int]) -> str:
-    """A list of broker ids for a message, shortened if it is long."""
+    """Return a list of broker ids for a message, shortened if it is long."""
     if len(broker_ids) <= IDS_SHOWN_MAX:
         return str(list(broker_ids))
     return f"{list(broker_ids[:IDS_SHOWN_MAX])}… ({len(broker_ids)} brokers)"

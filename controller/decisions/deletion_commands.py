@@ -57,7 +57,7 @@ from ottla.protocol.extensions.deleted_topics import parse_deleted_name
 REMEMBERED: Final = 10_000
 REMEMBERED_MAX: Final = 100_000
 MISSED_MARKERS_MAX: Final = 1_000
-"""For each partition."""
+"""The most missed transaction markers that are stored for one partition."""
 _TIMESTAMP_MAX: Final = 253_402_300_799_000
 """The end of the year 9999, which every client can show as a date."""
 
@@ -65,7 +65,7 @@ _TIMESTAMP_MAX: Final = 253_402_300_799_000
 def delete_topics(state: ClusterState, command: pb.DeleteTopics) -> Decision:
     """Delete topics, and purge deleted ones.
 
-    Codes of a topic: UNKNOWN_TOPIC_OR_PARTITION, UNKNOWN_TOPIC_ID, POLICY_VIOLATION.
+    A topic can fail with UNKNOWN_TOPIC_OR_PARTITION, UNKNOWN_TOPIC_ID or POLICY_VIOLATION.
     """
     result = pb.Result()
     changes: dict[Uuid, list[Record]] = {}
@@ -90,7 +90,7 @@ def delete_topics(state: ClusterState, command: pb.DeleteTopics) -> Decision:
 
 
 def check_unprotected(state: ClusterState, name: str) -> None:
-    """Raises POLICY_VIOLATION if neither the topic nor its records may be deleted."""
+    """Raise POLICY_VIOLATION if the topic and its records are protected against deletion."""
     value = state.configs.get((TOPIC, name), {}).get(DELETION_PROTECTION, "")
     if value.strip().lower() == "true":
         raise ProtocolError(
@@ -101,7 +101,10 @@ def check_unprotected(state: ClusterState, name: str) -> None:
 
 
 def _deleted_topic(state: ClusterState, text: str) -> DeletedTopic | None:
-    """The deleted topic that NAME/ID names. Both must match: rights are checked by the name."""
+    """Return the deleted topic that a text of the form NAME/ID names, or None.
+
+    Both parts must match, because rights are checked by the name.
+    """
     parsed = parse_deleted_name(text)
     if parsed is None:
         return None
@@ -144,7 +147,7 @@ def _deletion(
 
 
 def _forgotten(state: ClusterState, added: int) -> list[Record]:
-    """The records that forget the oldest deleted topics, if `added` more exceed a bound."""
+    """Return the records that forget the oldest deleted topics, if `added` more exceed a bound."""
     count = len(state.deleted_topics) + added
     fenced = {broker.broker_id for broker in state.brokers.values() if broker.fenced}
     records: list[Record] = []
@@ -176,7 +179,9 @@ def expired_topics(state: ClusterState, timestamp_ms: int) -> list[DeletedTopic]
 
 
 def note_lost_data(state: ClusterState, broker_ids: frozenset[int]) -> Iterator[Record]:
-    """The records that keep brokers that may have lost data from leading after an undeletion."""
+    """Yield the records that prevent brokers that may have lost data from leading after an
+    undeletion.
+    """
     for topic, undeletion in state.undeletable_topics():
         if new := broker_ids.intersection(topic.broker_ids).difference(undeletion.lost_data):
             lost_data = (*undeletion.lost_data, *sorted(new))
@@ -204,7 +209,7 @@ def undelete_topic(state: ClusterState, command: pb.UndeleteTopic) -> Decision:
     """Bring back a deleted topic with its id, settings and replicas, and with higher epochs. A
     repeated command changes nothing.
 
-    UNSUPPORTED_VERSION, INVALID_CONFIG, TOPIC_ALREADY_EXISTS, INVALID_TOPIC_EXCEPTION.
+    Raises UNSUPPORTED_VERSION, INVALID_CONFIG, TOPIC_ALREADY_EXISTS or INVALID_TOPIC_EXCEPTION.
     """
     if (fault := level_fault(state, Level.DELETED_TOPICS, "undeleting a topic needs")) is not None:
         raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, fault)
@@ -262,8 +267,9 @@ def _elected(
     partitions: Sequence[PartitionMetadata],
     undeletion: Undeletion,
 ) -> Iterator[PartitionMetadata]:
-    """The partitions with leaders among the brokers that are live now. No election is unclean,
-    whatever the topic allows: the undeletion itself never shortens a log."""
+    """Yield the partitions with leaders among the brokers that are live now. No election is
+    unclean, whatever the topic allows: the undeletion itself never shortens a log.
+    """
     default = state.min_insync_replicas(name)
     rules = replace(
         ElectionRules.of(state, name),

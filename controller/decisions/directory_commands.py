@@ -19,7 +19,9 @@ from ottla.core.levels import Level
 
 
 def report_directories(state: ClusterState, command: pb.ReportDirectories) -> Decision:
-    """Store where the logs of a broker are. A change that a later one has overtaken is left out."""
+    """Store the directories of a broker's logs. A change that a later change has superseded is
+    ignored.
+    """
     if fault := level_fault(state, Level.DIRECTORIES, "a report of directories needs"):
         raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, fault)
     broker = registered(state, command.broker_id, command.broker_epoch)
@@ -43,7 +45,10 @@ def planned_directories(
     after: PartitionMetadata,
     planned: Iterable[pb.PlannedDirectory],
 ) -> list[ReplicaDirectory]:
-    """The records for the replicas that a change adds. They follow the partition's record."""
+    """Return the records for the replicas that a change adds.
+
+    They follow the partition's record.
+    """
     if rules_of(state) < Level.DIRECTORIES:
         return []
     added = state.brokers.keys() & {*after.replicas} - {*before.replicas}

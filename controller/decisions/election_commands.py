@@ -38,8 +38,8 @@ def elect_leaders(state: ClusterState, command: pb.ElectLeaders) -> Decision:
     """Elect leaders, with a result for each partition. With `all`, the result leaves out partitions
     with ELECTION_NOT_NEEDED.
 
-    Codes of a partition: UNKNOWN_TOPIC_OR_PARTITION, ELECTION_NOT_NEEDED,
-    PREFERRED_LEADER_NOT_AVAILABLE, ELIGIBLE_LEADERS_NOT_AVAILABLE.
+    A partition can fail with UNKNOWN_TOPIC_OR_PARTITION, ELECTION_NOT_NEEDED,
+    PREFERRED_LEADER_NOT_AVAILABLE or ELIGIBLE_LEADERS_NOT_AVAILABLE.
     """
     result = pb.Result()
     electorate = Electorate.of(state)
@@ -121,7 +121,7 @@ def _led(
 
 
 def _all_are_damaged(partition: PartitionMetadata, electorate: Electorate) -> bool:
-    """Whether every replica that may have had all records is alive and cannot serve."""
+    """Return whether every replica that may have had all records is alive and cannot serve."""
     return awaits_log_ends(partition) and all(
         electorate.is_active(r) and r in partition.offline_replicas
         for r in partition.last_known_elr

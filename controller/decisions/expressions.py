@@ -18,8 +18,9 @@ _OPTIONS.log_errors = False
 
 
 def compile_expression(text: str) -> Any:
-    """Returns an object with `fullmatch`. Raises ValueError with the reason if `text` is
-    invalid."""
+    """Compile `text` to an object with `fullmatch`. Raises ValueError with the reason if it is
+    invalid.
+    """
     try:
         return re2.compile(text, options=_OPTIONS)
     except re2.error as error:
@@ -39,8 +40,11 @@ class ClientMatch:
     """Decides which clients a subscription applies to."""
 
     def __init__(self, value: str) -> None:
-        """Raises ValueError with one sentence that names the invalid entry. If a selector has two
-        expressions, the last one applies, as in Kafka."""
+        """Parse the value of the setting `match`.
+
+        Raises ValueError with one sentence that names the invalid entry. If a selector has two
+        expressions, the last one applies, as in Kafka.
+        """
         self._patterns: dict[str, Any] = {}
         for selector, expression in match_entries(value):
             try:
@@ -51,7 +55,7 @@ class ClientMatch:
                 ) from None
 
     def holds(self, client: Mapping[str, str]) -> bool:
-        """Whether each expression matches the client's whole value for its selector."""
+        """Return whether each expression matches the client's whole value for its selector."""
         return all(
             pattern.fullmatch(client.get(selector, ""))
             for selector, pattern in self._patterns.items()

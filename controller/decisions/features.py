@@ -21,7 +21,7 @@ from ottla.core.levels import Level
 
 @dataclass(frozen=True, slots=True)
 class Feature:
-    """The range of levels, inclusive, as clients receive it."""
+    """The inclusive range of a feature's levels, as clients receive it."""
 
     level_min: int
     level_max: int
@@ -58,24 +58,25 @@ record names them, so the first release never has to decide about them."""
 
 
 def following_levels(changed: Mapping[str, int]) -> dict[str, int]:
-    """The level of each feature in FOLLOWING; `changed` is as for `finalized_levels`."""
+    """Return the level of each feature in FOLLOWING.
+
+    `changed` contains the levels that were set.
+    """
     enabled = changed.get(RULES_FEATURE, Level.FIRST) >= Level.FEATURE_LEVELS
     return {name: level if enabled else 0 for name, level in FOLLOWING.items()}
 
 
 def finalized_levels(changed: Mapping[str, int]) -> dict[str, int]:
-    """The level of every feature; `changed` contains those that somebody has set."""
+    """Return the level of every feature. `changed` contains the levels that were set."""
     return {name: changed.get(name, feature.level_default) for name, feature in FEATURES.items()}
 
 
-# Decisions about the levels of features. A command changes all levels that it names, or none.
-
-
 def update_features(state: ClusterState, command: pb.UpdateFeatures) -> Decision:
-    """INVALID_UPDATE_VERSION for a level that a feature cannot have; INVALID_REQUEST for a feature
-    that is named twice.
+    """Change all feature levels that the command names, or none.
 
-    A level that is finalized already changes nothing, so the command may be repeated.
+    Raises INVALID_UPDATE_VERSION for a level that a feature cannot have, or INVALID_REQUEST for a
+    feature that is named twice. A level that is already finalized changes nothing, so the command
+    may be repeated.
     """
     for wanted in command.updates:
         if (
@@ -104,7 +105,9 @@ def update_features(state: ClusterState, command: pb.UpdateFeatures) -> Decision
 
 
 def _ended_moves(state: ClusterState) -> list[Record]:
-    """End the moves that wait only for a replica that stays, which level 30 does not ask for."""
+    """End the moves that wait only for a replica that stays. From level 30 on, moves do not wait
+    for such replicas.
+    """
     electorate = Electorate.of(state)
 
     def change(before: PartitionMetadata, rules: ElectionRules) -> PartitionMetadata:

@@ -1,4 +1,4 @@
-"""Decides the command `PursueGoals`, which states and ends goals, and begins their moves. Pure."""
+"""Decides the command `PursueGoals`, which creates and ends goals, and begins their moves. Pure."""
 
 from __future__ import annotations
 
@@ -41,8 +41,10 @@ def pursue_goals(state: ClusterState, command: pb.PursueGoals) -> Decision:
 
 
 def unfinished_partitions(state: ClusterState, goal: Goal) -> list[PartitionMetadata]:
-    """The partitions that keep a goal from its end. Only the planner knows which further ones a
-    fill or a rebalance needs."""
+    """Return the partitions that prevent a goal from being reached.
+
+    Only the planner knows which further partitions a fill or a rebalance must move.
+    """
     if goal.topic_id is not None:
         return [
             one
@@ -57,7 +59,10 @@ def unfinished_partitions(state: ClusterState, goal: Goal) -> list[PartitionMeta
 
 
 def _goal_records(state: ClusterState, goal: Goal) -> Iterable[Record]:
-    """The goal and what it does to its broker. Nothing if the metadata contradicts the change."""
+    """Return the records of the goal and of its effects on its broker.
+
+    Returns no records if the metadata contradicts the change.
+    """
     if goal.topic_id is not None and goal.topic_id not in state.topics:
         return ()
     if goal.state is GoalState.REACHED and unfinished_partitions(state, goal):

@@ -49,7 +49,7 @@ from ottla.core.levels import Level
 
 LINKS_MAX: Final = 32
 RECORD_BYTES_MAX: Final = 512 << 10
-"""Of a link or a mirrored topic, with its notes."""
+"""The largest size of a link or a mirrored topic, including its notes."""
 COMMAND_BYTES_MAX: Final = 8 << 20
 _KEEP_ALL: Final = {
     **dict.fromkeys(("retention.ms", "retention.bytes"), "-1"),
@@ -64,7 +64,7 @@ def check_level(state: ClusterState) -> None:
 
 
 def link_named(state: ClusterState, name: str) -> MirrorLink:
-    """RESOURCE_NOT_FOUND."""
+    """Return the mirror link with this name. Raises RESOURCE_NOT_FOUND if there is none."""
     if name not in state.mirror_links:
         raise ProtocolError(
             ErrorCode.RESOURCE_NOT_FOUND,
@@ -77,8 +77,10 @@ def link_named(state: ClusterState, name: str) -> MirrorLink:
 
 
 def change_mirror(state: ClusterState, position: Position, command: pb.ChangeMirror) -> Decision:
-    """Store a link and states of topics: all, or none. INVALID_UPDATE_VERSION if one has another
-    revision."""
+    """Store a link and the states of topics, either all of them or none.
+
+    Raises INVALID_UPDATE_VERSION if the link or a topic is stored with another revision.
+    """
     check_level(state)
     _check_leader_epoch(command.leader_epoch_min)
     records: list[Record] = []
@@ -105,8 +107,11 @@ def change_mirror(state: ClusterState, position: Position, command: pb.ChangeMir
 
 
 def check_link(state: ClusterState, link: MirrorLink) -> None:
-    """Raise the error of storing `link`. A broker calls this before it sends the command, because
-    the metadata log also keeps refused commands, with their secrets."""
+    """Raise the error that storing `link` would cause, if any.
+
+    A broker calls this before it sends the command, because the metadata log also keeps refused
+    commands, with their secrets.
+    """
     if (fault := topic_name_fault(link.name)) is not None:
         raise _invalid(f"'{shown(link.name)}' cannot name a mirror: {fault}")
     if link.source_cluster_id == state.cluster_id:
@@ -173,7 +178,11 @@ def _changed_topic(
 
 
 def delete_link(state: ClusterState, command: pb.DeleteMirrorLink) -> Decision:
-    """POLICY_VIOLATION while it has a read-only topic: only a promotion ends open transactions."""
+    """Delete a mirror link.
+
+    Raises POLICY_VIOLATION while the link has a read-only topic, because only a promotion ends open
+    transactions.
+    """
     check_level(state)
     name = link_named(state, command.name).name
     if count := sum(state.is_mirrored(one.topic_id) for one in state.topics_of_link(name)):
@@ -195,7 +204,7 @@ def create_mirrored_topics(
 ) -> Decision:
     """Create topics that are read-only from the start. Each has a result, as in `create_topics`.
 
-    A topic that replaces another is alone in its command. If it is refused, the other one stays.
+    A topic that replaces another is alone in its command. If it is refused, the old topic stays.
     """
     check_level(state)
     if link_named(state, command.link).is_promoted:
@@ -261,8 +270,11 @@ def _removal(state: ClusterState, command: pb.CreateMirroredTopics) -> Iterator[
 
 
 def follow_topics(state: ClusterState, command: pb.FollowTopics) -> Decision:
-    """Give topics the partitions and settings of their sources, with a result for each. Refused
-    settings do not keep partitions from being added."""
+    """Apply the partition counts and settings of the sources to their topics, with a result for
+    each.
+
+    Partitions are added even if the settings are refused.
+    """
     check_level(state)
     _check_distinct([wanted.topic_id for wanted in command.topics])
     result = pb.Result()
@@ -292,7 +304,10 @@ def _mirroring_topic(state: ClusterState, topic_id: Uuid) -> TopicMetadata:
 
 
 def _followed_settings(state: ClusterState, name: str, wanted: pb.FollowedTopic) -> list[Record]:
-    """No followed setting affects elections."""
+    """Return the records that copy the source's settings to a topic.
+
+    No copied setting affects elections, so no partition changes.
+    """
     before = state.configs.get((TOPIC, name), {})
     after = {key: value for key, value in before.items() if not is_followed(key)}
     after.update((key, value) for key, value in sorted(wanted.configs.items()) if is_followed(key))

@@ -35,8 +35,8 @@ def alter_partitions(state: ClusterState, command: pb.AlterPartitions) -> Decisi
     level 31 on, that may be an eligible leader replica. A leader with a slow disk proposes all
     other members.
 
-    Codes of a partition: UNKNOWN_TOPIC_ID, UNKNOWN_TOPIC_OR_PARTITION, FENCED_LEADER_EPOCH,
-    INVALID_UPDATE_VERSION (the partition has changed since), INELIGIBLE_REPLICA, INVALID_REQUEST.
+    A partition can fail with UNKNOWN_TOPIC_ID, UNKNOWN_TOPIC_OR_PARTITION, FENCED_LEADER_EPOCH,
+    INVALID_UPDATE_VERSION (the partition has changed since), INELIGIBLE_REPLICA or INVALID_REQUEST.
     """
     registered(state, command.broker_id, command.broker_epoch)
     result = pb.Result()
@@ -113,8 +113,9 @@ def _alter(
 
 
 def _is_resignation(state: ClusterState, partition: PartitionMetadata, members: list[int]) -> bool:
-    """Whether an ISR without the leader names its successors: other members of the ISR, or a single
-    eligible leader replica. Each of them has all committed records."""
+    """Return whether an ISR without the leader names its successors: other members of the ISR, or a
+    single eligible leader replica. Each of them has all committed records.
+    """
     if rules_of(state) >= Level.SUCCESSORS and len(members) == 1 and members[0] in partition.elr:
         return True
     return (
@@ -127,7 +128,7 @@ def _is_resignation(state: ClusterState, partition: PartitionMetadata, members: 
 def _resigned(
     partition: PartitionMetadata, members: list[int], electorate: Electorate, rules: ElectionRules
 ) -> PartitionMetadata:
-    """The partition led by one of `members`, which are its ISR.
+    """Return the partition with `members` as its ISR, and one of them as its leader.
 
     A single successor may be dead and not yet fenced, so the former leader must stay eligible.
     Raises INELIGIBLE_REPLICA if it would not, because min.insync.replicas was lowered to 1
@@ -141,8 +142,9 @@ def _resigned(
 def _check_eligible(
     state: ClusterState, partition: PartitionMetadata, member: pb.IsrMember
 ) -> None:
-    """Raises INELIGIBLE_REPLICA if the broker may not be in the ISR, or has registered again since
-    the leader's proposal."""
+    """Raise INELIGIBLE_REPLICA if the broker may not be in the ISR, or has registered again since
+    the leader's proposal.
+    """
     broker = state.brokers.get(member.broker_id)
     if broker is None:
         fault = "is not registered"

@@ -32,7 +32,9 @@ ENTITIES_MAX: Final = 10_000
 """Limit for entities with quotas. Every controller and every broker stores all of them."""
 NAME_CHARACTERS_MAX: Final = 255
 USER_CHARACTERS_MAX: Final = 2_000
-"""The user of a certificate has its whole distinguished name, unless a rule shortens it."""
+"""The longest user name. The user of a certificate is its whole distinguished name, unless a rule
+shortens it.
+"""
 CONNECTION_RATE: Final = "connection_creation_rate"
 _WHOLE: Final = frozenset({"producer_byte_rate", "consumer_byte_rate", CONNECTION_RATE})
 QUOTAS: Final = frozenset(
@@ -50,7 +52,7 @@ QUOTAS_OF_ADDRESSES: Final = frozenset({CONNECTION_RATE})
 def alter_quotas(state: ClusterState, command: pb.AlterQuotas) -> Decision:
     """Change quotas, with a result for each entity. A repeated command changes nothing.
 
-    Codes of an entity: INVALID_REQUEST, POLICY_VIOLATION.
+    An entity can fail with INVALID_REQUEST or POLICY_VIOLATION.
     """
     result = pb.Result()
     records: list[Record] = []
@@ -83,7 +85,7 @@ def alter_quotas(state: ClusterState, command: pb.AlterQuotas) -> Decision:
 
 
 def _entity(state: ClusterState, wanted: pb.QuotaAlteration) -> QuotaEntity:
-    """The entity, with its parts in the order of `QUOTA_TYPES`."""
+    """Return the entity, with its parts in the order of `QUOTA_TYPES`."""
     parts = quota_entity_from_message(wanted.entity)
     if not parts:
         raise _refusal("an entity has a user, a client id, or both; or an address")

@@ -47,8 +47,8 @@ def reassign_partitions(state: ClusterState, command: pb.ReassignPartitions) -> 
     """Begin, replace or cancel reassignments, with a result for each partition. A repeated command
     changes nothing. An atomic command fails as a whole with the first error of a partition.
 
-    Codes of a partition: UNKNOWN_TOPIC_OR_PARTITION, INVALID_REPLICA_ASSIGNMENT,
-    INVALID_REPLICATION_FACTOR, NO_REASSIGNMENT_IN_PROGRESS, INVALID_REQUEST.
+    A partition can fail with UNKNOWN_TOPIC_OR_PARTITION, INVALID_REPLICA_ASSIGNMENT,
+    INVALID_REPLICATION_FACTOR, NO_REASSIGNMENT_IN_PROGRESS or INVALID_REQUEST.
     """
     result = pb.Result()
     electorate = Electorate.of(state)
@@ -97,7 +97,10 @@ def reassign_partitions(state: ClusterState, command: pb.ReassignPartitions) -> 
 def _withdrawn_goals(
     state: ClusterState, changed: Mapping[Uuid, Mapping[int, PartitionMetadata]]
 ) -> list[Goal]:
-    """Exact moves take precedence. An operator's goal that would undo one is withdrawn."""
+    """Withdraw and return the operators' goals that would undo a reassignment.
+
+    An explicit reassignment takes precedence over a goal.
+    """
     withdrawn = []
     for goal in state.active_goals():
         topic_ids = changed if goal.topic_id is None else changed.keys() & {goal.topic_id}
@@ -130,7 +133,10 @@ def _would_undo(goal: Goal, before: PartitionMetadata, after: PartitionMetadata)
 def _emptied_brokers(
     state: ClusterState, changed: Mapping[Uuid, Mapping[int, PartitionMetadata]]
 ) -> list[BrokerRegistration]:
-    """Healing must not fill a broker whose last replicas a user removes, with whichever tool."""
+    """Return the brokers whose last replicas the command removes, with `awaits_fill` cleared.
+
+    Healing must not fill a broker that a user has emptied, with whichever tool.
+    """
     emptied = {
         broker_id
         for topic_id, partitions in changed.items()
@@ -148,7 +154,7 @@ def _emptied_brokers(
 
 
 def named_partition(state: ClusterState, name: pb.PartitionName) -> PartitionMetadata:
-    """The partition with this name. Raises UNKNOWN_TOPIC_OR_PARTITION."""
+    """Return the partition with this name. Raises UNKNOWN_TOPIC_OR_PARTITION if there is none."""
     topic = state.topic_named(name.topic)
     if topic is None:
         raise ProtocolError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"no topic '{name.topic[:249]}'")
@@ -207,8 +213,9 @@ def reassigned(
     reason: MoveReason,
     rate: int | None,
 ) -> PartitionMetadata:
-    """The partition with a new target. Raises INVALID_REPLICA_ASSIGNMENT if only replicas that
-    would be abandoned may have all committed records."""
+    """Return the partition with a new target. Raises INVALID_REPLICA_ASSIGNMENT if only replicas
+    that would be abandoned may have all committed records.
+    """
     original = before.original_replicas
     adding = tuple(r for r in target if r not in original)
     removing = tuple(r for r in original if r not in target)

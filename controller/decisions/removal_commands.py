@@ -41,7 +41,7 @@ from ottla.core.levels import Level
 
 
 def leaving_replicas(state: ClusterState, partition: PartitionMetadata) -> tuple[int, ...]:
-    """The replicas that only wait for the proof, in the order in which they leave."""
+    """Return the replicas that only wait for the proof, in the order in which they leave."""
     if not partition.removing_replicas:
         return ()
     if rules_of(state) < Level.MOVES_IN_STEPS:
@@ -56,8 +56,9 @@ def leaving_replicas(state: ClusterState, partition: PartitionMetadata) -> tuple
 
 
 def _replaced_by_added(state: ClusterState, partition: PartitionMetadata) -> tuple[int, ...]:
-    """One old replica for each added one that is in sync. The ISR is then at least as large as it
-    would be without the move, whatever the state of the replicas that stay."""
+    """Return one old replica for each added one that is in sync. The ISR is then at least as large
+    as it would be without the move, whatever the state of the replicas that stay.
+    """
     added = [r for r in partition.joining_replicas if r in partition.isr]
     if not added:
         return ()
@@ -78,7 +79,7 @@ def _replaced_by_added(state: ClusterState, partition: PartitionMetadata) -> tup
 
 
 def _surplus(partition: PartitionMetadata, min_insync_replicas: int) -> tuple[int, ...]:
-    """The old replicas that nothing replaces, unless they keep the ISR at its minimum."""
+    """Return the old replicas that nothing replaces, unless they keep the ISR at its minimum."""
     target, surplus = partition.target_replicas, partition.replaced_replicas
     in_sync_count = sum(r in partition.isr for r in target)
     shrinks_isr = any(r in partition.isr for r in surplus)
@@ -89,7 +90,9 @@ def _surplus(partition: PartitionMetadata, min_insync_replicas: int) -> tuple[in
 def _cancelled(
     partition: PartitionMetadata, old: Sequence[int], min_insync_replicas: int
 ) -> tuple[int, ...]:
-    """The abandoned replicas, except those that keep the ISR at its minimum once `old` has left."""
+    """Return the abandoned replicas, except those that keep the ISR at its minimum once `old` has
+    left.
+    """
     staying = [r for r in partition.isr if r not in old]
     spare_count = max(0, len(staying) - partition.required_in_sync(min_insync_replicas))
     in_sync = [r for r in partition.abandoned_replicas if r in staying]
@@ -97,7 +100,7 @@ def _cancelled(
 
 
 def releasable_replicas(state: ClusterState, partition: PartitionMetadata) -> tuple[int, ...]:
-    """The leaving replicas that the verifier may release."""
+    """Return the leaving replicas that the verifier may release."""
     kept = set(partition.unmatched_replicas)
     is_last_step = rules_of(state) >= Level.MOVES_IN_STEPS and not partition.joining_replicas
     if is_last_step and kept.intersection(partition.replaced_replicas):
@@ -106,8 +109,11 @@ def releasable_replicas(state: ClusterState, partition: PartitionMetadata) -> tu
 
 
 def verifier_of(state: ClusterState, partition: PartitionMetadata) -> int | None:
-    """None if no replica is leaving, or no other one is in sync. An added replica is preferred,
-    since nobody has read its disk yet."""
+    """Return the replica that verifies the removal.
+
+    Returns None if no replica is leaving, or no other replica is in sync. An added replica is
+    preferred, since nothing has read its disk yet.
+    """
     leaving = leaving_replicas(state, partition)
     if not leaving:
         return None
@@ -167,7 +173,10 @@ def _without(
     electorate: Electorate,
     rules: ElectionRules,
 ) -> PartitionMetadata:
-    """A proof covers one added replica, so only the first old replica leaves in exchange for it."""
+    """Return the partition without the removed replicas.
+
+    A proof covers one added replica, so only the first old replica leaves in exchange for it.
+    """
     old = [r for r in removed if r in before.replaced_replicas]
     adding, order = before.adding_replicas, before.original_order
     if old and not rules.moves_in_steps:
@@ -192,7 +201,9 @@ def _without(
 
 
 def may_have_only_copy(state: ClusterState, partition: PartitionMetadata, broker_id: int) -> bool:
-    """Whether the metadata shows that the partition may lose records with this stopped broker."""
+    """Return whether the metadata shows that the partition may lose records with this stopped
+    broker.
+    """
     if partition.leader_id is not None:
         return broker_id in leaving_replicas(state, partition)
     if partition.elr:

@@ -23,8 +23,11 @@ FOLDERS_SHOWN_MAX: Final = 3
 def with_reported_folders(
     broker: BrokerRegistration, report: pb.SetAsideReport
 ) -> BrokerRegistration:
-    """The registration after a report; the same object if nothing changes. The folders of a log
-    directory that is offline or missing stay listed, since its disk may return."""
+    """Return the registration after a report, or the same object if nothing changes.
+
+    The folders of a log directory that is offline or missing stay listed, since its disk may
+    return.
+    """
     known = {replace(one, is_given_up=False): one for one in broker.set_aside}
     reported = [known.get(one, one) for one in map(folder_from_message, report.folders)]
     unseen = [one for one in broker.set_aside if one.directory_id not in report.directory_ids]
@@ -43,7 +46,7 @@ def give_up_folders(state: ClusterState, command: pb.GiveUpFolders) -> Decision:
 
 
 def needed_folders(state: ClusterState, broker_id: int | None) -> list[SetAsideFolder]:
-    """The folders of a broker that nobody has given up."""
+    """Return the folders of a broker that nobody has given up."""
     broker = None if broker_id is None else state.brokers.get(broker_id)
     return [] if broker is None else [one for one in broker.set_aside if not one.is_given_up]
 
@@ -54,7 +57,7 @@ def folder_text(folder: SetAsideFolder) -> str:
 
 
 def folder_obstacle(state: ClusterState, broker_id: int | None) -> Obstacle | None:
-    """Why a broker without replicas is not empty."""
+    """Return why a broker without replicas is not empty, or None if it is empty."""
     if not (folders := needed_folders(state, broker_id)):
         return None
     paths = ", ".join(map(folder_text, folders[:FOLDERS_SHOWN_MAX]))

@@ -23,9 +23,10 @@ TIMESTAMP_MS_MAX: Final = 2**63 - 1
 
 
 def create_delegation_token(state: ClusterState, command: pb.CreateDelegationToken) -> Decision:
-    """The result contains the token.
+    """Create a delegation token, and return it in the result.
 
-    UNSUPPORTED_VERSION, INVALID_REQUEST, DELEGATION_TOKEN_AUTHORIZATION_FAILED, POLICY_VIOLATION.
+    Raises UNSUPPORTED_VERSION, INVALID_REQUEST, DELEGATION_TOKEN_AUTHORIZATION_FAILED or
+    POLICY_VIOLATION.
     """
     check_access_level(state)
     if not (command.token_id and command.owner and command.requester):
@@ -69,9 +70,9 @@ def create_delegation_token(state: ClusterState, command: pb.CreateDelegationTok
 
 
 def renew_delegation_token(state: ClusterState, command: pb.RenewDelegationToken) -> Decision:
-    """Move the expiry.
+    """Renew a delegation token by setting a new expiry time.
 
-    UNSUPPORTED_VERSION, DELEGATION_TOKEN_NOT_FOUND, DELEGATION_TOKEN_OWNER_MISMATCH,
+    Raises UNSUPPORTED_VERSION, DELEGATION_TOKEN_NOT_FOUND, DELEGATION_TOKEN_OWNER_MISMATCH or
     DELEGATION_TOKEN_EXPIRED.
     """
     check_access_level(state)
@@ -82,7 +83,8 @@ def renew_delegation_token(state: ClusterState, command: pb.RenewDelegationToken
 
 
 def expire_delegation_token(state: ClusterState, command: pb.ExpireDelegationToken) -> Decision:
-    """Set the expiry, or remove the token. The codes are those of `renew_delegation_token`.
+    """Set a token's expiry time, or remove the token. Raises the errors of
+    `renew_delegation_token`.
 
     The broker knew the token, so a missing token was removed a moment ago, perhaps by an earlier
     attempt of the same request. To remove it again is a success.
@@ -105,7 +107,7 @@ def remove_expired_tokens(state: ClusterState, command: pb.RemoveExpiredTokens) 
 
 
 def _expired(state: ClusterState, timestamp_ms: int) -> list[Record]:
-    """The records that remove all expired tokens."""
+    """Return the records that remove all expired tokens."""
     return [
         DelegationTokenRemoved(token.token_id)
         for token in state.delegation_tokens.values()
@@ -116,9 +118,9 @@ def _expired(state: ClusterState, timestamp_ms: int) -> list[Record]:
 def _changeable(
     state: ClusterState, command: pb.RenewDelegationToken | pb.ExpireDelegationToken
 ) -> DelegationToken:
-    """The token, if the principal of the command may change it.
+    """Return the token if the principal of the command may change it.
 
-    DELEGATION_TOKEN_NOT_FOUND, DELEGATION_TOKEN_OWNER_MISMATCH.
+    Raises DELEGATION_TOKEN_NOT_FOUND or DELEGATION_TOKEN_OWNER_MISMATCH.
     """
     token = state.delegation_tokens.get(command.token_id)
     if token is None:
@@ -141,7 +143,9 @@ def _check_valid(token: DelegationToken, times: pb.TokenTimes) -> None:
 
 
 def _expiring(token: DelegationToken, timestamp_ms: int) -> Decision:
-    """The decision that the token expires at this time, or at its end if that is earlier."""
+    """Return the decision that sets the token's expiry to this time, or to its maximum if that is
+    earlier.
+    """
     changed = replace(token, expiry_timestamp_ms=min(token.max_timestamp_ms, timestamp_ms))
     return Decision(_result(changed), [changed])
 

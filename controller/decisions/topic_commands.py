@@ -39,7 +39,7 @@ from ottla.core.levels import Level
 PARTITIONS_MAX: Final = 10_000
 """Limit for the new partitions of one command, as in Kafka. It bounds the work of one decision."""
 REPLICAS_MAX: Final = 32_767
-"""Kafka's replication factor has 16 bits."""
+"""The highest replication factor. Kafka's protocol stores it in 16 bits."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,8 +57,8 @@ def create_topics(state: ClusterState, command: pb.CreateTopics) -> Decision:
     """Create topics, with a result for each. The command contains the topic ids. If a topic with
     the same name and id exists already, the same request was sent before, and it counts as created.
 
-    Codes of a topic: INVALID_TOPIC_EXCEPTION, TOPIC_ALREADY_EXISTS, INVALID_PARTITIONS,
-    INVALID_REPLICATION_FACTOR, INVALID_REPLICA_ASSIGNMENT, INVALID_CONFIG, POLICY_VIOLATION,
+    A topic can fail with INVALID_TOPIC_EXCEPTION, TOPIC_ALREADY_EXISTS, INVALID_PARTITIONS,
+    INVALID_REPLICATION_FACTOR, INVALID_REPLICA_ASSIGNMENT, INVALID_CONFIG, POLICY_VIOLATION or
     INVALID_REQUEST.
     """
     result = pb.Result()
@@ -104,12 +104,12 @@ def create_topics(state: ClusterState, command: pb.CreateTopics) -> Decision:
 def first_leader_epochs(
     state: ClusterState, undeleted: DeletedTopic | None = None
 ) -> dict[str, int]:
-    """The leader epoch with which new partitions begin, by topic name, unless it is 0.
+    """Return the leader epoch with which new partitions begin, by topic name. Epoch 0 is left out.
 
     From level 29, they begin above the epochs of every other deleted topic of the same name.
     librdkafka ignores a leader whose epoch is below the one that it has seen, even if the topic id
-    differs (its issue 4898). An equal epoch would make Java's consumer take the new log for the old
-    one, and skip its records.
+    differs (its issue 4898). An equal epoch would make Java's consumer mistake the new log for the
+    old one, and skip its records.
     """
     epochs: dict[str, int] = {}
     for topic in state.deleted_topics.values() if rules_of(state) >= Level.CONTINUED_EPOCHS else ():
@@ -145,7 +145,10 @@ def _records_of_new_partitions(
 
 
 class TopicNames:
-    """Names that are taken. '.' and '_' collide: metrics write both as '_' (Kafka's Topic)."""
+    """The topic names that are in use.
+
+    '.' and '_' collide, because metrics write both as '_' (as in Kafka's class Topic).
+    """
 
     def __init__(self, taken: Iterable[str]) -> None:
         self._taken = set(taken)
@@ -239,8 +242,11 @@ def _placed(
     seed: int,
     full_ids: Collection[int],
 ) -> list[tuple[int, ...]]:
-    """Drained brokers receive replicas only if the other brokers are too few. Full brokers count
-    as fenced ones, unless all live brokers are full."""
+    """Return the replicas of `count` new partitions.
+
+    Drained brokers receive replicas only if there are too few other brokers. Full brokers count as
+    fenced, unless all live brokers are full.
+    """
     brokers = [UsableBroker(b.broker_id, b.rack, b.active) for b in state.brokers.values()]
     drained = drained_brokers(state)
     others = [broker for broker in brokers if broker.broker_id not in drained]
@@ -269,8 +275,11 @@ def _placed(
 def _assigned(
     state: ClusterState, assignments: Iterable[pb.ReplicaAssignment], factor: int | None
 ) -> list[tuple[int, ...]]:
-    """Raises INVALID_REPLICA_ASSIGNMENT unless every partition has `factor` different registered
-    replicas, of which at least one is live."""
+    """Return the replicas of an explicit assignment.
+
+    Raises INVALID_REPLICA_ASSIGNMENT unless every partition has `factor` different registered
+    replicas, of which at least one is live.
+    """
     layout: list[tuple[int, ...]] = []
     for assignment in assignments:
         replicas = tuple(assignment.replicas)
@@ -309,8 +318,11 @@ def _new_partition(
 
 
 def create_partitions(state: ClusterState, command: pb.CreatePartitions) -> Decision:
-    """Add partitions to topics. Codes of a topic: UNKNOWN_TOPIC_OR_PARTITION, INVALID_PARTITIONS,
-    POLICY_VIOLATION, INVALID_REPLICA_ASSIGNMENT, INVALID_REPLICATION_FACTOR, INVALID_REQUEST."""
+    """Add partitions to topics, with a result for each topic.
+
+    A topic can fail with UNKNOWN_TOPIC_OR_PARTITION, INVALID_PARTITIONS, POLICY_VIOLATION,
+    INVALID_REPLICA_ASSIGNMENT, INVALID_REPLICATION_FACTOR or INVALID_REQUEST.
+    """
     names = [wanted.name for wanted in command.topics]
     if len(set(names)) != len(names):
         raise ProtocolError(ErrorCode.INVALID_REQUEST, "the request names a topic twice")
@@ -351,7 +363,9 @@ def added_partitions(
     budget: int,
     full_ids: Collection[int],
 ) -> Iterable[Record]:
-    """The records of `count` more partitions. POLICY_VIOLATION if that exceeds `budget`."""
+    """Return the records that add `count` partitions. Raises POLICY_VIOLATION if `count` exceeds
+    `budget`.
+    """
     _check_budget(count, budget)
     before = len(topic.partitions)
     layout = _grown(state, topic, pb.NewPartitions(count=before + count), seed, full_ids)

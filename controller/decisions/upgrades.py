@@ -1,4 +1,4 @@
-"""Which nodes support a level of metadata.version (rules.py).
+"""Decides which nodes support a level of metadata.version (rules.py).
 
 A node reports its version and the range of levels that it supports when it registers, when it opens
 its session, and in the handshake between voters. The first release reports nothing, which means
@@ -29,8 +29,9 @@ class Software:
 
     @classmethod
     def of(cls, message: pb.Software) -> Software:
-        """The release that a node reported. A node without a range of levels runs the first
-        release."""
+        """Return the release that a node reported. A node without a range of levels runs the first
+        release.
+        """
         if not message.level_max:
             return FIRST_RELEASE
         return cls(message.version, message.level_min, message.level_max)
@@ -39,7 +40,9 @@ class Software:
         return pb.Software(version=self.version, level_min=self.level_min, level_max=self.level_max)
 
     def fault_at(self, level: int) -> str | None:
-        """Why this release cannot run in a cluster that has finalized `level`, and what to do."""
+        """Return why this release cannot run at the finalized `level`, and what to do. Returns None
+        if it can.
+        """
         if level > self.level_max:
             return (
                 f"this node runs Ottla {self.version}, which supports {RULES_FEATURE} up to "
@@ -65,11 +68,11 @@ def finalize_fault(
     brokers: Iterable[int],
     sessions: Mapping[int, Software],
 ) -> str | None:
-    """Which nodes prevent the cluster from finalizing `level`, and what to do; None if no node
-    does.
+    """Return which nodes prevent the cluster from finalizing `level`, and what to do.
 
-    `voters` contains the highest level that each voter supports; None if it has not called this
-    controller. `brokers` contains all registered brokers. Those that run have a session.
+    Returns None if no node prevents it. `voters` contains the highest level that each voter
+    supports, or None for a voter that has not called this controller. `brokers` contains all
+    registered brokers. The running brokers have an entry in `sessions`.
     """
     behind = {node: top for node, top in voters.items() if top is not None and top < level}
     behind |= {node: own.level_max for node, own in sessions.items() if own.level_max < level}

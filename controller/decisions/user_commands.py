@@ -27,7 +27,7 @@ CREDENTIALS_MAX: Final = 100_000
 """Limit for the credentials of a cluster. Every controller and every broker stores all of them."""
 NAME_CHARACTERS_MAX: Final = 255
 ITERATIONS_MIN: Final = 4096
-"""Also the number that Kafka's tools choose."""
+"""The fewest SCRAM iterations that are accepted. Kafka's tools choose this number."""
 ITERATIONS_MAX: Final = 16384
 SALT_BYTES_MAX: Final = 1_024
 
@@ -39,9 +39,9 @@ _Records: TypeAlias = dict[ScramMechanism, Record]
 def alter_scram_credentials(state: ClusterState, command: pb.AlterScramCredentials) -> Decision:
     """Set and remove credentials. Every item of a user has the same result.
 
-    Codes of a user: UNACCEPTABLE_CREDENTIAL, UNSUPPORTED_SASL_MECHANISM, RESOURCE_NOT_FOUND,
-    DUPLICATE_RESOURCE if the command changes a credential twice. Of the command:
-    UNSUPPORTED_VERSION.
+    A user can fail with UNACCEPTABLE_CREDENTIAL, UNSUPPORTED_SASL_MECHANISM or RESOURCE_NOT_FOUND,
+    or with DUPLICATE_RESOURCE if the command changes a credential twice. The whole command can fail
+    with UNSUPPORTED_VERSION.
     """
     check_access_level(state)
     by_user: dict[str, list[_Item]] = {}
@@ -67,7 +67,7 @@ def alter_scram_credentials(state: ClusterState, command: pb.AlterScramCredentia
 
 
 def check_alteration(command: pb.AlterScramCredentials) -> None:
-    """Raises POLICY_VIOLATION for more changes than one command may contain."""
+    """Raise POLICY_VIOLATION for more changes than one command may contain."""
     check_count((*command.upsertions, *command.deletions), "credentials")
 
 
@@ -112,7 +112,10 @@ def _check_credential(wanted: pb.ScramCredentialRecord) -> None:
 
 
 def _checked_count(state: ClusterState, user: str, changes: _Records, before: int) -> int:
-    """The number of credentials after the changes of `user`, if it is allowed."""
+    """Return the number of credentials after the changes of `user`.
+
+    Raises UNACCEPTABLE_CREDENTIAL if the number would rise above the limit.
+    """
     after = before
     for mechanism, change in changes.items():
         if isinstance(change, ScramCredentialRemoved):
