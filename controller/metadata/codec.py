@@ -78,12 +78,16 @@ from storage.errors import NewerFormat
 from storage.process.slicing import Steps, each, finish
 
 FORMAT_VERSION: Final = 1
-"""If you raise it, also raise the version in controller/quorum/snapshot.py, which is checked
-first."""
+"""The version of the snapshot's metadata. If you raise it, also raise the version in
+controller/quorum/snapshot.py, which is checked first.
+"""
 
 
 def partition_message(partition: PartitionMetadata, *, with_topic: bool) -> pb.PartitionRecord:
-    """`with_topic` is False inside a PartitionsRecord, which contains the topic id once."""
+    """Convert a partition to its message.
+
+    `with_topic` is False inside a PartitionsRecord, which contains the topic id once.
+    """
     message = pb.PartitionRecord(topic_id=partition.topic_id if with_topic else b"")
     _fill_partition(message, partition)
     return message
@@ -141,7 +145,10 @@ _MOVE_REASONS = tuple(MoveReason)
 def partition_from_message(
     message: pb.PartitionRecord, topic_id: Uuid | None = None
 ) -> PartitionMetadata:
-    """If `topic_id` is given, it replaces that of the message."""
+    """Convert a message to a partition.
+
+    If `topic_id` is given, it replaces the message's topic id.
+    """
     # Slices are faster: each iteration over a repeated field ends with a formatted IndexError.
     return PartitionMetadata(
         message.topic_id if topic_id is None else topic_id,
@@ -213,7 +220,10 @@ def acl_message(acl: Acl) -> pb.Acl:
 
 
 def acl_from_message(message: pb.Acl) -> Acl:
-    """Raises ValueError for a type, an operation or a permission that this release lacks."""
+    """Convert a message to an access control entry.
+
+    Raises ValueError for a type, an operation or a permission that this release does not know.
+    """
     return Acl(
         ResourceType(message.resource_type),
         PatternType(message.pattern_type),
@@ -238,7 +248,7 @@ def acl_filter_message(wanted: AclFilter) -> pb.AclFilter:
 
 
 def acl_filter_from_message(message: pb.AclFilter) -> AclFilter:
-    """Raises ValueError as `acl_from_message` does."""
+    """Convert a message to a filter. Raises ValueError as `acl_from_message` does."""
     return AclFilter(
         ResourceType(message.resource_type),
         PatternType(message.pattern_type),
@@ -302,7 +312,7 @@ def missed_marker_from_message(message: pb.MissedMarker) -> MissedMarker:
 
 
 def _fields(kind: type[Any], source: object) -> dict[str, Any]:
-    """The values that `source` has for the fields of a dataclass."""
+    """Return the values that `source` has for the fields of a dataclass."""
     return {field.name: getattr(source, field.name) for field in fields(kind)}
 
 
@@ -455,7 +465,10 @@ def record_message(record: Record) -> pb.Record:
 
 
 def record_from_message(message: pb.Record) -> Record:
-    """Raises DecodeError for a kind that this version does not know."""
+    """Convert a message to a record.
+
+    Raises DecodeError for a kind that this release does not know.
+    """
     match message.WhichOneof("kind"):
         case "partitions":
             return PartitionsChanged(*finish(_decode_partitions(message.partitions)))
@@ -570,8 +583,9 @@ def decode_records(messages: Iterable[pb.Record], records: list[Record]) -> Step
 
 
 def encode_snapshot(state: ClusterState, offset: int) -> bytes:
-    """`offset` is the index of the last command that changed the state."""
-    # Protobuf holds the interpreter's lock during a call. Joined messages are read as one.
+    """Encode the state as a snapshot. `offset` is the index of the last command that changed it."""
+    # Protobuf holds the GIL during a call, so the parts are encoded separately. Concatenated
+    # messages decode as one message.
     parts = [pb.Snapshot(offset=offset).SerializeToString()]
     for records in by_step(state.to_records()):
         parts.append(pb.Snapshot(records=map(record_message, records)).SerializeToString())
@@ -580,8 +594,11 @@ def encode_snapshot(state: ClusterState, offset: int) -> bytes:
 
 
 def decode_snapshot(data: bytes) -> tuple[ClusterState, int]:
-    """Returns (state, offset). Raises DecodeError if `data` is damaged or no snapshot, and
-    ConfigError if a newer release wrote it."""
+    """Decode a snapshot, and return (state, offset).
+
+    Raises DecodeError if `data` is damaged or is not a snapshot, and ConfigError if a newer release
+    wrote it.
+    """
     try:
         message = pb.Snapshot.FromString(data)
     except ProtobufError as error:

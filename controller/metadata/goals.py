@@ -14,28 +14,30 @@ from typing import TypeAlias
 from ottla.core.identifiers import Uuid
 
 GoalKey: TypeAlias = tuple[bool, int | None, Uuid | None]
-"""(whether healing has stated the goal, its broker, its topic)."""
+"""Identifies a goal: (whether healing created the goal, its broker, its topic)."""
 
 
 class GoalKind(IntEnum):
-    """The numbers are stored."""
+    """The kind of a goal. The numbers are stored in the metadata."""
 
     REPLACE = 1
-    """Of healing: a dead broker has no replicas."""
+    """Healing's goal that a dead broker has no replicas."""
     DRAIN = 2
-    """The broker has no replicas."""
+    """The goal that a broker has no replicas."""
     REMOVE = 3
-    """The broker has no replicas, has stopped, and is unregistered."""
+    """The goal that a broker has no replicas, has stopped, and is unregistered."""
     FILL = 4
-    """The broker has its share. Healing states this with `BrokerRegistration.awaits_fill`."""
+    """The goal that a broker has its share of the replicas. Healing uses
+    `BrokerRegistration.awaits_fill` instead.
+    """
     FACTOR = 5
-    """Each partition of the topic has so many replicas."""
+    """The goal that each partition of a topic has `replication_factor` replicas."""
     REBALANCE = 6
-    """Replicas and preferred leaders are spread evenly over brokers and racks."""
+    """The goal that replicas and preferred leaders are spread evenly over brokers and racks."""
 
 
 class GoalState(IntEnum):
-    """The numbers are stored."""
+    """The state of a goal. The numbers are stored in the metadata."""
 
     ACTIVE = 0
     REACHED = 1
@@ -44,14 +46,16 @@ class GoalState(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Goal:
-    """Also its record. The goal of a topic is removed with the topic."""
+    """A goal, and the metadata record that stores it. The goal of a topic is removed with the
+    topic.
+    """
 
     kind: GoalKind
     broker_id: int | None = None
     topic_id: Uuid | None = None
     replication_factor: int | None = None
     rate: int | None = None
-    """Bytes per second for its moves. None: no limit."""
+    """The throttle for the goal's moves in bytes per second, or None for no limit."""
     state: GoalState = GoalState.ACTIVE
 
     @property

@@ -14,7 +14,9 @@ from ottla.core.identifiers import Uuid
 
 @dataclass(frozen=True, slots=True)
 class MirrorSecurity:
-    """How brokers connect to a source. An empty text is absent. No field names a file."""
+    """How brokers connect to a source. An empty string means that a value is not set. No field
+    names a file.
+    """
 
     is_tls: bool = False
     ca_pem: str = ""
@@ -31,38 +33,43 @@ class MirrorSecurity:
 
     @property
     def lacks_secret(self) -> bool:
-        """True after a recovery from a broker's copy of the metadata, which has no secrets."""
+        """Whether a required key, password or token is missing.
+
+        This happens after a recovery from a broker's copy of the metadata, which has no secrets.
+        """
         lacks_key = self.certificate_pem and not self.key_pem
         return bool(lacks_key or (self.mechanism and not (self.password or self.token)))
 
 
 @dataclass(frozen=True, slots=True)
 class MirrorLink:
-    """A source that this cluster follows. Also its record."""
+    """A source cluster that this cluster follows, and the metadata record that stores the link."""
 
     name: str
     bootstrap: tuple[str, ...]
     source_cluster_id: str
     security: MirrorSecurity = field(default_factory=MirrorSecurity)
     topics: tuple[str, ...] = ()
-    """Shell patterns, like the next three fields. Without any, all topics are included."""
+    """Shell patterns of the topics to copy. If there are none, all topics are included. The next
+    three fields are shell patterns too.
+    """
     excluded_topics: tuple[str, ...] = ()
     groups: tuple[str, ...] = ()
     excluded_groups: tuple[str, ...] = ()
     bytes_per_second: int = 0
-    """0: no limit."""
+    """The link's rate limit, or 0 for no limit."""
     syncs_groups: bool = True
     syncs_rights: bool = True
     syncs_schemas: bool = True
     is_paused: bool = False
     is_promoted: bool = False
-    """The whole link is switched, and creates no more topics."""
+    """Whether the whole link is promoted. It then creates no more topics."""
     generation: int = 0
     """How often the direction between the two clusters was reversed."""
     notes: Mapping[str, str] = field(default_factory=dict)
     """What brokers must remember across a restart. The controller does not read it."""
     revision: int = 0
-    """The index of its last change in the metadata log. 0 until it is stored."""
+    """The index of the link's last change in the metadata log, or 0 until the link is stored."""
 
     def selects_topic(self, name: str) -> bool:
         return _selects(name, self.topics, self.excluded_topics)
@@ -84,7 +91,10 @@ class MirrorLinkRemoved:
 
 
 class MirrorState(StrEnum):
-    """The texts are stored. Clients write only to a promoted topic."""
+    """The state of a mirrored topic. Clients write only to a promoted topic.
+
+    The values are stored in the metadata.
+    """
 
     MIRRORING = "mirroring"
     STOPPED = "stopped"
@@ -94,25 +104,27 @@ class MirrorState(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class MirroredTopic:
-    """A topic that a link copies, or has copied. Also its record."""
+    """A topic that a link copies or has copied, and the metadata record that stores it."""
 
     topic_id: Uuid
     link: str
     source_topic_id: Uuid
-    """Empty if the source has no topic ids."""
+    """The id of the source topic. It is empty if the source has no topic ids."""
     state: MirrorState = MirrorState.MIRRORING
     reason: str = ""
-    """Why it is stopped."""
+    """Why the topic is stopped."""
     notes: Mapping[str, str] = field(default_factory=dict)
     revision: int = 0
-    """Both as in `MirrorLink`."""
+    """The index of the topic's last change in the metadata log. `notes` is as in `MirrorLink`."""
     since_timestamp_ms: int = 0
     """When the link created or adopted the topic, by the controller's clock."""
     is_adopted: bool = False
-    """Whether the topic existed before that."""
+    """Whether the topic existed before the link began to copy it."""
 
     def refusal(self, name: str, what: str = "it") -> ProtocolError:
-        """The error for a client that changes the topic `name`. No client retries its code."""
+        """Return the error for a client that changes the topic `name`. Clients do not retry its
+        code.
+        """
         remedy = f"change {what} at the source, or run 'ottla mirror promote {self.link}' first"
         if self.state is MirrorState.PROMOTING:
             remedy = "its promotion has not ended; start its clients here after that"
@@ -126,6 +138,6 @@ class MirroredTopic:
 
 @dataclass(frozen=True, slots=True)
 class MirroredTopicRemoved:
-    """Record: the topic is an ordinary one."""
+    """Record: the topic is not mirrored, and is an ordinary topic from here on."""
 
     topic_id: Uuid

@@ -84,19 +84,22 @@ _POLICIES: Final = frozenset({"cleanup.policy", "log.cleanup.policy"})
 
 
 def rules_of(state: ClusterState) -> int:
-    """The finalized level, which determines how commands are decided."""
+    """Return the finalized level, which determines how commands are decided."""
     return state.features.get(RULES_FEATURE, Level.FIRST)
 
 
 def is_internal_topic(state: ClusterState, name: str) -> bool:
-    """Whether a new topic of this name belongs to a coordinator."""
+    """Return whether a new topic of this name belongs to a coordinator."""
     return name in INTERNAL_TOPICS and (
         name != SHARE_STATE_TOPIC or rules_of(state) >= Level.SHARE_GROUPS
     )
 
 
 def level_fault(state: ClusterState, level: int, subject: str) -> str | None:
-    """A message if the cluster is below `level`, else None. `subject` ends with "needs"."""
+    """Return an error message if the cluster is below `level`, or else None.
+
+    `subject` begins the message, and ends with "needs" or "need".
+    """
     if rules_of(state) >= level:
         return None
     return (
@@ -106,14 +109,19 @@ def level_fault(state: ClusterState, level: int, subject: str) -> str | None:
 
 
 def check_access_level(state: ClusterState) -> None:
-    """UNSUPPORTED_VERSION: the cluster cannot store users, access control entries and tokens."""
+    """Raise UNSUPPORTED_VERSION if the cluster's level is too low for users, access control entries
+    and tokens.
+    """
     subject = "users, access control entries and tokens need"
     if fault := level_fault(state, Level.ACCESS_CONTROL, subject):
         raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, fault)
 
 
 def newer_settings_fault(state: ClusterState, kind: str, values: Mapping[str, str]) -> str | None:
-    """A message about the first setting that needs a higher level than the cluster has, or None."""
+    """Return a message about the first setting that needs a higher level than the cluster has.
+
+    Returns None if there is no such setting.
+    """
     for name, value in values.items():
         fault = level_fault(state, _level_of(kind, name, value), f"{name} = '{value}' needs")
         if fault is not None:
@@ -122,12 +130,12 @@ def newer_settings_fault(state: ClusterState, kind: str, values: Mapping[str, st
 
 
 def _level_of(kind: str, name: str, value: str) -> int:
-    """The first level that accepts this value of a setting."""
+    """Return the first level that accepts this value of a setting."""
     return max(_level_of_name(kind, name), _level_of_value(name, value))
 
 
 def _level_of_name(kind: str, name: str) -> int:
-    """The first level that knows a setting."""
+    """Return the first level that knows a setting."""
     if name in _RUN_TIME_LEVELS:
         return _RUN_TIME_LEVELS[name]
     if name in _KAFKA_SETTINGS.get(kind, ()):
@@ -136,7 +144,7 @@ def _level_of_name(kind: str, name: str) -> int:
 
 
 def _level_of_value(name: str, value: str) -> int:
-    """Some values need a later level than their setting."""
+    """Return the level that this value needs, which can be later than the level of its setting."""
     if name in _GROUP_INTERVALS and value.strip() != GROUP_CONFIGS[name].default:
         return Level.ASSIGNMENT_INTERVALS
     if is_tiered({name: value}):

@@ -22,20 +22,20 @@ from storage.process.slicing import Steps, finish
 
 RECORDS_PER_STEP: Final = 250
 PARTITIONS_PER_WEIGHT: Final = 4
-"""So many partitions in a record cost as much as a record without partitions."""
+"""This many partitions in a record cost as much as one record without partitions."""
 OBJECTS_PER_STEP: Final = 4_000
-"""For work that only copies, tests or frees each object."""
+"""The size of a step for work that only copies, tests or frees each object."""
 
 
 def weight(record: Record) -> int:
-    """The cost of a record, in records without partitions."""
+    """Return the cost of a record. A record without partitions costs 1."""
     if isinstance(record, PartitionsChanged | DeletedPartitions):
         return 1 + len(record.partitions) // PARTITIONS_PER_WEIGHT
     return 1
 
 
 def by_step(records: Iterable[Record]) -> Iterator[list[Record]]:
-    """The records in parts of one step each."""
+    """Split the records into lists that each take one step to process."""
     part: list[Record] = []
     total = 0
     for record in records:
@@ -53,7 +53,9 @@ def replay(
     records: Iterable[Record],
     note: Callable[[Record, ClusterState], None] = lambda record, before: None,
 ) -> Steps[None]:
-    """Replay records on a state that nobody else reads. `note` sees each of them before."""
+    """Replay records on a state that nothing else reads. `note` is called before each record is
+    replayed.
+    """
     for number, part in enumerate(by_step(records)):
         if number:
             yield

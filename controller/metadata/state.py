@@ -45,17 +45,22 @@ from storage.process.interpreter import untrack
 
 TOPIC: Final = "topic"
 BROKER: Final = "broker"
-"""The resource name is the broker id in decimal. ALL_BROKERS sets defaults for all brokers."""
+"""The resource type of brokers. The resource name is the broker id in decimal, or ALL_BROKERS for
+the defaults of all brokers.
+"""
 GROUP: Final = "group"
 CLIENT_METRICS: Final = "client-metrics"
-"""The resource name is that of the subscription (KIP-714)."""
+"""The resource type of subscriptions to client metrics (KIP-714). The resource name is the
+subscription's name.
+"""
 ALL_BROKERS: Final = ""
 MIN_INSYNC_REPLICAS: Final = "min.insync.replicas"
 UNCLEAN_LEADER_ELECTION: Final = "unclean.leader.election.enable"
 PARTITIONS_PER_RECORD: Final = 1000
 REPLICAS_PER_RECORD: Final = 30_000
-"""Total for all partitions of a record, unless a single partition has more. A record then has at
-most 3 MB."""
+"""The most replicas in all partitions of a record together, unless a single partition has more. It
+keeps a record within 3 MB.
+"""
 SHARE_STATE_TOPIC: Final = "__share_group_state"
 INTERNAL_TOPICS: Final = frozenset({"__consumer_offsets", "__transaction_state", SHARE_STATE_TOPIC})
 
@@ -92,24 +97,30 @@ class SetAsideFolder:
     directory_id: Uuid
     path: str
     unlisted_count: int = 0
-    """It also stands for so many further folders of its log directory, which no report lists."""
+    """The number of further folders in the same log directory that this entry represents, and that
+    no report lists.
+    """
     is_given_up: bool = False
-    """An operator has accepted the loss of its records."""
+    """Whether an operator has accepted the loss of the folder's records."""
 
 
 @dataclass(frozen=True, slots=True)
 class DirectoryMount:
-    """Where the disk of a path in log.dirs belongs (missing_directories.py)."""
+    """The mount point at which the disk of a path in log.dirs is expected
+    (missing_directories.py).
+    """
 
     path: str
     mount_point: str
     is_missing: bool = False
-    """Nothing is mounted there, and the broker has made a new directory below the mount point."""
+    """Whether nothing is mounted at the mount point, and the broker has created a new directory
+    below it.
+    """
 
 
 @dataclass(frozen=True, slots=True)
 class BrokerRegistration:
-    """One incarnation of a broker. Also the record that registers or changes it."""
+    """One incarnation of a broker, and the metadata record that registers or changes it."""
 
     broker_id: int
     broker_epoch: int
@@ -123,13 +134,17 @@ class BrokerRegistration:
     in_controlled_shutdown: bool
     directory_ids: tuple[Uuid, ...]
     marked_epoch: int = 0
-    """The mark file of each directory stores at least this broker epoch. 0 below level 27."""
+    """The mark file of each directory stores at least this broker epoch. It is 0 below level 27."""
     awaits_fill: bool = False
-    """The broker joined a cluster with topics, or healing replaced its replicas."""
+    """Whether healing should fill the broker. It joined a cluster with topics, or healing replaced
+    its replicas.
+    """
     set_aside: tuple[SetAsideFolder, ...] = ()
-    """Sorted. The next incarnation inherits them. From level 30 on."""
+    """The folders that the broker has set aside, sorted. The next incarnation inherits them. Empty
+    below level 30.
+    """
     mounts: tuple[DirectoryMount, ...] = ()
-    """One for each directory. From level 30 on."""
+    """The mount point of each log directory. Empty below level 30."""
 
     @property
     def active(self) -> bool:
@@ -147,7 +162,9 @@ class LogEnd:
     """Leader epoch of the last batch, -1 for an empty log."""
     log_end_offset: int
     is_unreadable: bool = False
-    """The log is damaged and cannot be opened, so its end is unknown. From level 29 on."""
+    """Whether the log is damaged and cannot be opened, so that its end is unknown. Set from level
+    29 on.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -157,9 +174,13 @@ class HeldIn:
     broker_id: int
     directory_id: Uuid
     marked_epochs: tuple[int, int] | None = None
-    """If the directory is missing: the range of its mark's broker epoch, inclusive."""
+    """The inclusive range of the broker epoch in the missing directory's mark, or None if the
+    directory is not missing.
+    """
     was_eligible: bool = False
-    """The replica had all committed records, and its broker has used no such directory since."""
+    """Whether the replica had all committed records, and its broker has used none of these
+    directories since.
+    """
 
     @property
     def is_missing(self) -> bool:
@@ -172,18 +193,19 @@ ReplicaKey: TypeAlias = tuple[Uuid, int, int]
 
 @dataclass(frozen=True, slots=True)
 class ReplicaDirectory(_Numerous):
-    """The log directory of a replica whose broker has several (KIP-858). Also its record.
+    """The log directory of a replica whose broker has several (KIP-858). It is also a record.
 
-    It is no part of `PartitionMetadata`, so that a report does not raise the partition epoch.
+    It is not part of `PartitionMetadata`, so that a report does not raise the partition epoch.
     """
 
     topic_id: Uuid
     index: int
     broker_id: int
     directory_id: Uuid
-    """NIL_UUID while the log moves between directories."""
+    """The id of the directory, or NIL_UUID while the log moves between directories."""
     is_planned: bool = False
-    """The controller has chosen the directory, and the broker has not reported the log yet."""
+    """Whether the controller has chosen the directory, and the broker has not reported the log yet.
+    """
 
     @property
     def key(self) -> ReplicaKey:
@@ -220,10 +242,11 @@ class PartitionMetadata(_Numerous):
     elr: tuple[int, ...] = ()
     """Replicas that are not in sync but have everything below the high watermark (KIP-966)."""
     last_known_elr: tuple[int, ...] = ()
-    """Replicas that were in sync or eligible when the high watermark stood still, and may have lost
-    data."""
+    """Replicas that were in sync or eligible when the high watermark stopped advancing, and may
+    have lost data.
+    """
     log_ends: tuple[LogEnd, ...] = ()
-    """Reports of last-known members. Empty unless isr and elr are empty."""
+    """The log ends that last-known members have reported. Empty unless isr and elr are empty."""
     offline_replicas: tuple[int, ...] = ()
     """Replicas that their brokers cannot serve. They may neither lead nor be in sync."""
     full_replicas: tuple[int, ...] = ()
@@ -239,7 +262,7 @@ class PartitionMetadata(_Numerous):
     """Replicas that were not in sync since an election that may have lost records. They keep their
     whole log if the leader lacks any part of it (SAFETY.md, rule 22)."""
     move_reason: MoveReason = MoveReason.NONE
-    """NONE if a user has named the target."""
+    """Why the partition is being reassigned. It is NONE if a user has named the target replicas."""
     last_leader_id: int | None = None
     """The replica that led last, while the partition has no leader. From level 29 on."""
     move_rate: int | None = None
@@ -297,9 +320,11 @@ class PartitionMetadata(_Numerous):
         return tuple(r for r in self.joining_replicas if r not in self.isr)
 
     def required_in_sync(self, min_insync_replicas: int) -> int:
-        """min(min.insync.replicas, replication factor), see SAFETY.md, rule 6. During a
-        reassignment the old replication factor counts, so that a topic with one replica stays
-        writable while it gets more."""
+        """Return min(min.insync.replicas, replication factor), as in SAFETY.md, rule 6.
+
+        During a reassignment the old replication factor counts, so that a topic with one replica
+        stays writable while it gets more.
+        """
         return required_in_sync(self, min_insync_replicas)
 
 
@@ -327,7 +352,7 @@ class TopicMetadata:
 
     @property
     def replication_factor(self) -> int:
-        """The replicas of partition 0, without those that a move is removing."""
+        """The number of replicas of partition 0, without those that a move is removing."""
         return len(self.partitions[0].target_replicas)
 
 
@@ -350,7 +375,7 @@ class ControllerInOffice:
     default_unclean_election: bool = False
 
     def election_defaults(self) -> dict[str, str]:
-        """The defaults, by the names of their settings."""
+        """Return the default values that affect elections, by the names of their settings."""
         return {
             MIN_INSYNC_REPLICAS: str(self.default_min_insync_replicas),
             UNCLEAN_LEADER_ELECTION: "true" if self.default_unclean_election else "false",
@@ -388,16 +413,20 @@ class Undeletion:
 
 @dataclass(frozen=True, slots=True)
 class DeletedTopic:
-    """A topic that the cluster remembers as deleted (deletion_commands.py). Also its record."""
+    """A topic that the cluster remembers as deleted (deletion_commands.py), and the metadata record
+    that stores it.
+    """
 
     topic_id: Uuid
     name: str
     broker_ids: tuple[int, ...]
     """The brokers that had replicas."""
     undeletion: Undeletion | None = None
-    """None if the topic cannot be undeleted: brokers then remove its folders."""
+    """What an undeletion needs, or None if the topic cannot be undeleted. Brokers then remove its
+    folders.
+    """
     leader_epoch: int = 0
-    """The highest of its partitions. 0 if it was deleted below level 29."""
+    """The highest leader epoch of the topic's partitions, or 0 if it was deleted below level 29."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -410,13 +439,17 @@ class DeletedPartitions:
 
 @dataclass(frozen=True, slots=True)
 class MissedMarker:
-    """The end of a transaction that was decided while its topic was deleted. Also its record. After
-    an undeletion, the partition's leader writes the marker."""
+    """The end of a transaction that was decided while its topic was deleted. It is also a record.
+
+    After an undeletion, the partition's leader writes the marker.
+    """
 
     topic_id: Uuid
     index: int
     leader_epoch: int
-    """Of the partition at its deletion. A transaction of a later epoch is another one."""
+    """The partition's leader epoch at the deletion. A transaction of a later epoch is a different
+    transaction.
+    """
     producer_id: int
     producer_epoch: int
     coordinator_epoch: int
@@ -450,7 +483,10 @@ class PartitionsChanged:
 def partition_records(
     topic_id: Uuid, partitions: Iterable[PartitionMetadata]
 ) -> Iterator[PartitionsChanged]:
-    """The records for changed `partitions` of one topic. Each record fits into one message."""
+    """Yield the records for changed `partitions` of one topic.
+
+    Each record fits into one message.
+    """
     some: list[PartitionMetadata] = []
     replicas = 0
     for partition in partitions:
@@ -514,15 +550,20 @@ class ScramCredentialRemoved:
 
 @dataclass(frozen=True, slots=True)
 class Account(_Numerous):
-    """The groups and the cut-off of a principal, however it logs in. Also its record."""
+    """The groups and the cut-off of a principal, however it logs in.
+
+    An account is also a record.
+    """
 
     principal: str
     groups: frozenset[str] = frozenset()
-    """Names without ``Group:``."""
+    """The names of the principal's groups, without the prefix ``Group:``."""
     is_blocked: bool = False
-    """True from a cut-off until an administrator lifts it."""
+    """Whether the principal is cut off. This lasts until an administrator lifts the cut-off."""
     cut_off_timestamp_ms: int = 0
-    """Of the last cut-off, by the controller's clock; 0 without one. It rises with each."""
+    """The time of the last cut-off by the controller's clock, or 0 if there was none. It rises with
+    each cut-off.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -549,7 +590,7 @@ class AclRemoved:
 
 @dataclass(frozen=True, slots=True)
 class DelegationToken:
-    """A delegation token (KIP-48). Also the record that creates or renews it.
+    """A delegation token (KIP-48), and the metadata record that creates or renews it.
 
     Principals are ``type:name``. Times are wall time.
     """
@@ -560,7 +601,7 @@ class DelegationToken:
     requester: str
     """The principal that created the token."""
     renewers: tuple[str, ...]
-    """Who may renew and expire the token, besides its owner."""
+    """The principals that may renew and expire the token, besides its owner."""
     issue_timestamp_ms: int
     expiry_timestamp_ms: int
     """The token is valid up to this time, inclusive. A renewal moves it."""
@@ -571,7 +612,7 @@ class DelegationToken:
 
     @property
     def principals(self) -> tuple[str, ...]:
-        """All that the token concerns. They may describe it."""
+        """The owner, the requester and the renewers. Each of them may describe the token."""
         return (self.owner, self.requester, *self.renewers)
 
     def expired(self, timestamp_ms: int) -> bool:
@@ -587,7 +628,9 @@ class DelegationTokenRemoved:
 
 @dataclass(frozen=True, slots=True)
 class ArchiveHead:
-    """The committed manifest of the cluster's archive (archive_commands.py). Also its record."""
+    """The committed manifest of the cluster's archive (archive_commands.py), and the metadata
+    record that stores it.
+    """
 
     generation: int
     manifest_key: str
@@ -604,12 +647,15 @@ class ArchiveFloor:
 
 @dataclass(frozen=True, slots=True)
 class Restore:
-    """The source of a restored topic. Also its record. It suspends the topic's retention."""
+    """The source of a restored topic, and the metadata record that stores it.
+
+    The topic's retention is suspended while the restore exists.
+    """
 
     topic_id: Uuid
     manifest_key: str
     source_topic_id: Uuid
-    """The id of the topic in that manifest."""
+    """The id that the topic has in the manifest."""
     is_download: bool
     """Whether replicas copy all records. Otherwise they begin empty, at the end offset."""
     is_finished: bool = False
@@ -660,7 +706,9 @@ Record: TypeAlias = (
 
 
 _LOWER_CASE: Final = {code: chr(code).casefold() for code in range(0x530) if chr(code).isupper()}
-"""Latin, Greek and Cyrillic. Other scripts change with Python's version, and decisions must not."""
+"""Maps Latin, Greek and Cyrillic capitals to lower case. The mapping of other scripts changes with
+Python's version, and decisions must not change.
+"""
 
 
 class ClusterState:
@@ -700,7 +748,7 @@ class ClusterState:
 
     def __init__(self) -> None:
         self.cluster_id = ""
-        """Empty until the first controller becomes active."""
+        """The id of the cluster. It is empty until the first controller becomes active."""
         self.controller_epoch = 0
         self.controller_id: int | None = None
         self.default_min_insync_replicas = 1
@@ -709,38 +757,43 @@ class ClusterState:
         self.topics: dict[Uuid, TopicMetadata] = {}
         self.topic_ids: dict[str, Uuid] = {}
         self.deleted_topics: dict[Uuid, DeletedTopic] = {}
-        """In the order of their deletion. Empty below level 27."""
+        """The deleted topics, in the order of their deletion. Empty below level 27."""
         self.deleted_partitions: dict[Uuid, tuple[PartitionMetadata, ...]] = {}
-        """By topic id, for exactly those deleted topics that can be undeleted."""
+        """The partitions of exactly those deleted topics that can be undeleted, by topic id."""
         self.missed_markers: dict[Uuid, dict[int, dict[tuple[int, int], MissedMarker]]] = {}
-        """By topic id, partition and key. They stay until the topic is purged."""
+        """The missed markers by topic id, partition and key. They stay until the topic is purged.
+        """
         self.configs: dict[tuple[str, str], Mapping[str, str]] = {}
         """The values that were set, without defaults, by (resource type, resource name)."""
         self.features: dict[str, int] = {}
         """Finalized levels that somebody has set, by the name of the feature."""
         self.quotas: dict[QuotaEntity, Mapping[str, float]] = {}
         self.scram_credentials: dict[tuple[str, ScramMechanism], ScramCredential] = {}
-        """By user and mechanism."""
+        """The SCRAM credentials, by user and mechanism."""
         self.accounts: dict[str, Account] = {}
-        """By principal, for those with groups or a cut-off. Empty below level 27."""
+        """The accounts of the principals that have groups or a cut-off. Empty below level 27."""
         self.cut_off_addresses: dict[str, frozenset[str]] = {}
         """An index of `accounts`: the email addresses with a cut-off, by their lower case."""
         self.acls: dict[Acl, None] = {}
         """The access control entries, oldest first."""
         self.delegation_tokens: dict[str, DelegationToken] = {}
-        """By token id."""
+        """The delegation tokens, by token id."""
         self.next_producer_id = 0
         self.archive_head: ArchiveHead | None = None
         self.archive_floors: dict[tuple[Uuid, int], int] = {}
-        """By topic id and partition. They stay until the topic is purged."""
+        """The archive floors, by topic id and partition. They stay until the topic is purged."""
         self.restores: dict[Uuid, Restore] = {}
-        """By topic id. They stay until they are released, or the topic is purged."""
+        """The restores, by topic id. They stay until they are released, or the topic is purged."""
         self.mirror_links: dict[str, MirrorLink] = {}
         self.mirrored_topics: dict[Uuid, MirroredTopic] = {}
-        """By topic id. They stay until the link is deleted, or the topic is purged or renamed."""
+        """The mirrored topics, by topic id. An entry stays until the link is deleted, or the topic
+        is purged or renamed.
+        """
         self.goals: dict[GoalKey, Goal] = {}
         self.replica_directories: dict[ReplicaKey, ReplicaDirectory] = {}
-        """An entry ends with its replica, or when its broker registers with other directories."""
+        """The log directories of replicas. An entry is removed with its replica, or when its broker
+        registers with other directories.
+        """
 
     def __eq__(self, other: object) -> bool:
         if not isinstance(other, ClusterState):
@@ -775,29 +828,34 @@ class ClusterState:
         return [goal for goal in self.goals.values() if goal.state is GoalState.ACTIVE]
 
     def undeletable_topics(self) -> Iterator[tuple[DeletedTopic, Undeletion]]:
-        """The deleted topics that can be undeleted, in the order of their deletion."""
+        """Yield the deleted topics that can be undeleted, in the order of their deletion."""
         for topic_id in self.deleted_partitions:
             topic = self.deleted_topics[topic_id]
             if topic.undeletion is not None:
                 yield topic, topic.undeletion
 
     def topics_of_link(self, name: str) -> list[MirroredTopic]:
-        """With promoted topics, and without deleted ones."""
+        """Return the topics of a mirror link, including promoted topics and excluding deleted
+        topics.
+        """
         mirrored = self.mirrored_topics.values()
         return [one for one in mirrored if one.link == name and one.topic_id in self.topics]
 
     def is_mirrored(self, topic_id: Uuid) -> bool:
-        """Whether only a mirror link may change the topic."""
+        """Return whether only a mirror link may change the topic."""
         mirrored = self.mirrored_topics.get(topic_id)
         return mirrored is not None and mirrored.state is not MirrorState.PROMOTED
 
     def check_writable(self, topic_id: Uuid, what: str = "it") -> None:
-        """Raises POLICY_VIOLATION for a mirrored topic. `what` is the part that would change."""
+        """Raise POLICY_VIOLATION if the topic is mirrored.
+
+        `what` names the part that would change.
+        """
         if self.is_mirrored(topic_id) and topic_id in self.topics:
             raise self.mirrored_topics[topic_id].refusal(self.topics[topic_id].name, what)
 
     def is_active(self, broker_id: int) -> bool:
-        """Whether the broker is registered, and neither fenced nor shutting down."""
+        """Return whether the broker is registered, and neither fenced nor shutting down."""
         broker = self.brokers.get(broker_id)
         return broker is not None and broker.active
 
@@ -805,12 +863,16 @@ class ClusterState:
         return self.accounts.get(principal) or Account(principal)
 
     def groups_of(self, principal: str) -> frozenset[str]:
-        """The groups that administrators have assigned to a principal, without ``Group:``."""
+        """Return the groups that administrators have assigned to a principal, without
+        ``Group:``.
+        """
         account = self.accounts.get(principal)
         return frozenset() if account is None else account.groups
 
     def admits(self, principal: str, since_timestamp_ms: int | None = None) -> bool:
-        """Whether a login or a token from this time is valid. None means a new login."""
+        """Return whether a login or a token from `since_timestamp_ms` is valid. For a new login,
+        pass None.
+        """
         return all(
             not one.is_blocked
             and (since_timestamp_ms is None or since_timestamp_ms > one.cut_off_timestamp_ms)
@@ -818,24 +880,33 @@ class ClusterState:
         )
 
     def cut_off_key(self, principal: str) -> str:
-        """Equal for all principals that one cut-off covers. From level 28, these are the spellings
-        of an email address in upper and lower case, which identity providers treat as one."""
+        """Return a key that is equal for all principals that one cut-off covers.
+
+        From level 28 on, these are the upper-case and lower-case spellings of an email address,
+        which identity providers treat as one.
+        """
         if "@" in principal and self.features.get("metadata.version", 0) >= Level.CASELESS_EMAILS:
             return principal.translate(_LOWER_CASE)
         return principal
 
     def cut_offs_of(self, principal: str) -> list[Account]:
-        """The accounts whose cut-offs apply to a principal, including lifted ones."""
+        """Return the accounts whose cut-offs apply to a principal, including lifted ones."""
         key = self.cut_off_key(principal)
         found = map(self.accounts.get, sorted(self.cut_off_addresses.get(key, (principal,))))
         return [one for one in found if one and self.cut_off_key(one.principal) == key]
 
     def cut_off_timestamp_ms(self, principal: str) -> int:
-        """The time of the last cut-off that applies to a principal; 0 without one."""
+        """Return the time of the last cut-off that applies to a principal, or 0 if there
+        is none.
+        """
         return max((one.cut_off_timestamp_ms for one in self.cut_offs_of(principal)), default=0)
 
     def min_insync_replicas(self, topic_name: str) -> int:
-        """The value of the topic, else of all brokers, else of the active controller."""
+        """Return min.insync.replicas for a topic.
+
+        Precedence: the topic's own value, the value for all brokers, the active controller's
+        default.
+        """
         value = self._topic_or_cluster_setting(topic_name, MIN_INSYNC_REPLICAS)
         return self.default_min_insync_replicas if value is None else int(value)
 
@@ -850,21 +921,26 @@ class ClusterState:
         return own.get(name, self.configs.get((BROKER, ALL_BROKERS), {}).get(name))
 
     def dynamic_broker_configs(self, broker_id: int) -> dict[str, str]:
-        """The run-time settings of one broker. Its own values override those of all brokers."""
+        """Return the run-time settings of one broker.
+
+        Its own values override those of all brokers.
+        """
         return {
             **self.configs.get((BROKER, ALL_BROKERS), {}),
             **self.configs.get((BROKER, str(broker_id)), {}),
         }
 
     def election_defaults(self) -> dict[str, str]:
-        """The defaults of the active controller, by the names of their settings."""
+        """Return the defaults of the active controller, by the names of their settings."""
         active = ControllerInOffice(
             0, 0, self.default_min_insync_replicas, self.default_unclean_election
         )
         return active.election_defaults()
 
     def copy(self) -> ClusterState:
-        """An equal state that changes independently. Records never change, so both share them."""
+        """Return an equal state that changes independently. Records never change, so both share
+        them.
+        """
         other = ClusterState()
         for name in self.__slots__:
             setattr(other, name, copy.copy(getattr(self, name)))
@@ -1041,7 +1117,7 @@ class ClusterState:
         )
 
     def to_records(self) -> Iterator[Record]:
-        """Records that turn an empty state into an equal one."""
+        """Yield the records that rebuild this state from an empty state."""
         if self.cluster_id:
             yield ClusterCreated(self.cluster_id)
         if self.controller_id is not None:
