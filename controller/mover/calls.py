@@ -39,7 +39,9 @@ T = TypeVar("T")
 
 
 async def call(mover: Mover, action: str, arguments_json: str, *, commits: bool) -> str:
-    """Return the result as JSON. Raises ProtocolError and ProposalLost."""
+    """Run an action of the mover, and return its result as JSON. Raises ProtocolError or
+    ProposalLost.
+    """
     arguments = await compute_in_thread(lambda: from_json(Arguments, json.loads(arguments_json)))
     result: object
     match action:
@@ -59,7 +61,10 @@ async def call(mover: Mover, action: str, arguments_json: str, *, commits: bool)
 
 
 def _status(state: ClusterState, outcome: Outcome | None, *, has_failed: bool) -> MoveStatus:
-    """Whether a goal has ended is read from the metadata. The rest is of the last round."""
+    """Return the status of the operators' goals and of the moves.
+
+    The metadata shows whether a goal has ended. Everything else comes from the last round.
+    """
     known = {} if outcome is None else outcome.goals
     unknown = Progress(obstacles=(FAILED,), is_blocked=True) if has_failed else None
     goals = tuple(

@@ -20,7 +20,9 @@ from ottla.protocol.calls.healing import Obstacle
 
 STALLED_MS: Final = 600_000
 TEXTS_MAX: Final = 10
-"""Of each kind. All problems of a node must fit into one string of Kafka's protocol."""
+"""The most waiting texts, and the most obstacles, that are reported. All problems of a node must
+fit into one string of Kafka's protocol.
+"""
 _STALLED: Final = Obstacle(
     "the new replicas of {} do not catch up",
     "run 'ottla doctor', and raise the throttle or ottla.healing.bytes.per.second if producers "
@@ -29,7 +31,9 @@ _STALLED: Final = Obstacle(
 
 
 class Delays:
-    """Collects what some moves wait for. A text needs no operator, and an `Obstacle` does."""
+    """Collects what moves wait for. A plain text is a delay that ends by itself, and an `Obstacle`
+    needs an operator.
+    """
 
     def __init__(self, current: Round) -> None:
         self.is_copying = False
@@ -48,12 +52,18 @@ class Delays:
                 self.is_copying = True
 
     def add_earlier_move(self, text: str, one: PartitionMetadata) -> None:
-        """Another move has to end first. If that is blocked, waiting does not help."""
+        """Record that another move has to end first.
+
+        If that move is blocked, its obstacle is recorded instead, because waiting does not help.
+        """
         delay = _delay_of(self._round, one)
         self.add(delay if isinstance(delay, Obstacle) else text, one)
 
     def awaits_reports(self) -> bool:
-        """Whether a live broker has not reported its disks. If so, that is added."""
+        """Return whether a live broker has not reported its disks.
+
+        If so, record that as a delay.
+        """
         silent = self._round.silent
         cause = f"the sizes of the logs of {brokers_text(silent)} are unknown"
         if silent and self._round.is_patient:
@@ -63,7 +73,7 @@ class Delays:
         return bool(silent)
 
     def note_rejections(self) -> None:
-        """Add the brokers that receive no replica for a while."""
+        """Record a delay for each broker and disk that temporarily receives no replicas."""
         history = self._round.history
         for broker_id, at_ms in sorted(history.retry_at_ms.items()):
             left = time_text((at_ms - history.now_ms) / 1000)
@@ -91,15 +101,17 @@ class Delays:
 
 
 def escaped(text: str) -> str:
-    """A path or an error as a part of a delay's text, in which braces have a meaning."""
+    """Escape the braces in a path or an error, so that it can be part of a delay's text."""
     return text.replace("{", "{{").replace("}", "}}")
 
 
 def records_at_risk(
     state: ClusterState, disks: Disks, one: PartitionMetadata, broker_id: int
 ) -> str | None:
-    """What only this leaving replica may have. None if it is not leaving, or not known to be
-    needed."""
+    """Describe the records that only this leaving replica may have.
+
+    Returns None if the replica is not leaving, or is not known to be needed.
+    """
     verifier = verifier_of(state, one)
     if verifier is None or broker_id not in leaving_replicas(state, one):
         return None
@@ -113,7 +125,11 @@ def records_at_risk(
 
 
 def no_leader(current: Round, one: PartitionMetadata) -> Obstacle:
-    """Names what brings a leader back without a loss, and only then the unclean election."""
+    """Return the obstacle for a partition without a leader.
+
+    Its remedy first names what restores a leader without a loss, and only then the unclean
+    election.
+    """
     cause = "no live replica is known to have all records of {}"
     remedies = []
     if down := {*one.replicas}.difference(current.live):
@@ -151,7 +167,9 @@ def _delay_of(current: Round, one: PartitionMetadata) -> str | Obstacle | None:
 
 
 def proofs_by_verifier(current: Round) -> dict[int, set[Hashable]]:
-    """How far each proof is. Below level 30, verifiers do not report that."""
+    """Return the progress of each verifier's proofs. Below level 30, verifiers do not report
+    progress.
+    """
     proofs: dict[int, set[Hashable]] = {}
     for one in current.moving if rules_of(current.state) >= Level.MOVES_IN_STEPS else ():
         if (verifier := verifier_of(current.state, one)) is not None:
@@ -175,7 +193,9 @@ def _proof(current: Round, one: PartitionMetadata, verifier_id: int) -> str | Ob
 
 
 def _too_few_in_sync(current: Round, one: PartitionMetadata) -> str | Obstacle:
-    """A lower replication factor or a cancellation waits for any one of the replicas that stay."""
+    """Return the delay of a lower replication factor or a cancellation, which waits until any of
+    the remaining replicas is in sync.
+    """
     behind = [b for b in one.target_replicas if b not in one.isr]
     cause = (
         f"the ISR of {{}} would fall below its minimum without "

@@ -9,7 +9,9 @@ from controller.metadata.state import ClusterState, PartitionMetadata
 
 
 class Disks:
-    """`reports` are by broker id. They are older than the metadata, and some may be missing."""
+    """The brokers' disk reports, by broker id. They are older than the metadata, and some may be
+    missing.
+    """
 
     def __init__(self, reports: Mapping[int, pb.DiskReport]) -> None:
         self.reports = reports
@@ -29,7 +31,11 @@ class Disks:
         return (partition.topic_id, partition.index) in self._sizes
 
     def size_bytes(self, partition: PartitionMetadata) -> int:
-        """The largest local log in sync. An unknown one counts as the largest of the cluster."""
+        """Return the size of the partition's largest local in-sync log.
+
+        A partition of unknown size generally counts as large as the largest partition of the
+        cluster.
+        """
         if (size := self._sizes.get((partition.topic_id, partition.index))) is not None:
             return size
         if partition.leader_id is None:
@@ -40,16 +46,16 @@ class Disks:
         return 0 if is_new else self._largest
 
     def is_outdated(self, partition: PartitionMetadata) -> bool:
-        """Whether the size is unknown only until the leader's next report."""
+        """Return whether the size is unknown only until the leader's next report."""
         return not self.is_known(partition) and partition.leader_id in self.reports
 
     def is_damaged(self, partition: PartitionMetadata) -> bool:
-        """Whether all in-sync replicas have damage that is not repaired."""
+        """Return whether all in-sync replicas have damage that is not repaired."""
         logs = self._in_sync(partition)
         return bool(logs) and all(log.is_damaged for log in logs)
 
     def bytes_left(self, partition: PartitionMetadata, broker_id: int) -> int:
-        """How much this replica had yet to copy when its broker reported."""
+        """Return how much this replica had yet to copy when its broker reported."""
         log = self._logs.get((broker_id, partition.topic_id, partition.index))
         if log is None:
             return self.size_bytes(partition)
@@ -63,7 +69,9 @@ class Disks:
     def directory_of(
         self, state: ClusterState, partition: PartitionMetadata, broker_id: int
     ) -> pb.DiskSpace | None:
-        """The directory that has a replica, or is to receive it. None if that is unknown."""
+        """Return the directory that has a replica or will receive it, or None if that is
+        unknown.
+        """
         spaces = self._directories(broker_id)
         if (stored := state.directory_of(partition, broker_id)) is not None:
             for space in spaces:
@@ -75,7 +83,11 @@ class Disks:
     def is_on_failed_disk(
         self, state: ClusterState, partition: PartitionMetadata, broker_id: int
     ) -> bool:
-        """A broker that starts with a failed directory cannot name the logs in it."""
+        """Return whether a replica is offline because its disk has failed.
+
+        A broker that starts with a failed directory cannot name the logs in it. If the replica's
+        directory is unknown, any failed directory of its broker therefore counts.
+        """
         if broker_id not in partition.offline_replicas:
             return False
         known = self.directory_of(state, partition, broker_id)
@@ -86,7 +98,7 @@ class Disks:
         return len(self._directories(broker_id)) > 1
 
     def _directories(self, broker_id: int) -> list[pb.DiskSpace]:
-        """Empty below level 30."""
+        """Return the directories that a broker has reported. The list is empty below level 30."""
         report = self.reports.get(broker_id)
         return [] if report is None else [one for one in report.disks if one.directory_id]
 

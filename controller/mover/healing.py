@@ -26,7 +26,9 @@ from ottla.protocol.calls.healing import HealingMove, HealingStatus, Obstacle
 
 COPIES_MAX: Final = 50
 COPY_BYTES_MAX: Final = 1 << 30
-"""A broker receives no further replica while it has so many replicas, or bytes, to copy."""
+"""A broker receives no further replica while it has COPIES_MAX replicas, or COPY_BYTES_MAX bytes,
+left to copy.
+"""
 
 
 class Healing:
@@ -62,7 +64,9 @@ class Healing:
         return self._status()
 
     def _add_goals(self) -> None:
-        """With its goal in the metadata, a broker stays dead for the next active controller."""
+        """Record a goal for each dead broker, so that it also counts as dead for the next active
+        controller.
+        """
         if rules_of(self._state) >= Level.GOALS:
             for broker_id in sorted(self._dead - self._round.brokers_of(GoalKind.REPLACE)):
                 self._round.record(Goal(GoalKind.REPLACE, broker_id), GoalState.ACTIVE)
@@ -84,7 +88,7 @@ class Healing:
             self._delays.note_rejections()
 
     def _is_held(self) -> bool:
-        """Whether a pause or an outage forbids all changes."""
+        """Return whether a pause or an outage forbids all changes."""
         outage_ms, now_ms = self._history.outage_ms, self._history.now_ms
         if is_paused(self._state):
             cause = f"it is paused, and the replicas of {brokers_text(self._dead)} are missing"
@@ -179,7 +183,7 @@ class Healing:
     # ---- conditions
 
     def _obstacle_of(self, one: PartitionMetadata) -> Obstacle | None:
-        """Why the dead replica of a partition is not replaced."""
+        """Return why the dead replica of a partition cannot be replaced, or None if it can."""
         if one.leader_id is None:
             return no_leader(self._round, one)
         if is_exact_move(one):
@@ -195,7 +199,10 @@ class Healing:
         return None
 
     def _needs_dead_replica(self, one: PartitionMetadata) -> bool:
-        """Only at level 28, where a move ends without a proof."""
+        """Return whether a dead replica may have records that the others lack.
+
+        This applies only at level 28, where a move ends without a proof.
+        """
         dead = self._dead.intersection(one.original_replicas)
         if not dead or rules_of(self._state) >= Level.GOALS:
             return False

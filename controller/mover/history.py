@@ -16,38 +16,46 @@ from ottla.core.identifiers import Uuid
 ABSENT_SHARE_MAX: Final = 0.4
 RETRY_MS: Final = 300_000
 """How long a broker receives nothing after it could not store a new replica. Its disks may still
-have space, as when it lacks file descriptors. Each cancelled move raises the leader epoch."""
+have space, for example if it lacks file descriptors. Each cancelled move raises the leader epoch.
+"""
 
 
 class History:
-    """The times are those of `now_ms`."""
+    """The mover's observations from earlier rounds. All times are on the scale of `now_ms`."""
 
     def __init__(self) -> None:
         self.now_ms = 0
         self.absent_since_ms: dict[int, int] = {}
-        """For each broker that has replicas and is not live."""
+        """When each broker that has replicas and is not live was first seen absent."""
         self.fenced_since_ms: dict[tuple[int, int], int] = {}
-        """By broker id and broker epoch."""
+        """When each fenced broker was first seen fenced, by broker id and broker epoch."""
         self.started_ms = 0
         """When a broker last became live."""
         self.outage_ms: int | None = None
         """When too many brokers were last absent."""
         self.asked_since_ms: int | None = None
-        """Since when the brokers are asked for reports. None while they are not."""
+        """When the controller began to ask the brokers for reports, or None while it does not ask.
+        """
         self.progress_ms = 0
         """When a move last began, ended or came closer to its end."""
         self.proof_progress_ms: dict[int, int] = {}
         """For each verifier, when one of its proofs last began, ended or read further."""
         self.retry_at_ms: dict[int, int] = {}
-        """For each broker that could not store a new replica within `RETRY_MS`."""
+        """When each broker that could not store a new replica may receive replicas again
+        (`RETRY_MS`).
+        """
         self.barred_until_ms: dict[tuple[int, Uuid], int] = {}
-        """The same for single directories of brokers that have several."""
+        """When each directory that could not store a new replica may receive replicas again. It
+        applies to brokers with several directories.
+        """
         self._live: set[tuple[int, int]] = set()
         self._least_left: dict[Hashable, int] = {}
         self._proofs: Mapping[int, Set[Hashable]] = {}
 
     def copy(self) -> History:
-        """A dry run changes a copy. No method changes a collection in place."""
+        """Return a copy that a dry run can change. A shallow copy suffices, because no method
+        changes a collection in place.
+        """
         return copy.copy(self)
 
     def on_brokers(self, state: ClusterState, with_replicas: Set[int], now_ms: int) -> None:
@@ -67,14 +75,16 @@ class History:
             self.outage_ms = now_ms
 
     def on_full(self, broker_ids: Set[int], directories: Set[tuple[int, Uuid]]) -> None:
-        """These brokers and directories cannot store a replica that a goal adds."""
+        """Record that these brokers and directories cannot store a replica that a goal adds."""
         barred = {key: ms for key, ms in self.barred_until_ms.items() if ms > self.now_ms}
         self.barred_until_ms = barred | dict.fromkeys(directories, self.now_ms + RETRY_MS)
         self.retry_at_ms = {b: ms for b, ms in self.retry_at_ms.items() if ms > self.now_ms}
         self.retry_at_ms |= dict.fromkeys(broker_ids, self.now_ms + RETRY_MS)
 
     def on_copies(self, bytes_left: Mapping[Hashable, int]) -> None:
-        """`bytes_left` has the moves that are copying."""
+        """Record the progress of the moves that are copying. `bytes_left` has an entry for each of
+        them.
+        """
         least = {
             key: min(left, self._least_left.get(key) or left) for key, left in bytes_left.items()
         }
@@ -83,7 +93,7 @@ class History:
         self._least_left = least
 
     def on_proofs(self, proofs: Mapping[int, Set[Hashable]]) -> None:
-        """`proofs` has the state of each verifier's proofs, which it works on in turns."""
+        """Record the state of each verifier's proofs. A verifier works on its proofs in turns."""
         self.proof_progress_ms = {
             b: self.proof_progress_ms[b] if states == self._proofs.get(b) else self.now_ms
             for b, states in proofs.items()
@@ -98,7 +108,7 @@ class History:
 
 
 def _is_outage(state: ClusterState, absent_ids: Set[int]) -> bool:
-    """Whether the network or the power has more likely failed than each of these brokers.
+    """Return whether the network or the power has more likely failed than each of these brokers.
 
     An unregistered broker does not count: an operator has confirmed its end.
     """

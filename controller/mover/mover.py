@@ -44,8 +44,11 @@ FAILED: Final = Obstacle("the planning has failed", "report the error in the con
 
 
 class Mover:
-    """Its time is the sum of its own pauses. No clock can therefore make a broker dead, and neither
-    can a time in which this process stood still. `propose` receives a command and its time limit.
+    """Runs the rounds that turn goals into moves.
+
+    The mover measures time as the sum of its own pauses. Neither a wrong clock nor a pause of this
+    process can therefore make a broker count as dead. `propose` receives a command and its time
+    limit.
     """
 
     def __init__(
@@ -58,9 +61,9 @@ class Mover:
         propose: Callable[[pb.Command, int], Awaitable[pb.Result]],
     ) -> None:
         self.healing_change_count = 0
-        """The moves of healing that this process has begun or cancelled."""
+        """The number of moves that healing has begun or cancelled in this process."""
         self.outcome: Outcome | None = None
-        """Of the last round, while there is work."""
+        """The outcome of the last round, or None while there is no work."""
         self.has_failed = False
         """Whether the last round has raised an error."""
         self._active = active
@@ -79,7 +82,9 @@ class Mover:
 
     @property
     def healing_status(self) -> HealingStatus:
-        """As of the last round, but a pause and its end show at once."""
+        """The status of healing as of the last round. Pausing and resuming take effect on it at
+        once.
+        """
         if not self._policy().is_enabled:
             return HealingStatus()
         if self.has_failed:
@@ -110,7 +115,9 @@ class Mover:
     # ---- rounds
 
     async def run(self) -> None:
-        """Run until cancelled. Without work, no timer runs and no planner is loaded."""
+        """Run rounds whenever there is work, until cancelled. Without work, no timer runs and no
+        planner is loaded.
+        """
         while True:
             controller_epoch = self._active.controller_epoch
             if controller_epoch is None:
@@ -167,7 +174,10 @@ class Mover:
                 session.ask_for_disks()
 
     async def run_round(self, stated: Sequence[Goal] = (), *, commits: bool = True) -> Outcome:
-        """Raises ProtocolError and ProposalLost."""
+        """Plan one round, and commit its changes if `commits` is true.
+
+        Raises ProtocolError or ProposalLost.
+        """
         from controller.mover.rounds import decide_round
 
         async with self._deciding:
@@ -188,7 +198,9 @@ class Mover:
         self.outcome, self.has_failed, self._history = outcome, False, history
 
     async def commit(self, command: pb.Command, planned_on: ClusterState) -> pb.Result:
-        """Raises the command's ProtocolError, and ProposalLost."""
+        """Propose a command, and return its result. Raises the command's ProtocolError, or
+        ProposalLost.
+        """
         command.controller_epoch = planned_on.controller_epoch
         result = await self._propose(command, PROPOSAL_MS)
         if result.error_code:
@@ -210,7 +222,10 @@ class Mover:
     # ---- reports
 
     def reports(self) -> dict[int, control_pb2.DiskReport]:
-        """A report that is left from earlier work is soon outdated, since none follows it."""
+        """Return the recent disk reports, by broker id.
+
+        A report that is left from earlier work expires sooner, because no newer report follows it.
+        """
         now_ms = self._clock.now_ms()
         is_asking = self.outcome is not None and self.outcome.needs_reports
         age_ms_max = REPORT_AGE_MS_MAX if is_asking else 2 * REPORT_WAIT_MS_MAX
@@ -236,7 +251,7 @@ class Mover:
         await compute_in_thread(lambda: add_directories(state, Disks(reports), command))
 
     async def refresh_reports(self, wait_ms_max: int = REPORT_WAIT_MS_MAX) -> None:
-        """Ask all live brokers, and wait for their reports, for a limited time."""
+        """Ask all live brokers for disk reports, and wait at most `wait_ms_max` for them."""
         before = self.reports()
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(wait_ms_max / 1000):

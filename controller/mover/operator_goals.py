@@ -47,7 +47,7 @@ class Pursuit:
     planned: Planned = field(default_factory=list)
     """All further moves that the goal needs and that are possible, whether they begin or not."""
     refusal: Obstacle | None = None
-    """Why no whole plan exists. A new goal is refused for it."""
+    """Why no complete plan exists. A new goal is refused with this reason."""
 
     def refuse(self, obstacle: Obstacle) -> None:
         self.refusal = obstacle
@@ -156,7 +156,7 @@ class OperatorGoals:
         self._begin(pursuits, planned)
 
     def _movable(self, pursuit: Pursuit) -> set[PartitionMetadata]:
-        """The partitions whose target has to change, and may."""
+        """Return the partitions whose target replicas must change and may change now."""
         current, movable = self._round, set()
         draining = current.brokers_of(GoalKind.DRAIN, GoalKind.REMOVE)
         for one in pursuit.unfinished:
@@ -177,7 +177,9 @@ class OperatorGoals:
     def _lack_of_brokers(
         self, wanted: set[PartitionMetadata], brokers: Sequence[Broker], wishes: Wishes
     ) -> Obstacle:
-        """Why a partial plan has left something out: the error of the whole plan."""
+        """Return why a partial plan has left something out, which is the error of the complete
+        plan.
+        """
         current = self._round
         try:
             current.plan(wanted.__contains__, brokers, wishes)
@@ -253,7 +255,11 @@ class OperatorGoals:
         return pursuit.refusal is None and not pursuit.delays.awaits_reports()
 
     def _rebalance(self, pursuit: Pursuit) -> None:
-        """The planner balances only what may move, so it runs only while everything may."""
+        """Plan the moves of a rebalance.
+
+        The planner balances only the partitions that may move, so it runs only while all of them
+        may.
+        """
         current = self._round
         if current.absent_ms:
             cause = f"the replicas of {brokers_text(current.absent_ms)} are down"
@@ -314,7 +320,9 @@ class OperatorGoals:
             self._round.move(one, change.after, _REASONS[kind], why, _lowest_rate(served))
 
     def _update_rates(self) -> None:
-        """An operator may have stated a goal again, with another rate."""
+        """Update the rates of running moves, since an operator may have set a goal again with
+        another rate.
+        """
         owners: dict[PartitionMetadata, list[Pursuit]] = {}
         for pursuit in self._pursuits:
             for one in pursuit.unfinished:
@@ -328,7 +336,9 @@ class OperatorGoals:
 
 
 def _drops_needed_replica(current: Round, one: PartitionMetadata) -> bool:
-    """Whether a lower replication factor waits because the ISR needs a replica that it drops."""
+    """Return whether a lower replication factor waits because the ISR needs a replica that it
+    drops.
+    """
     return (
         one.move_reason is MoveReason.FACTOR
         and bool(one.original_order)
@@ -339,8 +349,10 @@ def _drops_needed_replica(current: Round, one: PartitionMetadata) -> bool:
 
 
 def _is_only_on(one: PartitionMetadata, broker_ids: Set[int]) -> bool:
-    """Whether no other replica is known to have all committed records. A new target that leaves
-    these out as added replicas is refused."""
+    """Return whether only replicas on these brokers are known to have all committed records.
+
+    If a move has added these replicas, a new target that leaves them out is refused.
+    """
     holders = one.isr or one.elr
     return bool(holders) and broker_ids >= {*holders}
 
@@ -351,7 +363,7 @@ def _lack_of_space(broker_id: int) -> Obstacle:
 
 
 def _fulfils(goal: Goal, target: Sequence[int]) -> bool:
-    """For a drain or a replication factor."""
+    """Return whether the target replicas fulfil a drain or a replication factor."""
     return goal.broker_id not in target if goal.drains else len(target) == goal.replication_factor
 
 

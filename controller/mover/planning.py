@@ -23,7 +23,8 @@ from ottla.core.levels import Level
 from ottla.core.reassignment.planner import Broker, Change, PartitionPlace, Wishes, plan
 
 MOVES_MAX: Final = 1_000
-"""For one command, and for the moves of operators' goals that copy at the same time."""
+"""The most moves in one command, and the most moves of operators' goals that copy at the same time.
+"""
 REPORTS_MS_MAX: Final = 30_000
 """After this time, replicas are replaced without the reports that are missing."""
 SPACE_MS_MAX: Final = 600_000
@@ -34,10 +35,11 @@ MayMove: TypeAlias = Callable[[PartitionMetadata], bool]
 
 
 class Round:
-    """All goals plan with this object, so each plan counts the moves of the earlier ones. A round
-    changes a partition at most once.
+    """The view of the cluster that all goals of one round plan with.
 
-    `stated` are goals that an operator states in this round. The constructor updates `history`.
+    Each plan therefore counts the moves of the earlier plans. A round changes a partition at most
+    once. `stated` are the goals that an operator sets in this round. The constructor updates
+    `history`.
     """
 
     def __init__(
@@ -75,7 +77,7 @@ class Round:
             goals=map(goal_message, stated), premises=map(goal_message, active)
         )
         self.explanations: dict[tuple[str, int], str] = {}
-        """For each move of the command, by topic and partition."""
+        """The explanation of each move of the command, by topic and partition."""
         self._targets: dict[tuple[str, int], tuple[int, ...]] = {}
         self._chosen: dict[tuple[PartitionMetadata, int], Disk] = {}
         """The disk of each replica that a plan of this round adds."""
@@ -100,14 +102,16 @@ class Round:
         return self.state.topics[one.topic_id].name, one.index
 
     def target(self, one: PartitionMetadata) -> tuple[int, ...]:
-        """The target replicas after this round's plans."""
+        """Return the target replicas after this round's plans."""
         return self._targets.get(self.name(one)) or one.target_replicas
 
     def is_planned(self, one: PartitionMetadata) -> bool:
         return self.name(one) in self._targets
 
     def is_gone(self, broker_id: int) -> bool:
-        """Whether nobody expects the broker back soon."""
+        """Return whether the broker is dead or unregistered, and is therefore not expected back
+        soon.
+        """
         return broker_id in self.dead or broker_id not in self.state.brokers
 
     @property
@@ -119,8 +123,12 @@ class Round:
         return history.now_ms - max(history.asked_since_ms, history.started_ms) < REPORTS_MS_MAX
 
     def expects_space(self, one: PartitionMetadata) -> bool:
-        """Whether a lower replication factor may drop this partition's full leader. Its other
-        partitions free the followers' disks first. Otherwise the leader would stay full."""
+        """Return whether a lower replication factor may wait for space and then drop the full
+        leader.
+
+        The topic's other partitions free the followers' disks first. Otherwise the leader would
+        stay full.
+        """
         since_ms = self.history.asked_since_ms
         return (
             one.leader_id in one.full_replicas
@@ -133,11 +141,13 @@ class Round:
         return tuple(b for b in one.replicas if b not in one.isr and b not in like_leader)
 
     def is_movable(self, one: PartitionMetadata) -> bool:
-        """Whether a move for balance would be safe."""
+        """Return whether a move for balance would be safe."""
         return not (one.is_reassigning or one.unmatched_replicas) and self.disks.is_known(one)
 
     def is_steady(self, one: PartitionMetadata) -> bool:
-        """Whether a partition may move for balance. A full or failed disk is no reason to wait."""
+        """Return whether a partition may move for balance. A full or failed disk is no reason to
+        wait.
+        """
         return self.is_movable(one) and all(
             b in one.isr or (b in self.live and self._waits_for_disk(one, b)) for b in one.replicas
         )
@@ -148,13 +158,17 @@ class Round:
 
     @cached_property
     def space(self) -> Space:
-        """It also counts the replicas that this round has planned so far."""
+        """The space on the brokers' disks. It also counts the replicas that this round has planned
+        so far.
+        """
         barred = {directory_id for _, directory_id in self.history.barred_until_ms}
         return Space(self.state, self.disks, self.partitions, barred)
 
     @cached_property
     def _overfilling(self) -> set[tuple[PartitionMetadata, int]]:
-        """The copies to give up, so that the others fit. Their disk has filled since the plan."""
+        """The copies to cancel so that the other copies fit, on disks that have filled since the
+        plan.
+        """
         known = [one for one in self.partitions if self.disks.is_known(one)]
         space, found = Space(self.state, self.disks, known), set()
         for one, broker_id in sorted(self.copying, key=lambda pair: -self.disks.bytes_left(*pair)):
@@ -167,7 +181,10 @@ class Round:
         return found
 
     def _barred(self, one: PartitionMetadata) -> frozenset[int]:
-        """See `PartitionPlace`. A cancelled copy cannot change its disk until it has left."""
+        """Return the brokers for `PartitionPlace.barred`.
+
+        A cancelled copy cannot change its disk until it has left the partition.
+        """
         unable = (*one.offline_replicas, *one.full_replicas)
         return frozenset(
             b
@@ -176,7 +193,7 @@ class Round:
         )
 
     def _has_space_to_end(self, one: PartitionMetadata, broker_id: int) -> bool:
-        """Whether a replica that is to leave could stay, and catch up."""
+        """Return whether a replica that is to leave could stay, and catch up."""
         disk = self.space.disk_of(one, broker_id)
         left = self.disks.bytes_left(one, broker_id) if broker_id in one.abandoned_replicas else 0
         return disk is not None and left <= disk.free_bytes(all_free_space)
@@ -191,8 +208,11 @@ class Round:
     # ---- plans
 
     def brokers(self, limit: SpaceLimit, emptied: Set[int] = frozenset()) -> list[Broker]:
-        """The brokers for a plan, which replaces the replicas on `emptied`. Another absent broker
-        keeps its replicas, and its rack waits for it until it is gone."""
+        """Return the brokers for a plan that replaces the replicas on `emptied`.
+
+        Any other absent broker keeps its replicas, and its rack waits for it until it is dead or
+        unregistered.
+        """
         known = self.state.brokers
         rejecting = {
             b
@@ -214,7 +234,10 @@ class Round:
         ]
 
     def plan(self, may_move: MayMove, brokers: Iterable[Broker], wishes: Wishes) -> Planned:
-        """Plan as if all reassignments had ended. ConfigError, unless the plan may be partial."""
+        """Plan moves as if all reassignments had ended.
+
+        Raises ConfigError if no complete plan exists, unless `wishes` allows a partial plan.
+        """
         by_name = {self.name(one): one for one in self.partitions}
         places = [
             PartitionPlace(
@@ -248,8 +271,11 @@ class Round:
         return [(one, change) for one, change in planned if one not in left_out]
 
     def short_of_space(self, filled: Set[int], limit: SpaceLimit) -> set[int]:
-        """Those of the `filled` brokers that would receive more if their disks had only their
-        logs, or that are above the limit. A small disk has a small share, which is no obstacle."""
+        """Return the `filled` brokers that lack space.
+
+        These brokers are above the limit, or would receive more if their disks had only their logs.
+        A small disk has a small share, which is no obstacle.
+        """
         free = {b: max(self.space.free_bytes(b, limit), default=-1) for b in filled}
         wishes = Wishes(fill=frozenset(filled), partial=True)
         receiving = self.receivers_without_other_files(filled, limit, wishes)
@@ -258,7 +284,9 @@ class Round:
     def receivers_without_other_files(
         self, cleared: Set[int], limit: SpaceLimit, wishes: Wishes
     ) -> set[int]:
-        """The brokers that would receive a replica if the `cleared` ones had only their logs."""
+        """Return the brokers that would receive a replica if the `cleared` ones had only their
+        logs.
+        """
         brokers = list(self.brokers(limit))
         for index, broker in enumerate(brokers):
             if broker.broker_id in cleared and broker.broker_id not in self.history.retry_at_ms:
@@ -270,8 +298,10 @@ class Round:
     # ---- the command
 
     def reserve(self, one: PartitionMetadata, target: Sequence[int]) -> list[pb.PlannedDirectory]:
-        """Let later plans of this round count a move, even if it does not begin yet. Return the
-        directories of its new replicas, which `choose_disks` must have seen."""
+        """Make later plans of this round count a move, even if the move does not begin yet.
+
+        Returns the directories of its new replicas. `choose_disks` must have chosen their disks.
+        """
         self._targets[self.name(one)] = tuple(target)
         directories = []
         for broker_id in sorted({*target} - {*one.replicas}):
@@ -344,7 +374,9 @@ class Round:
 
 
 def is_exact_move(one: PartitionMetadata) -> bool:
-    """Whether a user has named the target of the partition's move. No goal changes such a move."""
+    """Return whether a user has named the target of the partition's move. No goal changes such a
+    move.
+    """
     return not one.move_reason and bool(one.joining_replicas or one.replaced_replicas)
 
 

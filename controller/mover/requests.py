@@ -39,7 +39,10 @@ def described(state: ClusterState, goal: Goal) -> moves.Goal:
 
 
 def goals_of(state: ClusterState, arguments: moves.Arguments) -> list[Goal]:
-    """A goal that is active already keeps its rate, unless the request has one."""
+    """Return the goals of a request.
+
+    An active goal keeps its rate, unless the request sets a rate.
+    """
     check_count(arguments.goals, "goals")
     _check_rate(arguments.rate)
     rates = {goal.key: goal.rate for goal in state.active_goals()}
@@ -77,7 +80,10 @@ def _goal_of(state: ClusterState, asked: moves.Goal) -> Goal:
 
 
 def withdrawal(state: ClusterState, topics: Sequence[str]) -> tuple[pb.Command, list[moves.Goal]]:
-    """The command that withdraws the operators' goals that move `topics` (or all), and these."""
+    """Return the command that withdraws the operators' goals that move `topics`, and those goals.
+
+    If `topics` is empty, all goals of operators are withdrawn.
+    """
     active, topic_ids = state.active_goals(), {state.topic_ids.get(name, b"") for name in topics}
 
     def is_chosen(goal: Goal) -> bool:
@@ -96,7 +102,7 @@ def withdrawal(state: ClusterState, topics: Sequence[str]) -> tuple[pb.Command, 
 def reassignment(
     state: ClusterState, disks: Disks, arguments: moves.Arguments
 ) -> tuple[pb.Command, list[Change]]:
-    """The command for exact moves, and the changes that it makes."""
+    """Return the command for exact moves, and the changes that it makes."""
     check_count(arguments.partitions, "partitions")
     _check_rate(arguments.rate)
     command = pb.ReassignPartitions(
@@ -128,9 +134,10 @@ def reassignment(
 def add_directories(
     state: ClusterState, disks: Disks, command: pb.ReassignPartitions
 ) -> str | None:
-    """Add a directory for each new replica that fits in one. Return why another does not fit.
+    """Add a directory for each new replica that fits into one.
 
-    A broker that has not reported is not judged. Its moves wait for it.
+    Returns why a replica does not fit, or None if all fit. A broker that has not reported its disks
+    is not checked. Its moves wait for it.
     """
     added: defaultdict[int, list[tuple[pb.Reassignment, int]]] = defaultdict(list)
     for wanted in command.partitions:
@@ -162,7 +169,9 @@ def _lack_of_space(broker_id: int, needed_bytes: int, space: Space) -> str:
 def giving_up(
     state: ClusterState, disks: Disks, arguments: moves.Arguments
 ) -> tuple[pb.Command, list[moves.Loss]]:
-    """The command that removes a broker's replicas for which moves wait, and what may be lost."""
+    """Return the command that removes a broker's replicas for which moves wait, and what may be
+    lost.
+    """
     broker_id = arguments.broker_id
     if broker_id is None:
         raise _invalid("give-up needs a broker")
@@ -185,7 +194,9 @@ def giving_up(
 def giving_up_folders(
     state: ClusterState, arguments: moves.Arguments
 ) -> tuple[pb.Command, list[moves.Loss]]:
-    """The command that gives up the folders that a broker has set aside, and what may be lost."""
+    """Return the command that gives up the folders that a broker has set aside, and what may be
+    lost.
+    """
     if arguments.broker_id is None:
         raise _invalid("give-up needs a broker")
     chosen = {(one.topic, one.partition) for one in arguments.partitions}

@@ -32,10 +32,10 @@ from ottla.protocol.calls.moves import Progress
 class Outcome:
     command: pb.PursueGoals
     explanations: Mapping[tuple[str, int], str]
-    """For each move of the command, by topic and partition."""
+    """The explanation of each move of the command, by topic and partition."""
     healing: HealingStatus
     goals: Mapping[Goal, Progress]
-    """For the active goals of operators."""
+    """The progress of each active goal of an operator."""
     moves: Progress
     plan: Sequence[Change]
     """The moves that the stated goals need."""
@@ -60,9 +60,9 @@ def decide_round(
     now_ms: int,
     stated: Sequence[Goal] = (),
 ) -> Outcome:
-    """`reports` are by broker id. This updates `history`.
+    """Plan one round, update `history`, and return the outcome. `reports` are by broker id.
 
-    Raises ProtocolError if one of the `stated` goals is new, and no whole plan for it exists.
+    Raises ProtocolError if one of the `stated` goals is new, and no complete plan for it exists.
     """
     if any(goal.topic_id and goal.topic_id not in state.topics for goal in stated):
         raise ProtocolError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, "a topic has just been deleted")

@@ -14,7 +14,7 @@ from ottla.core.identifiers import Uuid
 
 FREE_SHARE_MAX: Final = 0.9
 OVERHEAD_SHARE: Final = 0.1
-"""Of a disk, for indexes and the reserve of the file system."""
+"""The share of a disk that is set aside for indexes and for the reserve of the file system."""
 
 SpaceLimit: TypeAlias = Callable[[Sequence[pb.DiskSpace]], int]
 """Returns how many bytes moves may add to one disk. Below level 30, it receives all disks of a
@@ -22,7 +22,7 @@ broker, because the controller cannot choose among them."""
 
 
 def up_to_percent(percent_max: int) -> SpaceLimit:
-    """For healing."""
+    """Return healing's limit, which fills a disk up to `percent_max`."""
 
     def limit(disks: Sequence[pb.DiskSpace]) -> int:
         return min(
@@ -34,12 +34,12 @@ def up_to_percent(percent_max: int) -> SpaceLimit:
 
 
 def most_of_free_space(disks: Sequence[pb.DiskSpace]) -> int:
-    """For an operator's goals. Producers need the rest meanwhile."""
+    """Return how many bytes an operator's goals may add. Producers need the rest meanwhile."""
     return int(FREE_SHARE_MAX * all_free_space(disks))
 
 
 def all_free_space(disks: Sequence[pb.DiskSpace]) -> int:
-    """For exact moves, and for moves that have begun."""
+    """Return how many bytes exact moves, and moves that have begun, may add."""
     return sum(one.free_bytes - one.reserve_bytes for one in disks)
 
 
@@ -50,16 +50,21 @@ class Disk:
     spaces: Sequence[pb.DiskSpace]
     """The argument for a `SpaceLimit`."""
     log_counts: Counter[Uuid]
-    """For each of its directories that accepts new logs."""
+    """The number of logs in each of the disk's directories that accepts new logs."""
     log_bytes: int = 0
     expected_bytes: int = 0
-    """What its replicas have yet to copy, including those that are only planned."""
+    """The bytes that the disk's replicas still have to copy, including replicas that are only
+    planned.
+    """
 
     def free_bytes(self, limit: SpaceLimit) -> int:
         return limit(self.spaces) - self.expected_bytes
 
     def add(self, size_bytes: int) -> Uuid:
-        """Count a new replica, and return its directory. That is empty below level 30."""
+        """Count a new replica, and return the id of its directory.
+
+        The id is empty below level 30.
+        """
         directory_id = min(self.log_counts, key=self.log_counts.__getitem__)
         self.log_counts[directory_id] += 1
         self.expected_bytes += size_bytes
@@ -80,7 +85,7 @@ class Space:
         barred: Set[Uuid] = frozenset(),
     ) -> None:
         self.usable: Mapping[int, list[Disk]] = {b: [] for b in disks.reports}
-        """By broker id."""
+        """The disks that accept new logs, by broker id."""
         self._state = state
         self._disks = disks
         self._by_directory: dict[tuple[int, Uuid], Disk] = {}
@@ -109,7 +114,10 @@ class Space:
         self.usable[broker_id].extend(one for one in by_file_system.values() if one.log_counts)
 
     def disk_of(self, partition: PartitionMetadata, broker_id: int) -> Disk | None:
-        """The disk of a replica. If that is unknown, the one that its broker most likely uses."""
+        """Return the disk of a replica, or None if that disk has failed.
+
+        If the disk is unknown, return the disk that the broker most likely uses.
+        """
         if self._disks.is_on_failed_disk(self._state, partition, broker_id):
             return None
         if (space := self._disks.directory_of(self._state, partition, broker_id)) is not None:
@@ -118,11 +126,11 @@ class Space:
         return max(usable, key=lambda disk: disk.free_bytes(all_free_space), default=None)
 
     def free_bytes(self, broker_id: int, limit: SpaceLimit) -> tuple[int, ...]:
-        """For each disk that accepts new logs."""
+        """Return the free bytes of each of the broker's disks that accepts new logs."""
         return tuple(disk.free_bytes(limit) for disk in self.usable.get(broker_id, ()))
 
     def free_without_other_files(self, broker_id: int, limit: SpaceLimit) -> tuple[int, ...]:
-        """How much each disk could receive if it had only its logs, and their indexes."""
+        """Return how much each disk could receive if it had only its logs, and their indexes."""
         free = []
         for disk in dict.fromkeys(d for (b, _), d in self._by_directory.items() if b == broker_id):
             if total := sum(space.total_bytes for space in disk.spaces):
@@ -135,10 +143,11 @@ class Space:
         return tuple(free)
 
     def choose(self, broker_id: int, sizes: Sequence[int], limit: SpaceLimit) -> list[Disk | None]:
-        """A disk for each new replica of a broker, or None if it does not fit. Nothing is counted.
+        """Return a disk for each new replica of a broker, or None for a replica that does not fit.
 
-        Logs grow, so the disks share them in proportion to their free space. If that leaves one
-        out, each replica takes the disk that it fills best.
+        The replicas are not counted against the disks. Logs grow, so the disks share the replicas
+        in proportion to their free space. If a replica then does not fit, each replica gets the
+        disk that it fills best.
         """
         disks = self.usable.get(broker_id, [])
         shared = _pack(disks, sizes, limit, lambda free, log_count: free // (1 + log_count))
@@ -148,7 +157,7 @@ class Space:
 def _pack(
     disks: Sequence[Disk], sizes: Sequence[int], limit: SpaceLimit, rank: Callable[[int, int], int]
 ) -> list[Disk | None]:
-    """Give each size, the largest first, the disk with the highest `rank` in which it fits."""
+    """Assign each size, the largest first, to the disk with the highest `rank` in which it fits."""
     free = {disk: disk.free_bytes(limit) for disk in disks}
     counts = {disk: disk.log_counts.total() for disk in disks}
     chosen: list[Disk | None] = [None] * len(sizes)
