@@ -15,7 +15,7 @@ from ottla.core.configs.broker_configs import DEMOTED, DRAINED
 
 
 def is_demoted(values: Mapping[str, str]) -> bool:
-    """Whether a broker with these run-time settings is demoted."""
+    """Return whether a broker with these run-time settings is demoted."""
     return values.get(DEMOTED.name, "").strip().lower() == "true"
 
 
@@ -33,7 +33,7 @@ def drained_brokers(state: ClusterState) -> frozenset[int]:
 
 
 def with_drained(state: ClusterState, broker_id: int, *, is_drained: bool) -> ConfigsChanged:
-    """The record that sets or removes the setting of a drained broker."""
+    """Return the record that sets or removes the setting of a drained broker."""
     values = dict(state.configs.get((BROKER, str(broker_id)), {}))
     if is_drained:
         values[DRAINED.name] = "true"
@@ -43,16 +43,18 @@ def with_drained(state: ClusterState, broker_id: int, *, is_drained: bool) -> Co
 
 
 def preferred_leader(partition: PartitionMetadata, demoted: frozenset[int]) -> int:
-    """The first replica that is not demoted, or the first replica if all are."""
+    """Return the first replica that is not demoted, or the first replica if all are."""
     return next((r for r in partition.replicas if r not in demoted), partition.replicas[0])
 
 
 def possible_leaders(in_sync: tuple[int, ...], demoted: frozenset[int]) -> tuple[int, ...]:
-    """The members of an ISR that may lead: those that are not demoted, or all if none is left."""
+    """Return the members of an ISR that may lead: those that are not demoted, or all if none is
+    left.
+    """
     return tuple(r for r in in_sync if r not in demoted) or in_sync
 
 
 def is_imbalanced(partition: PartitionMetadata, demoted: frozenset[int]) -> bool:
-    """Whether the preferred leader is in sync but does not lead."""
+    """Return whether the preferred leader is in sync but does not lead."""
     preferred = preferred_leader(partition, demoted)
     return partition.leader_id != preferred and preferred in partition.isr

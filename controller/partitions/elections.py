@@ -1,7 +1,7 @@
 """Elections: leader, ISR and eligible leader replicas of one partition when brokers join or fail.
 
-Pure. `elect` chooses the leader by a ladder: the first of these rungs that finds one decides.
-`_climb` is this ladder in code, with one function for each rung.
+Pure. `elect` tries the steps below in order, and the first step that finds a leader decides.
+`_climb` implements this election order, with one function for each step.
 
     1. the current leader, if it remains in sync     (or the preferred one, if asked for)
     2. the first member of the ISR, in the order of the replicas
@@ -13,20 +13,20 @@ Pure. `elect` chooses the leader by a ladder: the first of these rungs that find
     7. nobody
 
 ELR (KIP-966): while fewer than min(min.insync.replicas, |replicas|) members are in sync, the high
-watermark stands still. A member that was in sync at that moment has all committed records. It stays
-eligible until its disk loses something. Members that may have lost data are *last-known*. The one
-with the highest (last epoch, log end offset) has whatever any of them has, since the logs of one
-leader epoch are prefixes of each other (SAFETY.md, rules 1 and 2).
+watermark stops advancing. A member that was in sync at that moment has all committed records. It
+stays eligible until its disk loses something. Members that may have lost data are *last-known*. The
+one with the highest (last epoch, log end offset) has whatever any of them has, since the logs of
+one leader epoch are prefixes of each other (SAFETY.md, rules 1 and 2).
 
-A last-known member whose directory is missing has not returned (rule 21). Rung 5 tolerates one such
+A last-known member whose directory is missing has not returned (rule 21). Step 5 tolerates one such
 member beside others that have returned, so that a replaced disk needs no command. A member that
 reports an unreadable log counts in the same way.
 
-Rungs 1 to 4 pass over a *demoted* broker if they have another choice (demotion.py).
+Steps 1 to 4 skip a *demoted* broker if they have another choice (demotion.py).
 
-A replica that its broker cannot serve (*offline*) is on no rung. A replica whose disk is *full*
-leaves the ISR, and so gives up the leadership, as soon as another member has room. If no member has
-room, it stays and serves what it has (rule 9).
+A replica that its broker cannot serve (*offline*) is never elected. A replica whose disk is *full*
+leaves the ISR, and so gives up the leadership, as soon as another member has space. If no member
+has space, it stays and serves what it has (rule 9).
 
 A reassignment ends in the command that brings its last replica into the ISR. From level 29 on, one
 that removes replicas also waits for a proof (removal_commands.py). The leader epoch rises whenever
@@ -64,7 +64,7 @@ class Electorate:
 
     @classmethod
     def of(cls, state: ClusterState, *changed: BrokerRegistration) -> Electorate:
-        """The brokers of `state`, with those in `changed` replaced."""
+        """Return the brokers of `state`, with those in `changed` replaced."""
         demoted = demoted_brokers(state)
         if not changed:
             return cls(state.brokers, demoted)
@@ -75,7 +75,7 @@ class Electorate:
         return broker is not None and broker.active
 
     def is_current(self, end: LogEnd) -> bool:
-        """Whether the report is from the incarnation that is alive now."""
+        """Return whether the report is from the incarnation that is alive now."""
         broker = self.brokers.get(end.broker_id)
         return broker is not None and broker.active and broker.broker_epoch == end.broker_epoch
 
@@ -92,7 +92,7 @@ class Unable:
         return cls(partition.offline_replicas, partition.full_replicas)
 
     def without(self, broker_id: int) -> Unable:
-        """The same without any report about this broker's replica."""
+        """Return a copy without this broker's replica."""
         return Unable(
             tuple(r for r in self.offline if r != broker_id),
             tuple(r for r in self.full if r != broker_id),
@@ -114,7 +114,9 @@ class ElectionRules:
     moves_in_steps: bool = True
     """Whether a move waits only for the replicas that it adds: from level 30 on."""
     loss_accepted: bool = False
-    """Set only by an operator's command, from level 27 on."""
+    """Whether an operator has accepted a loss of records. Only an operator's command sets it, from
+    level 27 on.
+    """
 
     @classmethod
     def of(cls, state: ClusterState, topic_name: str) -> ElectionRules:
@@ -137,11 +139,12 @@ def elect(
     prefer_first: bool = False,
     unable: Unable | None = None,
 ) -> PartitionMetadata:
-    """The partition as `electorate` leaves it; the same object when nothing changes.
+    """Return the partition after an election among `electorate`, or the same object if nothing
+    changes.
 
-    `lost_data`: members that may have lost data, so are neither in sync nor eligible.
-    `prefer_first`: the preferred leader leads if it is in sync.
-    `unable`: the replicas that cannot serve from this command on; None: as before.
+    The members in `lost_data` may have lost data, so they are neither in sync nor eligible. With
+    `prefer_first`, the preferred leader leads if it is in sync. `unable` has the replicas that
+    cannot serve from this command on. If it is None, they stay the same.
     """
     if unable is None:
         unable = Unable.of(partition)
@@ -188,7 +191,7 @@ def _last_leader(
 
 
 class Candidates(NamedTuple):
-    """The replicas of a partition as the rungs of the ladder see them."""
+    """The replicas of a partition, grouped as the steps of the election need them."""
 
     partition: PartitionMetadata
     in_sync: tuple[int, ...]
@@ -196,7 +199,7 @@ class Candidates(NamedTuple):
     holders: frozenset[int]
     """Members of ISR and ELR that lost nothing: each has all committed records, live or not."""
     able: tuple[int, ...]
-    """Live replicas that can serve, those with room first."""
+    """Live replicas that can serve, those with free space first."""
     log_ends: tuple[LogEnd, ...]
     """Reports of live replicas that can serve and lost nothing since."""
     unreadable: frozenset[int]
@@ -232,21 +235,26 @@ class Candidates(NamedTuple):
 
 
 class Elected(NamedTuple):
-    """The outcome of a rung. A leader that may lack committed records starts afresh: its log
-    replaces all others, so nobody else stays eligible or last-known."""
+    """The outcome of an election step.
+
+    The log of a leader that may lack committed records replaces all other logs, so no other replica
+    stays eligible or last-known.
+    """
 
     leader_id: int | None
     isr: tuple[int, ...]
     may_lack_records: bool = False
     has_longest_log: bool = False
-    """No last-known member has a longer log on any disk."""
+    """Whether it is certain that no last-known member has a longer log on any disk."""
 
 
 NOBODY_LEADS: Final = Elected(None, ())
 
 
 def _climb(candidates: Candidates, rules: ElectionRules, *, prefer_first: bool) -> Elected:
-    """The ladder of this module's description: the first rung that finds a leader decides."""
+    """Try the election steps in the order of the module's docstring, and return the first leader
+    found.
+    """
     return (
         _current_leader(candidates, prefer_first=prefer_first)
         or _first_in_sync(candidates)
@@ -315,8 +323,9 @@ def _least_loss(candidates: Candidates, rules: ElectionRules) -> Elected | None:
 
 
 def _longest(candidates: Candidates) -> int:
-    """The replica that reported the highest (last epoch, log end offset). Among equal logs, the
-    last leader wins as in Kafka, unless its directory is missing."""
+    """Return the replica that reported the highest (last epoch, log end offset). Among equal logs,
+    the last leader wins as in Kafka, unless its directory is missing.
+    """
     partition = candidates.partition
     favoured = {partition.last_leader_id} - partition.without_directory
     longest = max(
@@ -337,8 +346,9 @@ def _longest(candidates: Candidates) -> int:
 def with_isr(
     partition: PartitionMetadata, isr: Iterable[int], rules: ElectionRules
 ) -> PartitionMetadata:
-    """The partition with a new ISR. Its leader proposed it, the caller has checked it, and the
-    leader stays."""
+    """Return the partition with a new ISR. Its leader proposed it, the caller has checked it, and
+    the leader stays.
+    """
     members = frozenset(isr)
     ordered = tuple(r for r in partition.replicas if r in members)
     elr, last_known = _eligible_and_last_known(partition, ordered, rules)
@@ -354,7 +364,10 @@ def with_isr(
 
 
 def one_step_on(before: PartitionMetadata, after: PartitionMetadata) -> PartitionMetadata:
-    """`after` as one change: each epoch rises by at most one, however many steps led to `after`."""
+    """Return `after` as a single change of `before`.
+
+    Each epoch rises by at most one, however many steps led to `after`.
+    """
     leader_epoch = before.leader_epoch + (after.leader_epoch > before.leader_epoch)
     partition_epoch = before.partition_epoch + 1
     if (after.leader_epoch, after.partition_epoch) == (leader_epoch, partition_epoch):
@@ -365,8 +378,11 @@ def one_step_on(before: PartitionMetadata, after: PartitionMetadata) -> Partitio
 def completed(
     partition: PartitionMetadata, electorate: Electorate, rules: ElectionRules
 ) -> PartitionMetadata:
-    """End the reassignment if the added replicas are in sync, and below level 30 all target
-    replicas. This is part of the change that brought them in sync (`one_step_on`)."""
+    """End the reassignment if the added replicas are in sync.
+
+    Below level 30, all target replicas must be in sync. This is part of the change that brought
+    them in sync (`one_step_on`).
+    """
     if not partition.is_reassigning or partition.copying_replicas:
         return partition
     if not rules.moves_in_steps and not partition.is_target_in_sync:
@@ -384,7 +400,9 @@ def with_replicas(
     electorate: Electorate,
     rules: ElectionRules,
 ) -> PartitionMetadata:
-    """The partition with other replicas, and with a leader among them (`one_step_on`)."""
+    """Return the partition with other replicas, and with a leader among them (see
+    `one_step_on`).
+    """
     order = partition.original_order if adding or removing else ()
     changed = replace(
         partition,
@@ -432,19 +450,21 @@ def with_log_end(
 
 
 def awaits_log_ends(partition: PartitionMetadata) -> bool:
-    """Whether nobody may lead until the last-known members have reported where their logs end."""
+    """Return whether no replica may lead until the last-known members have reported their
+    log ends.
+    """
     return not partition.isr and not partition.elr and bool(partition.last_known_elr)
 
 
 def awaited_directories(partition: PartitionMetadata) -> list[int]:
-    """The brokers for whose missing log directories a partition without a leader waits."""
+    """Return the brokers for whose missing log directories a partition without a leader waits."""
     if not partition.held_in or not awaits_log_ends(partition):
         return []
     return _awaited(partition, partition.without_directory)
 
 
 def _awaited(partition: PartitionMetadata, without_log: frozenset[int]) -> list[int]:
-    """The last-known members among `without_log`, unless rung 5 tolerates them."""
+    """Return the last-known members among `without_log`, unless election step 5 tolerates them."""
     missing = [r for r in partition.last_known_elr if r in without_log]
     return [] if len(missing) == 1 < len(partition.last_known_elr) else missing
 
@@ -455,7 +475,9 @@ def _eligible_and_last_known(
     rules: ElectionRules,
     lost_data: frozenset[int] = NOBODY,
 ) -> tuple[tuple[int, ...], tuple[int, ...]]:
-    """(ELR, last-known members) beside the new `isr`; both empty once enough are in sync."""
+    """Return (ELR, last-known members) for the new `isr`. Both are empty once enough replicas are
+    in sync.
+    """
     if len(isr) >= partition.required_in_sync(rules.min_insync_replicas):
         return (), ()
     before = {*partition.isr, *partition.elr}

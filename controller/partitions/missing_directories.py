@@ -37,14 +37,16 @@ LOSSLESS_STOPS: Final = frozenset({pb.STOP_STATE_CLEAN, pb.STOP_STATE_PROCESS_CR
 
 
 def marked_epoch(directories: Sequence[pb.DirectoryReport]) -> int:
-    """`BrokerRegistration.marked_epoch` of a broker that registers with these directories."""
+    """Return `BrokerRegistration.marked_epoch` for a broker that registers with these
+    directories.
+    """
     return min(directory.broker_epoch for directory in directories)
 
 
 def mounts_of(
     before: BrokerRegistration | None, directories: Sequence[pb.DirectoryReport]
 ) -> tuple[DirectoryMount, ...]:
-    """`BrokerRegistration.mounts` of a broker that registers with these directories.
+    """Return `BrokerRegistration.mounts` for a broker that registers with these directories.
 
     A replaced disk and a forgotten mount both give a new directory. Only after a forgotten mount
     is that directory on a file system which is mounted further up than the path's earlier one.
@@ -72,8 +74,9 @@ def with_directories(
     directories: Sequence[pb.DirectoryReport],
     stored: ReplicaDirectory | None = None,
 ) -> PartitionMetadata:
-    """The partition after a broker has reported `directories`, with the same epochs. `before` is
-    the broker's previous registration, and `stored` the directory of its replica."""
+    """Return the partition after a broker has reported `directories`, with the same epochs.
+    `before` is the broker's previous registration, and `stored` the directory of its replica.
+    """
     reported = {directory.directory_id: directory for directory in directories}
     held = [one for one in partition.held_in if one.broker_id == broker_id]
     was_missing = bool(held)
@@ -96,7 +99,7 @@ def with_directories(
 def returns_whole(
     partition: PartitionMetadata, broker_id: int, directories: Sequence[pb.DirectoryReport]
 ) -> bool:
-    """Whether a last-known member has all committed records again.
+    """Return whether a last-known member has all committed records again.
 
     The member was eligible when its directories went missing, and they are back as they were. The
     high watermark has not moved since then, or the replica would not be a last-known member.
@@ -117,7 +120,9 @@ def returns_whole(
 def with_log_in(
     partition: PartitionMetadata, broker_id: int, directory_id: Uuid
 ) -> PartitionMetadata:
-    """The partition after a broker has reported records in a directory, with the same epochs."""
+    """Return the partition after a broker has reported records in a directory, with the same
+    epochs.
+    """
     if HeldIn(broker_id, directory_id) not in partition.held_in:
         return partition
     others = tuple(one for one in partition.held_in if one.broker_id != broker_id)

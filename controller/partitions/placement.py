@@ -34,7 +34,7 @@ class UsableBroker:
     broker_id: int
     rack: str | None
     live: bool
-    """Whether it is neither fenced, shutting down nor full."""
+    """Whether the broker is neither fenced, shutting down nor full."""
 
 
 def place_replicas(
@@ -45,9 +45,10 @@ def place_replicas(
     replication_factor: int,
     seed: int,
 ) -> list[tuple[int, ...]]:
-    """Replicas of `partition_count` partitions from `first_partition` on, leaders first.
+    """Return the replicas of `partition_count` partitions from `first_partition` on, leaders first.
 
-    INVALID_REPLICATION_FACTOR if there are fewer brokers than replicas, or no broker is live.
+    Raises INVALID_REPLICATION_FACTOR if there are fewer brokers than replicas, or no broker is
+    live.
     """
     live, fenced = _rings(brokers, replication_factor, seed)
     start = _mix(seed ^ len(live)) % len(live) + first_partition
@@ -65,9 +66,9 @@ def place_evenly(
     replication_factor: int,
     seed: int,
 ) -> list[tuple[int, ...]]:
-    """Replicas of `partition_count` partitions that follow the `existing` ones, leaders first.
+    """Return the replicas of `partition_count` partitions that follow `existing`, leaders first.
 
-    The errors are those of `place_replicas`.
+    Raises the errors of `place_replicas`.
     """
     live, fenced = _rings(brokers, replication_factor, seed)
     start = _mix(seed ^ len(live)) % len(live)
@@ -84,7 +85,8 @@ def place_evenly(
 
 
 def with_even_first_replicas(layout: Iterable[tuple[int, ...]]) -> list[tuple[int, ...]]:
-    """The same replicas, in an order that makes each broker the preferred leader equally often.
+    """Return the same replicas, in an order that makes each broker the preferred leader equally
+    often.
 
     That includes fenced brokers. Another replica leads until they return.
     """
@@ -100,7 +102,7 @@ def with_even_first_replicas(layout: Iterable[tuple[int, ...]]) -> list[tuple[in
 def _rings(
     brokers: Sequence[UsableBroker], replication_factor: int, seed: int
 ) -> tuple[list[UsableBroker], list[UsableBroker]]:
-    """The ring of the live brokers, and that of the fenced ones."""
+    """Return the ring of the live brokers and the ring of the fenced brokers."""
     # Kafka's words, which programs match.
     refusal = f"Unable to replicate the partition {replication_factor} time(s)"
     if replication_factor > len(brokers):
@@ -127,7 +129,10 @@ def _walk(
     shift: int,
     replication_factor: int,
 ) -> tuple[int, ...]:
-    """The broker `at` this place of the ring leads. The walk skips `shift` brokers after it."""
+    """Return the replicas of one partition.
+
+    The broker at position `at` of the ring leads. The walk skips `shift` brokers after it.
+    """
     leader, *others = _rotated(live, at)
     chosen = [leader]
     uses = {leader.rack: 1}
@@ -169,7 +174,9 @@ def _with_even_followers(
 def _emptier_broker(
     follower: int, replicas: list[int], racks: dict[int, str | None], held: Counter[int]
 ) -> int | None:
-    """The broker with the fewest replicas that can replace `follower`, if that evens the shares."""
+    """Return the broker with the fewest replicas that can replace `follower`, if that evens the
+    shares.
+    """
     used = [racks[other] for other in replicas if other != follower and racks[other] is not None]
     held_max, uses_max = held[follower] - 2, used.count(racks[follower])
     candidates = (
@@ -190,8 +197,10 @@ def _rotated(brokers: list[UsableBroker], by: int) -> list[UsableBroker]:
 
 
 def _ring(brokers: list[UsableBroker], seed: int) -> list[UsableBroker]:
-    """Racks take turns. The seed determines the order of the racks, and of the brokers in a
-    rack."""
+    """Order the brokers in a ring in which the racks alternate.
+
+    The seed determines the order of the racks, and of the brokers in a rack.
+    """
     racks: dict[str | None, list[UsableBroker]] = {}
     for broker in sorted(brokers, key=lambda b: (_mix(seed ^ b.broker_id), b.broker_id)):
         racks.setdefault(broker.rack, []).append(broker)
@@ -203,7 +212,7 @@ def _ring(brokers: list[UsableBroker], seed: int) -> list[UsableBroker]:
 
 
 def _mix(value: int) -> int:
-    """The finaliser of splitmix64 (Steele, Lea, Flood 2014)."""
+    """Hash a value with the finaliser of splitmix64 (Steele, Lea, Flood 2014)."""
     value = (value + 0x9E3779B97F4A7C15) & _MASK
     value = ((value ^ (value >> 30)) * 0xBF58476D1CE4E5B9) & _MASK
     value = ((value ^ (value >> 27)) * 0x94D049BB133111EB) & _MASK
