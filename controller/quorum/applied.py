@@ -28,9 +28,12 @@ class AppliedState:
         the voters."""
 
     def apply(self, index: int, term: int, entry: bytes) -> bytes | Exception:
-        """Return the result of the command that `entry` completes, or empty bytes if it completes
-        none. If the entry cannot be read, or the state machine raises against its contract, return
-        the exception. The entry counts as applied in every case."""
+        """Apply an entry, and return the result of the command that it completes.
+
+        Returns empty bytes if the entry completes no command. Returns the exception if the entry
+        cannot be read, or if the state machine raises against its contract. The entry counts as
+        applied in every case.
+        """
         try:
             found = self._assembler.feed(index, term, entry)
         except DecodeError as error:
@@ -53,7 +56,7 @@ class AppliedState:
 
     @property
     def level(self) -> int:
-        """See `StateMachine.level`."""
+        """The finalized level of metadata.version, as in `StateMachine.level`."""
         return self._machine.level
 
     @property
@@ -61,7 +64,7 @@ class AppliedState:
         return self._machine.purge_index
 
     def snapshot(self, previous: Entry, last: Entry) -> Snapshot:
-        """The state after `last`, the last applied entry."""
+        """Return a snapshot of the state after `last`, the last applied entry."""
         kept = self._assembler
         partial = Assembler(kept.term, kept.next_index, kept.count, kept.parts, kept.received)
         return Snapshot(previous, last, partial, self.voters, self._machine.snapshot())

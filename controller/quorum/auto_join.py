@@ -41,14 +41,20 @@ REPORT_SECONDS: Final = 5.0
 
 @dataclass(frozen=True, slots=True)
 class JoinPolicy:
-    """`objection` is why no new cluster may be created, as a clause whose subject is this
-    controller. Empty if there is none."""
+    """The policy of a controller that joins the quorum by itself.
+
+    `objection` is why no new cluster may be created, as a clause whose subject is this controller.
+    It is empty if there is no objection.
+    """
 
     objection: str = ""
 
 
 def obstacle_to_new_cluster(voter_ids: tuple[int, ...], statuses: Statuses) -> Problem | None:
-    """Why these controllers must not create a cluster. `statuses` includes this one's. Pure."""
+    """Return why these controllers must not create a cluster, or None if they may. Pure.
+
+    `statuses` includes the status of this controller.
+    """
     known = {one: found for one, found in statuses.items() if not isinstance(found, str)}
     for one, status in known.items():
         if status.is_leader:
@@ -93,10 +99,11 @@ def obstacle_to_new_cluster(voter_ids: tuple[int, ...], statuses: Statuses) -> P
 
 
 class AutoJoin:
-    """Both sides: the thread that asks, and the responses to other controllers.
+    """Runs the thread that asks to join, and responds to other controllers that ask.
 
     `policy` is None if the setting is off. The controller then only reports its status. This class
-    only reads `engine`, and changes it through `post`."""
+    only reads `engine`, and changes it through `post`.
+    """
 
     def __init__(
         self,
@@ -131,7 +138,10 @@ class AutoJoin:
     # The controller that joins
 
     def _has_joined(self) -> bool:
-        """A set that is not committed does not count: the next leader may lack it."""
+        """Return whether a committed set of voters contains this node.
+
+        An uncommitted set does not count, because the next leader may lack it.
+        """
         return self._engine.members.is_in(self._engine.committed_voter_set()[1])
 
     def _run(self) -> None:
@@ -169,7 +179,12 @@ class AutoJoin:
     def respond(
         self, hello: raft_pb2.Hello, request: raft_pb2.StatusRequest
     ) -> raft_pb2.VoterStatus:
-        """Called on a thread of the listener, which has checked the caller. May block."""
+        """Return this controller's status. A leader also begins to admit a caller that asks to
+        join.
+
+        The listener calls this on one of its threads, after it has checked the caller. It may
+        block.
+        """
         status = self._status()
         if status.is_leader and request.HasField("join_at"):
             status.waits_because = self._admit(
@@ -190,7 +205,9 @@ class AutoJoin:
         )
 
     def _admit(self, hello: raft_pb2.Hello, raft: Address) -> str:
-        """Begin the next step for the caller. Returns what it waits for."""
+        """Begin the next step of admitting the caller. Returns what the caller waits for, or an
+        empty string.
+        """
         node_id, directory_id = hello.sender_id, hello.directory_id
         internal = Address(hello.internal.host, hello.internal.port)
         if self._policy is None:
@@ -226,7 +243,7 @@ class AutoJoin:
 
 
 def _is_valid(address: Address) -> bool:
-    """Whether a set of voters can contain the address, and other nodes can dial it."""
+    """Return whether a set of voters can contain the address, and other nodes can dial it."""
     host, port = address
     is_wildcard = host in ("", "0.0.0.0", "::")
     return not is_wildcard and len(host.encode()) <= HOST_BYTES_MAX and 1 <= port <= 65535

@@ -49,7 +49,7 @@ from storage.vfs import OsVfs, Vfs, read_file, replace_file
 MARK_NAME = "voter.mark"
 _FIRST_VERSION = "1"
 _VERSIONS = (_FIRST_VERSION, "2", "3", "4", "5", "6", "7")
-"""One for each level, from Level.FIRST on."""
+"""The version of the mark for each level, from Level.FIRST on."""
 
 
 class MarkState(Enum):
@@ -142,8 +142,9 @@ def _format(
 
 
 def read_mark(directory: str, vfs: Vfs) -> VoterMark | None:
-    """The mark of a folder, or None if it has none. Raises ConfigError if the mark is damaged or a
-    newer release wrote it."""
+    """Return the mark of a folder, or None if it has none. Raises ConfigError if the mark is
+    damaged or a newer release wrote it.
+    """
     path = f"{directory}/{MARK_NAME}"
     if not vfs.exists(path):
         return None
@@ -156,7 +157,7 @@ def read_mark(directory: str, vfs: Vfs) -> VoterMark | None:
 
 
 def decode_mark(content: bytes) -> VoterMark:
-    """Raises ValueError or KeyError if `content` is damaged."""
+    """Decode a voter's mark. Raises ValueError or KeyError if `content` is damaged."""
     text, _, checksum = content.rpartition(b"crc32c=")
     if int(checksum, 16) != crc32c.crc32c(text):
         raise ValueError("it fails its checksum")
@@ -232,7 +233,7 @@ def keep_out_earlier_releases(directory: str, level: int, vfs: Vfs) -> None:
 
 
 def mark_version(level: int) -> str:
-    """The version of the mark in a cluster that has finalized `level`."""
+    """Return the version of the mark in a cluster that has finalized `level`."""
     return _VERSIONS[min(level, Level.LATEST) - Level.FIRST]
 
 

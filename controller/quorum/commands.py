@@ -24,7 +24,7 @@ from ottla.core.errors import DecodeError
 
 PART_BYTES_MAX = 48 * 1024 - 64  # the whole entry stays under 48 KiB
 COMMAND_BYTES_MAX = 16 << 20
-"""A CreateTopics of 10,000 partitions needs about 1 MiB."""
+"""The largest command. A CreateTopics of 10,000 partitions needs about 1 MiB."""
 
 _PART = struct.Struct("<HH")
 
@@ -43,7 +43,7 @@ class Command:
 
 
 def encode_command(command: bytes) -> list[bytes]:
-    """The entries that carry `command`, in log order."""
+    """Return the entries that carry `command`, in log order."""
     if len(command) <= PART_BYTES_MAX:
         return [bytes([Kind.WHOLE]) + command]
     starts = range(0, len(command), PART_BYTES_MAX)
@@ -60,8 +60,9 @@ def encode_voters(voters: VoterSet) -> bytes:
 
 
 def voters_of(entry: bytes) -> VoterSet | None:
-    """The set of voters in an entry, or None if the entry is of another kind. Raises DecodeError if
-    the set cannot be read."""
+    """Return the set of voters in an entry, or None if the entry is of another kind. Raises
+    DecodeError if the set cannot be read.
+    """
     return VoterSet.decode(entry[1:]) if entry[:1] == bytes([Kind.VOTERS]) else None
 
 

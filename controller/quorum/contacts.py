@@ -14,7 +14,7 @@ from controller.quorum.voter_set import VoterSet
 
 
 class Contacts:
-    """Sees all messages of one voter. Any thread may call `majority_ms`."""
+    """Stamps and observes all messages of one voter. Any thread may call `majority_ms`."""
 
     def __init__(self, node_id: int) -> None:
         self._node_id = node_id
@@ -24,7 +24,7 @@ class Contacts:
         """The latest term and stamp that each follower has echoed."""
 
     def stamped(self, message: Message, now_ms: int) -> Message:
-        """The message as it is sent."""
+        """Return the message with the stamp that it carries when it is sent."""
         if message["type"] == "append_entries":
             return {**message, "sent_ms": now_ms}
         term, sent_ms = self._from_leader
@@ -41,7 +41,7 @@ class Contacts:
             self._echoes[peer_id] = (message["term"], sent_ms)
 
     def majority_ms(self, term: int, voters: VoterSet, now_ms: int) -> int | None:
-        """The latest time at which a majority followed this voter, which leads in `term`."""
+        """Return the latest time at which a majority followed this voter, which leads in `term`."""
         stamps = {one: at_ms for one, (of, at_ms) in self._echoes.copy().items() if of == term}
         stamps[self._node_id] = now_ms
         followers: set[int] = set()

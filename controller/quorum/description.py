@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 
 def describe_quorum(engine: GuardedSyncObj) -> QuorumDescription:
-    """Call this on the quorum's thread."""
+    """Return the quorum as this voter sees it. Call this on the quorum's thread."""
     voters = engine.voter_set()
     learner = engine.members.learner
     return QuorumDescription(

@@ -43,12 +43,15 @@ _REDIAL_PAUSES_MS = (0, 10, 30)
 """The pause before each attempt to connect. A process that dies may accept connections for a moment
 after its calls have ended."""
 DUPLICATE_SECONDS = 10.0
-"""After a restart, the call of the previous process may stay open for up to 9.5 s."""
-REFUSED_PAUSES = 5  # times the usual pause after a refusal; a call from the voter ends it early
+"""A duplicate node id is reported once the refusals last this long. After a restart, the call of
+the previous process may stay open for up to 9.5 s.
+"""
+# the pause after a refusal, in usual pauses; a call from the voter ends it early
+REFUSED_PAUSES = 5
 
 
 def open_channel(where: Address, peer_id: int, tls: QuorumTls | None) -> grpc.Channel:
-    """A channel to the Raft listener of that node."""
+    """Open a channel to the Raft listener of the node `peer_id`."""
     if tls is None or not tls.dials:
         return grpc.insecure_channel(str(where), options=channel_options())
     options = (*channel_options(), ("grpc.ssl_target_name_override", tls.name_of(peer_id)))
@@ -64,7 +67,9 @@ class Outgoing:
         self._closed = False
         self._put_bytes = self._taken_bytes = 0  # each has one writer, so they need no lock
         self.fragments: FragmentSender | None = None
-        """Set before the first message, if the receiver accepts fragments."""
+        """Splits long batches. It is set before the first message if the receiver accepts
+        fragments.
+        """
 
     @property
     def queued_bytes(self) -> int:
@@ -115,7 +120,8 @@ class _Attempt:
         self.where = where
         self.outgoing = outgoing
         self.receipts = Receipts()
-        self.ended = threading.Event()  # by either side, and the reason is reported
+        # set once either side has ended the call, and the reason is reported
+        self.ended = threading.Event()
         self.connected = False
         self.is_over = False  # none of its events is reported any more
 
@@ -151,7 +157,7 @@ class Peer:
         self._outgoing: Outgoing | None = None
         self._message: Message = {}
         self._encoded = raft_pb2.Message()
-        """The last message in both forms. An idle voter repeats it."""
+        """`_message` and `_encoded` cache the last message, because an idle voter repeats it."""
         self._call: Any = None
         self._event_lock = threading.Lock()
         self._closing = threading.Event()
@@ -159,7 +165,7 @@ class Peer:
         self.fault = ""
         """Why one side refused the last call; empty if neither did."""
         self.problem: Problem | None = None
-        """Set while the refusals show a mistake that an operator must correct."""
+        """The problem to report while the refusals show a mistake that an operator must correct."""
         self.connected_at: Address | None = None
         """The address at which the voter last accepted a call."""
         self._duplicate_since: float | None = None
@@ -189,7 +195,9 @@ class Peer:
             self._hang_up()  # a message is lost: only a new call may carry later ones
 
     def dial_now(self) -> None:
-        """Dial without waiting for the next attempt: that voter has just called us, so it is up."""
+        """Dial without waiting for the next attempt, because the peer has just called and is
+        therefore up.
+        """
         self._dial.set()
 
     def dial_again(self) -> None:
@@ -272,7 +280,8 @@ class Peer:
                 break  # one poll late, so that the other voter has extended its election time
             if attempt.connected and not is_measured:
                 is_measured = self._try_measure(where)
-                is_outdated = distance.is_far() and not was_far  # its pings need more time
+                # the call's pings need a longer time-out
+                is_outdated = distance.is_far() and not was_far
         timer.cancel()
         with self._event_lock:
             attempt.is_over = True
@@ -286,7 +295,11 @@ class Peer:
                 self._emit(lambda: self._events.gone(self._peer_id))
 
     def _try_measure(self, where: Address) -> bool:
-        """Measure the distance with a connection of its own, since gRPC hides that of the call."""
+        """Measure the round trip with a separate connection, since gRPC hides the socket of the
+        call.
+
+        Returns whether the measurement succeeded.
+        """
         try:
             with socket.create_connection(where, _POLL_SECONDS) as probe:
                 distance.measure(self, probe)
@@ -295,8 +308,9 @@ class Peer:
         return True
 
     def _is_gone(self, where: Address) -> bool:
-        """Whether no process listens at that address. The kernel then refuses connections at once.
-        A time-out or a missing route proves nothing."""
+        """Return whether no process listens at that address. The kernel then refuses connections at
+        once. A time-out or a missing route proves nothing.
+        """
         for pause_ms in _REDIAL_PAUSES_MS:
             if self._closing.wait(pause_ms / 1000):
                 break
@@ -347,7 +361,9 @@ class Peer:
                 event()
 
     def _welcome(self, call: Any) -> raft_pb2.Welcome | None:
-        """The response to the handshake; None if it is not from the expected voter or disk."""
+        """Return the response to the handshake, or None if it is not from the expected voter and
+        disk.
+        """
         found = dict(call.initial_metadata()).get(WELCOME)
         if found is None:
             for _ in call:  # ends with the reason of the refusal
@@ -356,7 +372,7 @@ class Peer:
         welcome = raft_pb2.Welcome.FromString(found)
         fault = self._events.fault_of(self._peer_id, welcome.directory_id)
         if fault is not None:
-            # Not in the words of a refusal, which would say that this voter is the wrong one.
+            # The text differs from a refusal, which would imply that this voter has the wrong disk.
             fault = f"node {self._peer_id} responds, but not with the disk of a voter"
         if welcome.node_id != self._peer_id:
             fault = (

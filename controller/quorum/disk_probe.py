@@ -29,7 +29,7 @@ class DiskProbe:
         threading.Thread(target=self._run, name="quorum-probe", daemon=True).start()
 
     def stop(self) -> None:
-        """Does not wait for a write that is under way."""
+        """Stop the probe, without waiting for a write that is under way."""
         self._stopped.set()
 
     def _run(self) -> None:

@@ -1,10 +1,10 @@
-"""The elections of one voter: which voters promised and gave it their vote, and how long it waits
+"""The elections of one voter: which voters granted it a pre-vote or a vote, and how long it waits
 for a leader. Pure.
 
 When a voter has not heard from a leader for its election time, it first asks the others whether
-they would vote for it (pre-vote, Raft thesis 9.6). It raises its term only if a majority promises
-to. Without this step, a voter that was cut off would return with a high term and depose the leader.
-Voters that hear from a leader promise nothing.
+they would vote for it (pre-vote, Raft thesis 9.6). It raises its term only if a majority grants the
+pre-vote. Without this step, a voter that was cut off would return with a high term and depose the
+leader. Voters that hear from a leader grant no pre-vote.
 
 The class counts voters, not votes, so a vote that is delivered twice counts once.
 
@@ -24,9 +24,10 @@ SLOWER_MAX = 10  # highest factor by which late heartbeats extend it
 
 
 class Elections:
-    """Raft elections.
+    """Counts the pre-votes and votes of one voter, and chooses its election times.
 
-    Times are in seconds of the library's clock."""
+    Times are in seconds of the library's clock.
+    """
 
     def __init__(
         self, own_id: int, seconds_min: float, seconds_max: float, source: random.Random
@@ -35,7 +36,8 @@ class Elections:
         self._seconds_min = seconds_min
         self._seconds_max = seconds_max
         self._source = source
-        self._promises: tuple[int, set[int]] = (0, set())  # (requested term, who promised)
+        # (requested term, voters that granted it)
+        self._promises: tuple[int, set[int]] = (0, set())
         self._is_promised = False
         self._votes: tuple[int, set[int]] = (0, set())
         self._in_vain = 0  # elections since this voter last heard from a leader
@@ -47,20 +49,25 @@ class Elections:
     # Waiting for a leader
 
     def note_delay(self, seconds: float, now: float) -> None:
-        """A heartbeat, or the response to one, came this late. A short delay extends no wait."""
+        """Record that a heartbeat, or the response to one, was `seconds` late. A short delay
+        extends no wait.
+        """
         self._is_leader_gone = False
         if self._seconds_min / MARGIN < seconds < self._seconds_max * self.slowness(now):
             self._delay.note(1000 * seconds, 1000 * now)
 
     def note_distance(self, silence_ms_min: int) -> bool:
-        """The network alone can cause a silence of this length (controller/distance.py). Returns
-        whether the length has grown."""
+        """Record how long a silence the network alone can cause (controller/distance.py).
+
+        Returns whether that time has grown.
+        """
         before, self._silence_ms_min = self._silence_ms_min, silence_ms_min
         return silence_ms_min > before
 
     def slowness(self, now: float) -> float:
-        """The factor by which waits grow, from 1 to SLOWER_MAX. It does not delay the replacement
-        of a leader whose process has ended."""
+        """Return the factor by which waits grow, from 1 to SLOWER_MAX. It does not delay the
+        replacement of a leader whose process has ended.
+        """
         if self._is_leader_gone:
             return 1.0
         least_ms = 1000 * self._seconds_min
@@ -68,13 +75,14 @@ class Elections:
         return self._delay.timeout_ms(1000 * now, distant_ms, SLOWER_MAX * least_ms) / least_ms
 
     def leader_silence(self, now: float) -> float:
-        """The time since this voter heard from a leader."""
+        """Return the time since this voter heard from a leader."""
         return now - self._leader_heard
 
     def draw_seconds(self, now: float) -> float:
-        """How long to wait before the next election. Votes may take longer to arrive than an
+        """Return how long to wait before the next election. Votes may take longer to arrive than an
         election lasts. From the second election without a result on, the wait therefore doubles
-        each time, up to `LONGER_MAX` times the usual wait."""
+        each time, up to `LONGER_MAX` times the usual wait.
+        """
         longer = max(min(2 ** max(0, self._in_vain - 1), LONGER_MAX), self.slowness(now))
         return float(longer * self._source.uniform(self._seconds_min, self._seconds_max))
 
@@ -82,25 +90,29 @@ class Elections:
         self._leader_heard = now
 
     def lose_leader(self, seconds_min: float, seconds_max: float) -> float:
-        """The leader's process has ended, so this voter may promise its vote at once. Returns how
-        long to wait before asking for promises: a random time between the two arguments."""
+        """Record that the leader's process has ended, so that this voter may grant pre-votes at
+        once.
+
+        Returns how long to wait before requesting pre-votes, a random time between the two
+        arguments.
+        """
         self._leader_heard = float("-inf")
         self._is_leader_gone = True
         return self._source.uniform(seconds_min, seconds_max)
 
     def may_promise(self, now: float) -> bool:
-        """Whether this voter has heard from no leader for the minimum election time."""
+        """Return whether this voter has heard from no leader for the minimum election time."""
         return self.leader_silence(now) >= self._seconds_min * self.slowness(now)
 
-    # Promises
+    # Pre-votes
 
     def ask_promises(self, term: int) -> None:
-        """Ask all others to promise their votes in `term`."""
+        """Begin to collect pre-votes for `term`."""
         self._promises = (term, {self._own_id})
         self._is_promised = False
 
     def promise(self, term: int, voter_id: int, voters: VoterSet) -> bool:
-        """Count a promised vote. Returns whether it completes the majority."""
+        """Count a pre-vote. Returns whether it completes the majority."""
         asked, promised = self._promises
         if term != asked:
             return False
@@ -111,8 +123,10 @@ class Elections:
         return True
 
     def begin(self, term: int) -> bool:
-        """Whether a majority promised its votes in `term`. The promises allow one election, so the
-        next call returns False."""
+        """Begin an election if a majority granted pre-votes for `term`, and return whether it did.
+
+        The pre-votes allow one election, so the next call returns False.
+        """
         if not self._is_promised or self._promises[0] != term:
             return False
         self._is_promised = False
@@ -120,7 +134,10 @@ class Elections:
         return True
 
     def end(self) -> None:
-        """Drop all promises, because a leader exists. Late promises must not cause an election."""
+        """Drop all pre-votes, because a leader exists.
+
+        Late pre-votes must not cause an election.
+        """
         self._promises = (0, set())
         self._is_promised = False
         self._in_vain = 0
@@ -128,7 +145,7 @@ class Elections:
     # Votes
 
     def vote(self, term: int, voter_id: int, voters: VoterSet) -> bool:
-        """Count a vote for this voter in `term`. Returns whether it has a majority."""
+        """Count a vote for this voter in `term`. Returns whether this voter has a majority."""
         if self._votes[0] != term:
             self._votes = (term, {self._own_id})
         self._votes[1].add(voter_id)

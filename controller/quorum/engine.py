@@ -3,13 +3,13 @@
 
 `GuardedSyncObj` overrides the faulty parts of the library. README.md lists each fault and its
 guard. Two parts are independent of the library: the set of voters (members.py), and the count of
-promises and votes (elections.py).
+pre-votes and votes (elections.py).
 
 The caller passes in what arrived (`receive`, `peer_connected`, `peer_disconnected`, `submit`), then
 calls `turn()` once. It may omit the turn after a message that changes nothing, which is every
 message of an idle quorum. `_flush` fixes the order of effects in a turn:
 
-- Votes and acknowledgements are promises. They are sent after the journal is synced.
+- Votes and acknowledgements must survive a crash. They are sent after the journal is synced.
 - New entries are sent before the sync, so that the leader's disk and the followers' disks work at
   the same time. The leader counts itself only in a later turn, or after the sync in
   `setRaftCommitIndex`.
@@ -89,7 +89,7 @@ class GuardedSyncObj(SyncObj):  # type: ignore[misc]
         self._confirmed: tuple[Node, int, int] | None = None
         self._confirm_again_at = float("-inf")
         self._heard_commit_index: int | None = None
-        self._directories: dict[int, Uuid] = {}  # of connected nodes
+        self._directories: dict[int, Uuid] = {}  # the directory ids of connected nodes
         applied = snapshots.recover(journal, state)
         self.members = Members(
             node_id, journal.header.directory_id, configured, is_founder=is_founder
@@ -134,7 +134,9 @@ class GuardedSyncObj(SyncObj):  # type: ignore[misc]
         return False
 
     def _position(self, node: Node) -> tuple[object, ...]:
-        """All that a heartbeat or its response can change, and that a turn acts on."""
+        """Return all values that a heartbeat or its response can change, and that a turn
+        acts on.
+        """
         leadership = self._SyncObj__raftCurrentTerm, self._SyncObj__raftLeader
         return leadership, self._SyncObj__raftCommitIndex, self._SyncObj__raftMatchIndex.get(node)
 
@@ -143,14 +145,16 @@ class GuardedSyncObj(SyncObj):  # type: ignore[misc]
         self._directories[peer_id] = directory_id
         self._SyncObj__onNodeConnected(node)
         if self._isLeader() and node in self._SyncObj__raftMatchIndex:
-            # It may be another process with another disk, so it must show again which entries it
-            # has.
+            # The peer may be another process with another disk, so it must show again which entries
+            # it has.
             self._SyncObj__raftMatchIndex[node] = 0
         self._maybe_hasten_first_election()
 
     def _maybe_hasten_first_election(self) -> None:
-        """A new cluster has no leader to wait for. Once all voters are connected, they ask for
-        promises in the order of their ids."""
+        """Start the first election of a new cluster early, since there is no leader to wait for.
+
+        Once all voters are connected, they request pre-votes in the order of their ids.
+        """
         others = [node.id for node in self._SyncObj__otherNodes]
         if self.raftCurrentTerm == 0 and all(one in self._directories for one in others):
             ahead = sum(one < self._node_id for one in others)
@@ -164,10 +168,13 @@ class GuardedSyncObj(SyncObj):  # type: ignore[misc]
         self._snapshots.cancelTransmisstion(Node(peer_id))
 
     def peer_gone(self, peer_id: int) -> None:
-        """No process listens at that voter's address any more. If that voter led, this one asks for
-        promises soon, without waiting for the election time."""
+        """Handle a peer at whose address no process listens.
+
+        If that peer was the leader, this voter requests pre-votes soon, without waiting for the
+        election time.
+        """
         if self._SyncObj__raftLeader == Node(peer_id) and not self._isLeader():
-            # If the leader is alive after all, no other voter promises its vote.
+            # If the leader is alive after all, no other voter grants a pre-vote.
             timings = self._timings
             soon = library.now() + self._elections.lose_leader(
                 timings.gone_election_min_ms / 1000, timings.gone_election_max_ms / 1000
@@ -182,8 +189,10 @@ class GuardedSyncObj(SyncObj):  # type: ignore[misc]
         self._submitted.append((entries, done))
 
     def is_empty(self) -> bool:
-        """Whether this disk has had no part in any quorum. An entry comes only with a term, or from
-        `create_quorum`. Any thread may call this."""
+        """Return whether this disk has never been part of a quorum. Any thread may call this.
+
+        An entry is added only with a term, or by `create_quorum`.
+        """
         return not (self.raftCurrentTerm or self.members.index or self.members.may_lead())
 
     def create_quorum(self, voters: VoterSet) -> None:
@@ -196,12 +205,14 @@ class GuardedSyncObj(SyncObj):  # type: ignore[misc]
             self._maybe_hasten_first_election()
 
     def is_leading(self) -> bool:
-        """Whether this voter is elected. It may not have applied its no-op yet."""
+        """Return whether this voter is elected. It may not have applied its no-op yet."""
         return bool(self._isLeader())
 
     def try_transfer(self, successor_id: int | None = None) -> None:
-        """Ask this voter, or else any, to hold an election now. Does nothing unless that voter has
-        the whole log."""
+        """Ask `successor_id`, or any voter if it is None, to hold an election now.
+
+        Does nothing unless that voter has the whole log.
+        """
         self.transferLeadership(None if successor_id is None else Node(successor_id))
 
     def turn(self) -> float:
@@ -240,20 +251,21 @@ class GuardedSyncObj(SyncObj):  # type: ignore[misc]
         return None if leader is None else int(leader.id)
 
     def is_ready_leader(self) -> bool:
-        """Whether this voter leads and has applied its own term's no-op."""
+        """Return whether this voter leads and has applied its own term's no-op."""
         leading: bool = self._isLeader()
         return leading and bool(self.raftLastApplied >= self._SyncObj__noopIDx)
 
     def has_caught_up(self) -> bool:
-        """Whether this voter has applied everything that was committed when the leader last sent a
-        message."""
+        """Return whether this voter has applied everything that was committed when the leader last
+        sent a message.
+        """
         if self._isLeader():
             return self.is_ready_leader()
         heard = self._heard_commit_index
         return self.leader_id() is not None and heard is not None and self.raftLastApplied >= heard
 
     def unapplied(self) -> int:
-        """Number of entries that are known to be committed but are not applied here."""
+        """Return the number of entries that are known to be committed but are not applied here."""
         known = max(self._heard_commit_index or 0, int(self.raftCommitIndex))
         return max(0, known - int(self.raftLastApplied))
 
@@ -362,7 +374,7 @@ class GuardedSyncObj(SyncObj):  # type: ignore[misc]
         self._advance_commit(min(message["commit_index"], end))
 
     def _confirm(self, node: Node, end: int, *, is_heartbeat: bool) -> None:
-        """Tell the leader that the logs match up to `end`.
+        """Confirm to the leader that the logs match up to `end`.
 
         The leader waits twice as long for a response as a follower waits for a heartbeat. Only
         every second punctual heartbeat therefore gets the same response again.
@@ -440,7 +452,9 @@ class GuardedSyncObj(SyncObj):  # type: ignore[misc]
 
     def _note_gap(self, seconds: float, now: float, *, heartbeats: int) -> None:
         """Learn from the time between two heartbeats of the leader, or two responses of a voter.
-        It should last so many `heartbeats`."""
+
+        The expected time is `heartbeats` heartbeat intervals.
+        """
         self._elections.note_delay(seconds - heartbeats * self._timings.heartbeat_ms / 1000, now)
         self._set_fallback(now)
 
@@ -450,15 +464,18 @@ class GuardedSyncObj(SyncObj):  # type: ignore[misc]
         self.conf.leaderFallbackTimeout = slowness * self._timings.leader_fallback_ms / 1000
 
     def _onTick(self, timeToWait: float = 0.0) -> None:
-        # In every tick: the burst that fills a line also drops the next messages.
+        # This runs in every tick, because the burst that saturates a link also drops the next
+        # messages.
         if self._elections.note_distance(distance.silence_ms_min()):
             self._set_fallback(library.now())
         self._maybe_ask_promises()
         super()._onTick(timeToWait)
 
     def _maybe_ask_promises(self) -> None:
-        """Ask for promises when the election time has run out. With a majority of promises, let the
-        library hold the election."""
+        """Request pre-votes when the election time has run out.
+
+        Once a majority has granted them, let the library hold the election.
+        """
         now = library.now()
         if not self.members.may_lead():
             self._SyncObj__raftElectionDeadline = now + self._SyncObj__generateRaftTimeout()
@@ -471,7 +488,7 @@ class GuardedSyncObj(SyncObj):  # type: ignore[misc]
             return
         if self._SyncObj__transferInProgress:
             if self._SyncObj__connectedNodes:
-                return  # the leader asked for this election: no promises needed
+                return  # the leader asked for this election, so no pre-votes are needed
             self._SyncObj__transferInProgress = False
         term = self.raftCurrentTerm + 1
         if self._elections.begin(term):
@@ -544,7 +561,6 @@ class GuardedSyncObj(SyncObj):  # type: ignore[misc]
     # Changes of the voters (voter_changes.Leader)
 
     def voter_set(self) -> VoterSet:
-        """The current set of voters."""
         return self.members.voters
 
     def committed_voter_set(self) -> tuple[int, VoterSet]:
@@ -579,8 +595,9 @@ class GuardedSyncObj(SyncObj):  # type: ignore[misc]
         return {self._node_id: self.members.directory_id, **self._directories}
 
     def responding(self) -> set[int]:
-        """The voters and the learner that have shown which entries they have and responded within
-        the leader's fallback time, this voter included. Only a leader knows them."""
+        """Return the voters and the learner that have shown which entries they have and responded
+        within the leader's fallback time, this voter included. Only a leader knows them.
+        """
         since = library.now() - self.conf.leaderFallbackTimeout
         return {self._node_id} | {
             node.id
@@ -589,20 +606,24 @@ class GuardedSyncObj(SyncObj):  # type: ignore[misc]
         }
 
     def heard_at(self, node_id: int) -> float:
-        """When another voter last responded, or else when this voter became the leader."""
+        """Return when another voter last responded, or else when this voter became the leader."""
         return float(self._SyncObj__lastResponseTime[Node(node_id)])
 
     def own_end(self) -> int:
         return self._last_index()
 
     def matched(self, node_id: int) -> int:
-        """The index of the last entry that the node is known to have; 0 if nothing is known."""
+        """Return the index of the last entry that the node is known to have, or 0 if nothing is
+        known.
+        """
         if node_id == self._node_id:
             return self._last_index()
         return int(self._SyncObj__raftMatchIndex.get(Node(node_id), 0))
 
     def silent_ms(self, node_id: int) -> int | None:
-        """Time since that node last responded; None if it has not responded to this leader."""
+        """Return the time since the node last responded, or None if it has not responded to this
+        leader.
+        """
         if node_id == self._node_id:
             return 0
         if self.matched(node_id) == 0:
@@ -611,7 +632,7 @@ class GuardedSyncObj(SyncObj):  # type: ignore[misc]
         return int(1000 * (library.now() - responded_at))
 
     def _follow_members(self) -> None:
-        """The current set changed: make the library's list of the other voters equal to it."""
+        """Update the library's list of the other voters after the current set has changed."""
         others: set[Node] = self._SyncObj__otherNodes
         members = {Node(one) for one in self.members.voters.ids if one != self._node_id}
         for gone in others - members:
@@ -703,7 +724,9 @@ class GuardedSyncObj(SyncObj):  # type: ignore[misc]
         return self._journal[index - first][2] if first <= index <= self._last_index() else None
 
     def _first_index_of_conflict(self, index: int) -> int:
-        """The index that the leader should try next: our first entry of the conflicting term."""
+        """Return the index that the leader should try next, which is this voter's first entry of
+        the conflicting term.
+        """
         term = self._term_at(index)
         while index > self.raftCommitIndex + 1 and self._term_at(index - 1) == term:
             index -= 1

@@ -44,7 +44,9 @@ FirstUsers: TypeAlias = Callable[[], Sequence[pb.ScramCredentialRecord]]
 
 
 def new_user(name: str, password: str) -> list[pb.ScramCredentialRecord]:
-    """The credentials of a user, one for each mechanism. Raises ConfigError for a wrong name."""
+    """Return the credentials of a user, one for each mechanism. Raises ConfigError for a wrong
+    name.
+    """
     if not 1 <= len(name) <= NAME_CHARACTERS_MAX:
         raise ConfigError(f"the name of a user must have 1 to {NAME_CHARACTERS_MAX} characters")
     records = []
@@ -68,7 +70,10 @@ def write_first_users(directory: str, users: Sequence[pb.ScramCredentialRecord],
 
 
 def read_first_users(directory: str, vfs: Vfs) -> list[pb.ScramCredentialRecord]:
-    """Empty if there is no file. Raises ConfigError if it is damaged or from a newer release."""
+    """Read the credentials of the first users. Returns an empty list if there is no file.
+
+    Raises ConfigError if the file is damaged or a newer release wrote it.
+    """
     path = f"{directory}/{FILE_NAME}"
     if not vfs.exists(path):
         return []
@@ -113,6 +118,6 @@ async def remove_once_served(directory: str, image: MetadataImage, vfs: Vfs) -> 
 
 
 def _remove(directory: str, vfs: Vfs) -> None:
-    for name in (f"{FILE_NAME}.tmp", FILE_NAME):  # a crash leaves the first
+    for name in (f"{FILE_NAME}.tmp", FILE_NAME):  # a crash can leave the temporary file
         if vfs.exists(f"{directory}/{name}"):
             vfs.unlink(f"{directory}/{name}")

@@ -1,4 +1,4 @@
-"""Sends long batches between voters in fragments, so that a slow line does not look silent.
+"""Sends long batches between voters in fragments, so that a slow link does not look silent.
 
 gRPC delivers only whole messages. Entries or a snapshot that need longer than an election time on
 the wire would therefore depose their leader, and each successor too. Two measures prevent that:
@@ -24,8 +24,8 @@ from ottla.core.errors import DecodeError
 
 FRAGMENT_BYTES = 4 * 1024  # 33 ms at 1 Mbit/s
 WINDOW_MIN, WINDOW_MAX = 2, 128  # fragments in flight
-RECEIPT_MS_MAX = 350  # a later receipt shrinks the window; a third of the time that a ping has
-SIGN_MS_MIN = 30  # between two signs of life that the receiver passes on
+RECEIPT_MS_MAX = 350  # A later receipt shrinks the window. This is a third of a ping's time-out.
+SIGN_MS_MIN = 30  # the shortest time between two signs of life that the receiver passes on
 
 
 class Receipts:
@@ -45,7 +45,11 @@ class Receipts:
         self._expected.put(True)
 
     def read(self, call: Iterator[object]) -> None:
-        """Blocks until `close`, or until a read meets the end of the call. Raises its RpcError."""
+        """Read the expected receipts from the call, until `close` or until a read finds the call
+        ended.
+
+        Blocks, and raises the call's RpcError.
+        """
         while self._expected.get() and next(call, None) is not None:
             self._arrived.put(True)
 
@@ -58,7 +62,7 @@ class Receipts:
 
 
 class FragmentSender:
-    """The sending end of one call. `receipts` blocks until the next one arrives."""
+    """The sending end of one call. `receipts` blocks until the next receipt arrives."""
 
     def __init__(
         self,
@@ -74,7 +78,9 @@ class FragmentSender:
         """When each fragment was sent that still counts toward the window."""
 
     def split(self, messages: Sequence[raft_pb2.Message]) -> Iterator[raft_pb2.Batch]:
-        """Blocks while the window is full. Ends early if the call has ended."""
+        """Yield the messages as fragments. Blocks while the window is full, and ends early if the
+        call has ended.
+        """
         encoded = raft_pb2.Batch(messages=messages).SerializeToString()
         sign = _sign_of_life(messages)
         for start in range(0, len(encoded), FRAGMENT_BYTES):
@@ -101,7 +107,10 @@ class FragmentSender:
 
 
 def _sign_of_life(messages: Sequence[raft_pb2.Message]) -> list[raft_pb2.Message]:
-    """It has the term of the first message that the sender sent as a leader."""
+    """Return a sign of life with the term of the first AppendEntries in `messages`.
+
+    Returns an empty list if there is no AppendEntries.
+    """
     for message in messages:
         if message.HasField("append_entries"):
             empty = raft_pb2.AppendEntries(

@@ -54,7 +54,7 @@ class Submitted:
 
 @dataclass(frozen=True, slots=True)
 class AddVoter:
-    """`done` receives the outcome, but may never be called."""
+    """A request to add a voter. `done` receives the outcome, but may never be called."""
 
     node_id: int
     node: VoterNode
@@ -77,7 +77,9 @@ class Admit:
     node_id: int
     node: VoterNode
     voters_index: int
-    """Of the set of voters at the request. After a change, the request could undo a removal."""
+    """The index of the set of voters at the time of the request. If the set has changed since, the
+    request could undo a removal.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,7 +96,7 @@ class Describe:
 class Resign:
     wanted: bool
     successor_id: int | None = None
-    """None stands for any voter that has the whole log."""
+    """The voter that should take over, or None for any voter that has the whole log."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -113,7 +113,9 @@ class Journal:
         self._checksum = 0
         self.sync_count = 0
         self.synced: Synced | None = None
-        """Any thread may read it. None while the file is replaced."""
+        """What the file must contain, or None while the file is being replaced. Any thread may read
+        it.
+        """
 
     # Opening
 
@@ -172,8 +174,9 @@ class Journal:
 
     @classmethod
     def read(cls, vfs: Vfs, folder: str) -> tuple[int, list[Entry]]:
-        """The term and the entries in the journal of a folder. Changes nothing. Raises ConfigError
-        as `open` does."""
+        """Return the term and the entries in the journal of a folder. Changes nothing. Raises
+        ConfigError as `open` does.
+        """
         journal, _, _ = cls._load(vfs, folder, PREALLOCATED_BYTES)
         return journal._term, journal._entries
 
@@ -191,7 +194,7 @@ class Journal:
     def _load(
         cls, vfs: Vfs, folder: str, preallocated_bytes: int
     ) -> tuple[Journal, layout.Scan, int]:
-        """The journal without an open file, its records, and the size of its file."""
+        """Return the journal without an open file, its records, and the size of its file."""
         path = f"{folder}/{FILE_NAME}"
         refuse_newer(vfs, path, layout.MAGIC, layout.VERSION)
         content = read_file(vfs, path)

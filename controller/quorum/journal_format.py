@@ -115,7 +115,7 @@ def vote_body(term: int, voted_for: int | None) -> bytes:
 
 
 def parse_entry(body: bytes) -> tuple[bytes, int, int]:
-    """Returns (command, index, term), the order that pysyncobj uses."""
+    """Return (command, index, term), the order that pysyncobj uses."""
     _, index, term = _ENTRY.unpack_from(body)
     return body[_ENTRY.size :], index, term
 
@@ -131,14 +131,14 @@ def parse_vote(body: bytes) -> tuple[int, int | None]:
 
 
 def encode_record(body: bytes, position: int, durable: int, seed: int) -> bytes:
-    """The record for `body` at `position`, padded."""
+    """Return the record for `body` at `position`, padded."""
     rest = struct.pack("<QQ", position, durable) + body
     record = struct.pack("<II", len(body), _crc32c.crc32c(rest, seed)) + rest
     return record + bytes(-len(record) % 8)
 
 
 def decode_header(content: bytes) -> Header:
-    """Raises DecodeError with the reason."""
+    """Decode the header of a journal. Raises DecodeError with the reason if it is invalid."""
     if len(content) < RECORDS_START:
         raise DecodeError(f"it has only {len(content)} bytes")
     magic, version, node_id, directory_id, generation = _HEADER.unpack_from(content)
@@ -190,7 +190,7 @@ def _record_at(content: bytes, position: int, seed: int) -> tuple[bytes, int] | 
 def _readable_after(
     content: bytes, position: int, dirty_end: int, seed: int
 ) -> Iterator[tuple[int, int]]:
-    """(position, durable position) of every readable record beyond `position`."""
+    """Yield (position, durable position) for every readable record beyond `position`."""
     for candidate in range(position + 8, dirty_end - RECORD_HEADER_SIZE, 8):
         if _U64.unpack_from(content, candidate + 8)[0] != candidate:
             continue

@@ -14,15 +14,17 @@ from typing import Final
 from controller import distance
 
 KEEPALIVES_SINCE: Final = 30
-"""The level of metadata.version."""
+"""The level of metadata.version from which voters send keepalives."""
 KEEPALIVE_SECONDS: Final = 1.0
 """A call that has sent nothing for this long sends a keepalive."""
 SILENCE_MS_MAX: Final = 5_000
-"""Longer on a long line, but always below `dialing.DUPLICATE_SECONDS`."""
+"""A silent caller counts as dead after this time. A long-distance link extends the time, but it
+always stays below `dialing.DUPLICATE_SECONDS`.
+"""
 
 
 class Doubt:
-    """Whether a call has stayed silent since another process claimed its voter.
+    """Tracks whether a call has stayed silent since another process claimed its voter.
 
     The time begins with that claim, and not with the last batch. The listening process may have
     been paused, or the level may have been finalized just now.
@@ -37,7 +39,9 @@ class Doubt:
         self._since_ms = None
 
     def on_claim(self, now_ms: int) -> bool:
-        """Return whether the caller counts as dead."""
+        """Record that another process claims the voter, and return whether the current caller
+        counts as dead.
+        """
         since_ms = self._since_ms  # another thread may clear it
         if since_ms is None:
             since_ms = self._since_ms = now_ms

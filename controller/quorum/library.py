@@ -61,7 +61,7 @@ class _NoPickle:
 
 
 def now() -> float:
-    """The library's clock in seconds. Tests replace `syncobj.monotonicTime`."""
+    """Return the library's clock in seconds. Tests replace `syncobj.monotonicTime`."""
     return float(syncobj.monotonicTime())
 
 

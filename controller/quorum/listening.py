@@ -42,7 +42,7 @@ _log = logging.getLogger(__name__)
 
 CALLS_MAX = 4 * VOTERS_MAX + 4  # each call occupies a thread, a refused one only briefly
 CLOCK_AGE_MS_MAX = 2_000
-"""How long the wall clock of a silent voter counts."""
+"""How long the last reported wall time of a silent voter is used."""
 PROCESSES_MAX = 64  # accepted processes that are remembered
 
 
@@ -64,8 +64,11 @@ class _Link:
 
 
 class RaftListener(raft_pb2_grpc.RaftServicer):
-    """One server; see the module. It calls `called`, from any thread, with each voter that it
-    accepts. It calls `outlived` instead if the call of that voter's dead process was still open."""
+    """The gRPC server that accepts the calls of other voters.
+
+    It calls `called`, from any thread, with each voter that it accepts. It calls `outlived` instead
+    if the call of that voter's dead process was still open.
+    """
 
     def __init__(
         self,
@@ -141,7 +144,10 @@ class RaftListener(raft_pb2_grpc.RaftServicer):
         return stopped
 
     def clock_of(self, peer_id: int) -> int | None:
-        """The current wall time of a voter, if it has reported one lately. For any thread."""
+        """Return the current wall time of a voter, or None if it has reported none lately.
+
+        Any thread may call this.
+        """
         if peer_id not in self._clocks:
             return None
         timestamp_ms, heard_ms = self._clocks[peer_id]
@@ -232,7 +238,10 @@ class RaftListener(raft_pb2_grpc.RaftServicer):
         return link
 
     def _conflict(self, current: _Link, link: _Link) -> tuple[grpc.StatusCode, str] | None:
-        """Why `link` may not replace `current`, the last accepted call of its node id."""
+        """Return why `link` may not replace `current`, the last accepted call of its node id.
+
+        Returns None if it may.
+        """
         if link.directory_id != current.directory_id:
             return None
         if link.sender == current.sender:
@@ -256,7 +265,10 @@ class RaftListener(raft_pb2_grpc.RaftServicer):
         return None
 
     def _may_be_alive(self, claimed: _Link) -> bool:
-        """Without a proxy, the call of a dead process closes within 9.5 s (channels.py)."""
+        """Return whether the process of an accepted call may still be running.
+
+        Without a proxy, the call of a dead process closes within 9.5 s (channels.py).
+        """
         if not claimed.context.is_active():
             return False
         has_keepalives = self._events.level >= KEEPALIVES_SINCE

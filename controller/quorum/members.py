@@ -62,7 +62,7 @@ class Members:
         self._may_lead = self.is_in(self.voters)
 
     def _find_directories(self) -> dict[int, set[Uuid | None]]:
-        """The log directories of each node whose messages are accepted."""
+        """Return the directory ids of each node whose messages are accepted."""
         found: dict[int, set[Uuid | None]] = {}
         for known in self._known_sets():
             for node_id, node in known.voters.items():
@@ -82,7 +82,7 @@ class Members:
         return self._history.index
 
     def at(self, index: int) -> tuple[int, VoterSet]:
-        """The index of the latest entry with a set at or before `index`, and that set."""
+        """Return the index of the latest entry with a set at or before `index`, and that set."""
         return self._history.at(index)
 
     def read_log(self, applied: tuple[int, VoterSet] | None, entries: Iterable[Entry]) -> None:
@@ -108,7 +108,7 @@ class Members:
         return True
 
     def note_commit(self, commit_index: int) -> None:
-        """The entries up to `commit_index`, inclusive, are committed."""
+        """Record that the entries up to `commit_index`, inclusive, are committed."""
         before, self._commit_index = self._commit_index, commit_index
         if before < commit_index and before < self.index:
             self._on_change()
@@ -124,12 +124,13 @@ class Members:
     # This node
 
     def may_lead(self) -> bool:
-        """Whether the current set contains this node with this disk. Only such a node holds
-        elections."""
+        """Return whether the current set contains this node with this disk. Only such a node holds
+        elections.
+        """
         return self._may_lead
 
     def is_in(self, voters: VoterSet) -> bool:
-        """Whether that set contains this node with this disk."""
+        """Return whether `voters` contains this node with this disk."""
         own = voters.get(self._node_id)
         if own is None:
             return False
@@ -138,15 +139,17 @@ class Members:
         return own.directory_id == self.directory_id
 
     def is_meant(self, directory_id: Uuid) -> bool:
-        """Whether a vote request addresses this disk. It names either this directory id or none. A
-        request without a directory id is valid only for a founder."""
+        """Return whether a vote request addresses this disk. It names either this directory id or
+        none. A request without a directory id is valid only for a founder.
+        """
         return directory_id == self.directory_id or (directory_id == NIL_UUID and self._is_founder)
 
     # Whose messages are accepted
 
     def fault_of(self, node_id: int, directory_id: Uuid) -> str | None:
-        """Why this voter rejects that node with that log directory; None if it accepts the node.
-        Any thread may call this."""
+        """Return why this voter rejects that node with that log directory, or None if it accepts
+        the node. Any thread may call this.
+        """
         known = self._directories.get(node_id, ())
         if directory_id in known or known == {None}:
             return None
@@ -162,7 +165,7 @@ class Members:
         return node_id in self._directories
 
     def peers(self) -> dict[int, tuple[Address, ...]]:
-        """The nodes to dial, each with all its known addresses."""
+        """Return the nodes to dial, each with all its known addresses."""
         return {
             node_id: tuple(
                 dict.fromkeys(
@@ -198,7 +201,7 @@ class Members:
         self._on_change()
 
     def settle(self, leader_id: int) -> None:
-        """Note that this voter has heard from that leader."""
+        """Record that this voter has heard from the leader `leader_id`."""
         if not self._settled and leader_id in self.voters:
             self._settled = True
             self._on_change()

@@ -20,12 +20,15 @@ from ottla.core.identifiers import Uuid
 Message: TypeAlias = dict[str, Any]
 
 PROMISES = frozenset({"request_vote", "response_vote", "next_node_idx"})
-"""Kinds that may be sent only after the journal is synced: the receiver relies on our disk."""
+"""The kinds of messages that may be sent only after the journal is synced, because the receiver
+relies on the sender's disk.
+"""
 PROTOCOL_VERSION = 1
 HELLO = "ottla-hello-bin"  # metadata of the call: raft_pb2.Hello
 VOTERS = "ottla-voters-bin"  # trailing metadata of a refusal: raft_pb2.CommittedVoters
 WELCOME = "ottla-welcome-bin"  # initial metadata of the response: raft_pb2.Welcome
-OTHER_CLUSTER = "the caller belongs to another cluster"  # every release begins this refusal so
+# every release begins this refusal with these words
+OTHER_CLUSTER = "the caller belongs to another cluster"
 
 
 def encode_message(message: Message) -> raft_pb2.Message:
@@ -101,7 +104,9 @@ def _encode_append(message: Message) -> raft_pb2.AppendEntries:
 
 
 def decode_message(message: raft_pb2.Message) -> Message:
-    """Raises DecodeError for a kind that this release does not know."""
+    """Convert a message to the library's dictionary. Raises DecodeError for a kind that this
+    release does not know.
+    """
     kind = message.WhichOneof("body")
     match kind:
         case "append_entries":
@@ -222,7 +227,9 @@ class Events(Protocol):
     listener's lock."""
 
     def fault_of(self, peer_id: int, directory_id: Uuid) -> str | None:
-        """Why the quorum rejects this node with this log directory; None if it may connect."""
+        """Return why the quorum rejects this node with this log directory, or None if it may
+        connect.
+        """
         ...
 
     @property
@@ -231,7 +238,7 @@ class Events(Protocol):
         ...
 
     def committed_voters(self) -> tuple[int, bytes]:
-        """The index of the committed set of voters, and the encoded set."""
+        """Return the index of the committed set of voters, and the encoded set."""
         ...
 
     def status(
@@ -241,19 +248,21 @@ class Events(Protocol):
         ...
 
     def told_voters(self, index: int, voters: bytes) -> None:
-        """A voter rejected this node and sent the committed set of voters that it knows."""
+        """Handle the committed set of voters that another voter sent when it rejected this node."""
         ...
 
     def connected(self, peer_id: int, directory_id: Uuid) -> None:
-        """The connection to this voter is open: messages to it may arrive from now on."""
+        """Handle an open connection to a voter. Messages to that voter may arrive from now on."""
         ...
 
     def disconnected(self, peer_id: int) -> None: ...
 
     def gone(self, peer_id: int) -> None:
-        """No process listens at this voter's address any more. Follows `disconnected`."""
+        """Handle a voter at whose address no process listens. This follows `disconnected`."""
         ...
 
     def received(self, peer_id: int, directory_id: Uuid, messages: list[Message]) -> None:
-        """Messages arrived. This method may block for a while, which slows down the sender."""
+        """Handle the messages that arrived. This method may block for a while, which slows down the
+        sender.
+        """
         ...

@@ -43,7 +43,7 @@ class StateMachine(Protocol):
         ...
 
     def snapshot(self) -> bytes:
-        """The whole state, in the format that `restore` reads."""
+        """Return the whole state, in the format that `restore` reads."""
         ...
 
     def restore(self, data: bytes) -> None:
@@ -53,8 +53,11 @@ class StateMachine(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class QuorumReplica:
-    """`log_end_offset` is exclusive, and -1 while it is unknown. `silent_ms` is the time since the
-    replica last responded to this leader, and None if it never has."""
+    """The position of one replica of the metadata log.
+
+    `log_end_offset` is exclusive, and -1 while it is unknown. `silent_ms` is the time since the
+    replica last responded to this leader, and None if it never has.
+    """
 
     node_id: int
     directory_id: Uuid | None
@@ -64,8 +67,11 @@ class QuorumReplica:
 
 @dataclass(frozen=True, slots=True)
 class QuorumDescription:
-    """`high_watermark` is exclusive. Only a leader knows the positions of the other replicas;
-    another voter knows only its own."""
+    """The state of the quorum as one voter sees it.
+
+    `high_watermark` is exclusive. Only a leader knows the positions of the other replicas. Any
+    other voter knows only its own position.
+    """
 
     leader_id: int | None
     term: int
@@ -102,7 +108,7 @@ class Progress:
     """What a voter is doing. A number that stays the same shows that the voter is stuck."""
 
     turn: int
-    """Rises with each turn of the quorum's thread, at least twice a second."""
+    """The number of the quorum thread's current turn. It rises at least twice a second."""
     disk_write: int | None = None
     """The number of the test write that is under way (disk_probe.py)."""
     has_successor: bool = False
@@ -152,8 +158,10 @@ class MetadataLog(Protocol):
         ...
 
     def majority_silence_ms(self, term: int) -> int | None:
-        """How long ago a majority surely followed this voter in `term`. A successor may have been
-        elected since then. None if no such time is known."""
+        """Return how long ago a majority certainly followed this voter in `term`.
+
+        A successor may have been elected since then. Returns None if no such time is known.
+        """
         ...
 
     def add_leadership_listener(self, listener: Callable[[Leadership], None]) -> None:
@@ -179,12 +187,15 @@ class WatchedVoter(Protocol):
         ...
 
     def progress(self) -> Progress:
-        """Each call also shows the voter that the event loop runs. If the calls stop for a long
-        time, the voter hands leadership over."""
+        """Return what the voter is doing.
+
+        Each call also shows the voter that the event loop is running. If the calls stop for a long
+        time, the voter hands leadership over.
+        """
         ...
 
     def silent_voters(self) -> dict[int, str]:
-        """The other voters that have sent nothing lately, each with the reason or ""."""
+        """Return the other voters that have sent nothing lately, each with the reason or ""."""
         ...
 
 
@@ -194,7 +205,9 @@ class ResigningVoter(Protocol):
     (active/succession.py). Methods are called on the broker's asyncio loop."""
 
     def report_searching(self, broker_ids: frozenset[int]) -> None:
-        """Report the brokers that search here to the leader. A report expires unless repeated."""
+        """Report to the leader which brokers search at this controller. A report expires unless it
+        is repeated.
+        """
         ...
 
     def searching_elsewhere(self) -> dict[int, frozenset[int]]:
@@ -202,12 +215,12 @@ class ResigningVoter(Protocol):
         ...
 
     def was_asked_to_lead(self, term: int) -> bool:
-        """Whether the previous leader has handed over to this voter for `term`."""
+        """Return whether the previous leader has handed over to this voter for `term`."""
         ...
 
     async def resign(self, timeout_ms: int, successor_id: int | None = None) -> bool:
-        """Ask that voter to take over, or else the one with the longest log. Commands are refused
-        meanwhile.
+        """Ask `successor_id` to take over, or the voter with the longest log if it is None.
+        Commands are refused meanwhile.
 
         Returns True once this voter does not lead. Returns False if no other voter took over in
         time, or if there is no other voter.
@@ -224,20 +237,23 @@ class QuorumAdmin(Protocol):
     """
 
     def other_clocks(self) -> dict[int, int | None]:
-        """The wall time of each other voter; None if it has reported none lately."""
+        """Return the wall time of each other voter, or None for a voter that has reported none
+        lately.
+        """
         ...
 
     def voter_software(self) -> dict[int, Software | None]:
-        """The release of each voter; None for a voter that has not called this one."""
+        """Return the release of each voter, or None for a voter that has not called this voter."""
         ...
 
     def controllers(self) -> list[Address]:
-        """The internal listeners of the committed voters, without those that the set does not
-        name."""
+        """Return the internal listeners of the committed voters. Voters without such an address in
+        the set are left out.
+        """
         ...
 
     async def describe(self, timeout_ms: int) -> QuorumDescription:
-        """The quorum as this voter sees it. Raises TimeoutError."""
+        """Return the quorum as this voter sees it. Raises TimeoutError."""
         ...
 
     async def add_voter(self, node_id: int, node: VoterNode, timeout_ms: int) -> None:
@@ -251,7 +267,8 @@ class QuorumAdmin(Protocol):
         ...
 
     async def remove_voter(self, node_id: int, directory_id: Uuid | None, timeout_ms: int) -> None:
-        """Remove a voter. Returns once the new set is committed. Error codes: VOTER_NOT_FOUND,
-        INVALID_REQUEST, REQUEST_TIMED_OUT. A leader that is asked to remove itself hands leadership
-        over and raises NotLeader."""
+        """Remove a voter. Returns once the new set is committed. Raises VOTER_NOT_FOUND,
+        INVALID_REQUEST or REQUEST_TIMED_OUT. A leader that is asked to remove itself hands
+        leadership over and raises NotLeader.
+        """
         ...

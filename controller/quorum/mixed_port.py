@@ -11,7 +11,7 @@ from typing import Final
 TLS_HANDSHAKE: Final = 0x16
 """The first byte of every TLS connection (RFC 8446, 5.1). HTTP/2 without TLS begins with 'P'."""
 CONNECTIONS_MAX: Final = 64
-"""Further callers wait. Each connection has two threads."""
+"""The most open connections. Further callers wait. Each connection has two threads."""
 FIRST_BYTE_SECONDS_MAX: Final = 10.0
 _COPIED_BYTES: Final = 64 * 1024
 _PAUSE_SECONDS: Final = 0.1
@@ -38,7 +38,10 @@ class MixedPort:
         self._closed = False
 
     def start(self, host: str, port: int) -> int:
-        """Listen. Return the port, which port 0 chooses. OSError if the address is unavailable."""
+        """Listen, and return the port number. With port 0, the system chooses a port.
+
+        Raises OSError if the address is unavailable.
+        """
         is_ipv6 = ":" in host or (not host and socket.has_dualstack_ipv6())
         self._listening = socket.create_server(
             (host, port),

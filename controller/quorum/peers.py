@@ -17,12 +17,12 @@ from ottla.core.health.definitions import is_voter_absent
 from ottla.core.health.ok_to_stop import VoterState
 from ottla.core.health.problems import Problem, ProblemKind
 
-SILENT_SECONDS = 10.0  # above the longest time between two elections
-IGNORE_SECONDS = 10.0  # after a leader has contradicted this voter
+SILENT_SECONDS = 10.0  # longer than the longest time between two elections
+IGNORE_SECONDS = 10.0  # how long a leader is ignored after it has contradicted this voter
 
 
 class Peers:
-    """Owns when each other voter was last heard, and which voters are ignored.
+    """Tracks when each other voter was last heard, and which voters are ignored.
 
     Any thread may query it. Before `attach`, it knows no other voter. `voters` and `internal` are
     the addresses in this node's settings. `published` returns the current leadership.
@@ -48,7 +48,9 @@ class Peers:
     def attach(
         self, engine: GuardedSyncObj, transport: Transport, status_calls: StatusCalls
     ) -> None:
-        """Call this once, when the voter starts."""
+        """Connect this object to the voter's engine and transport. Call this once, when the voter
+        starts.
+        """
         self._status_calls = status_calls
         self._engine, self._transport = engine, transport
 
@@ -99,7 +101,9 @@ class Peers:
         return until is not None and library.now() < until
 
     def other_clocks(self) -> dict[int, int | None]:
-        """See `QuorumAdmin.other_clocks`."""
+        """Return the wall time of each other voter, or None for a voter that has reported none
+        lately.
+        """
         engine, transport = self._engine, self._transport
         if engine is None or transport is None:
             return {}
@@ -107,7 +111,7 @@ class Peers:
         return {one: transport.clock_of(one) for one in others}
 
     def voter_software(self) -> dict[int, Software | None]:
-        """See `QuorumAdmin.voter_software`."""
+        """Return the release of each voter, or None for a voter that has not called this voter."""
         engine, transport = self._engine, self._transport
         if engine is None or transport is None:
             return {self._node_id: None}
@@ -117,7 +121,7 @@ class Peers:
         }
 
     def silent_voters(self) -> dict[int, str]:
-        """See `WatchedVoter.silent_voters`."""
+        """Return the other voters that have sent nothing lately, each with the reason or ""."""
         engine, transport = self._engine, self._transport
         if engine is None or transport is None:
             return {}
@@ -129,7 +133,10 @@ class Peers:
         }
 
     def voter_absences(self) -> dict[int, bool]:
-        """Whether each voter is absent. Empty on a follower, which hears only from its leader."""
+        """Return for each voter whether it is absent.
+
+        The result is empty on a follower, which hears only from its leader.
+        """
         engine, published = self._engine, self._published()
         if engine is None or not engine.members.may_lead():
             return {}
@@ -147,7 +154,8 @@ class Peers:
     def voter_states(self) -> list[VoterState]:
         """Ask the other voters whether they have caught up. Blocks for a few seconds at most.
 
-        Empty if a stop of this node cannot harm the quorum: it is no voter, or no majority runs.
+        Returns an empty list if stopping this node cannot harm the quorum, because the node is not
+        a voter or no majority is running.
         """
         engine = self._engine
         if engine is None or not engine.members.may_lead():
@@ -157,7 +165,7 @@ class Peers:
         lags: dict[int, int | None] = {self._node_id: 0}
         for one, found in self._status_calls.ask(peers).items():
             if isinstance(found, str):
-                if found == OLD_RELEASE:  # it runs, and can report no more
+                if found == OLD_RELEASE:  # the voter is running, but its release cannot report more
                     lags[one] = 0
             elif voters.voters[one].directory_id in (None, found.directory_id):
                 lags[one] = 0 if found.has_caught_up else None
@@ -166,6 +174,6 @@ class Peers:
         return [VoterState(one, 0 if one in lags else None, lags.get(one)) for one in voters.ids]
 
     def supports(self, peer_id: int, level: int) -> bool:
-        """Whether a connected voter supports the level."""
+        """Return whether a connected voter supports the level."""
         stated = None if self._transport is None else self._transport.software_of(peer_id)
         return stated is None or stated.level_max >= level

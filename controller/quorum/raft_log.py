@@ -54,9 +54,13 @@ report why the change is late, which says more than a missing response."""
 
 
 class RaftMetadataLog:
-    """See `metadata_log.MetadataLog`, `WatchedVoter`, `ResigningVoter` and `QuorumAdmin`. `listen`
-    and `voters` are addresses of Raft listeners. `voters` applies until the log contains a set.
-    `internal` is where brokers reach this node. With `auto_join`, it becomes a voter by itself."""
+    """The metadata log on top of pysyncobj.
+
+    It implements `MetadataLog`, `WatchedVoter`, `ResigningVoter` and `QuorumAdmin` of
+    metadata_log.py. `listen` and `voters` are addresses of Raft listeners. `voters` applies until
+    the log contains a set of voters. `internal` is where brokers reach this node. With `auto_join`,
+    the node becomes a voter by itself.
+    """
 
     def __init__(
         self,
@@ -127,7 +131,7 @@ class RaftMetadataLog:
 
     @property
     def files(self) -> VoterFiles:
-        """Only after `start`."""
+        """The voter's files. They are available only after `start`."""
         return self._voter.files
 
     def majority_silence_ms(self, term: int) -> int | None:
@@ -143,7 +147,7 @@ class RaftMetadataLog:
         return self._voter.peers.silent_voters()
 
     def voter_absences(self) -> dict[int, bool]:
-        """See `Peers.voter_absences`."""
+        """Return for each voter whether it is absent, as `Peers.voter_absences` does."""
         return self._voter.peers.voter_absences()
 
     @property
@@ -202,7 +206,7 @@ class RaftMetadataLog:
         return self._voter.transferred_term == term
 
     async def resign(self, timeout_ms: int, successor_id: int | None = None) -> bool:
-        """See `ResigningVoter.resign`."""
+        """Hand leadership over, as `ResigningVoter.resign` specifies."""
         if not self._voter.is_leading:
             return True
         if self._voter.is_alone:
@@ -227,7 +231,7 @@ class RaftMetadataLog:
         return True
 
     async def propose(self, command: bytes, timeout_ms: int) -> Proposal:
-        """See `MetadataLog.propose`."""
+        """Replicate and apply a command, as `MetadataLog.propose` specifies."""
         if len(command) > COMMAND_BYTES_MAX:
             raise CommandTooLarge(
                 f"a command of {len(command)} bytes exceeds the limit of {COMMAND_BYTES_MAX}: "
@@ -236,23 +240,23 @@ class RaftMetadataLog:
         return await self._submit(encode_command(command), timeout_ms)
 
     async def voter_states(self) -> list[VoterState]:
-        """See `Peers.voter_states`."""
+        """Ask the other voters whether they have caught up, as `Peers.voter_states` does."""
         return await asyncio.to_thread(self._voter.peers.voter_states)
 
     def other_clocks(self) -> dict[int, int | None]:
-        """See `QuorumAdmin.other_clocks`."""
+        """Return the wall time of each other voter, as `QuorumAdmin.other_clocks` specifies."""
         return self._voter.peers.other_clocks()
 
     def voter_software(self) -> dict[int, Software | None]:
-        """See `QuorumAdmin.voter_software`."""
+        """Return the release of each voter, as `QuorumAdmin.voter_software` specifies."""
         return self._voter.peers.voter_software()
 
     def controllers(self) -> list[Address]:
-        """See `QuorumAdmin.controllers`."""
+        """Return the voters' internal listeners, as `QuorumAdmin.controllers` specifies."""
         return self._voter.peers.controllers()
 
     async def describe(self, timeout_ms: int) -> QuorumDescription:
-        """See `QuorumAdmin.describe`."""
+        """Return the quorum as this voter sees it. Raises TimeoutError."""
         future: asyncio.Future[QuorumDescription] = self._loop.create_future()
 
         def done(description: QuorumDescription) -> None:
@@ -263,13 +267,13 @@ class RaftMetadataLog:
             return await future
 
     async def add_voter(self, node_id: int, node: VoterNode, timeout_ms: int) -> None:
-        """See `QuorumAdmin.add_voter`."""
+        """Add a voter, as `QuorumAdmin.add_voter` specifies."""
         await self._change(
             lambda done: AddVoter(node_id, node, timeout_ms / 1000, done), timeout_ms
         )
 
     async def remove_voter(self, node_id: int, directory_id: Uuid | None, timeout_ms: int) -> None:
-        """See `QuorumAdmin.remove_voter`."""
+        """Remove a voter, as `QuorumAdmin.remove_voter` specifies."""
         try:
             await self._change(
                 lambda done: RemoveVoter(node_id, directory_id, timeout_ms / 1000, done), timeout_ms
@@ -293,7 +297,7 @@ class RaftMetadataLog:
         await self._outcome(event, timeout_ms + CHANGE_MARGIN_MS)
 
     def add_leadership_listener(self, listener: Callable[[Leadership], None]) -> None:
-        """See `MetadataLog.add_leadership_listener`."""
+        """Call `listener` at each change of leadership, and at once if the leadership is known."""
         self._listeners.append(listener)
         if self._told is not None:
             listener(self._told)
@@ -379,7 +383,8 @@ class RaftMetadataLog:
             self._ended.set_result(None)
         else:
             self._ended.set_exception(failure)
-            self._ended.exception()  # marks it as retrieved: nobody may await `run`
+            # marks the exception as retrieved, in case nothing awaits `run`
+            self._ended.exception()
 
 
 def _resolve(future: asyncio.Future[Outcome], outcome: Outcome) -> None:

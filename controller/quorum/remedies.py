@@ -10,12 +10,12 @@ AGAIN: Final = (
     "empty the folder, start the node with --join, then run 'ottla quorum remove-voter' and "
     "'ottla quorum add-voter'"
 )
-"""Replaces one voter. This needs a majority of the others."""
+"""The remedy that replaces one voter. It needs a majority of the other voters."""
 RECOVER: Final = (
     "stop all nodes, and run 'ottla recover brokers' with --config and this node's settings file, "
     "or with --data for a cluster of 'ottla up'; it shows its plan first"
 )
-"""Makes a new quorum, if there is no other voter."""
+"""The remedy that creates a new quorum if there is no other voter."""
 
 
 class DamagedVoter(ConfigError):

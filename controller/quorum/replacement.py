@@ -44,13 +44,13 @@ class StoredVoter:
 
 
 def read_voter(vfs: Vfs, folder: str) -> StoredVoter | None:
-    """Apply the whole log of a stopped voter. None: the folder has no metadata. Changes nothing.
+    """Apply the whole log of a stopped voter in memory. Returns None if the folder has no metadata.
 
     Entries that the voter does not know to be committed count too, since the lost voters may have
     committed them. If the folder was recovered and has not run since, the result has the metadata
     from before: its position can be compared with that of a broker's copy.
 
-    Raises ConfigError if a file is damaged or a newer release wrote it.
+    No file is changed. Raises ConfigError if a file is damaged or a newer release wrote it.
     """
     stored, is_unused = _read(vfs, folder)
     if stored is None or not is_unused:
@@ -68,7 +68,9 @@ def read_voter(vfs: Vfs, folder: str) -> StoredVoter | None:
 
 
 def _read(vfs: Vfs, folder: str) -> tuple[StoredVoter | None, bool]:
-    """The metadata in a folder, and whether nothing has happened since a recovery wrote it."""
+    """Return the metadata in a folder, and whether nothing has happened since a recovery
+    wrote it.
+    """
     machine = MetadataStateMachine()
     applied = AppliedState(machine)
     term, entries = 0, list[Entry]()
@@ -94,8 +96,10 @@ def _read(vfs: Vfs, folder: str) -> tuple[StoredVoter | None, bool]:
 
 
 def keep_files(vfs: Vfs, folder: str) -> str | None:
-    """Copy the files of a voter to a new folder inside `folder`, and return it. None: there are no
-    files."""
+    """Copy the files of a voter to a new folder inside `folder`, and return its path.
+
+    Returns None if there are no files.
+    """
     names = (MARK_NAME, journal.FILE_NAME, snapshot.FILE_NAME)
     found = [name for name in names if vfs.exists(f"{folder}/{name}")]
     if not found:
@@ -121,7 +125,9 @@ def write_voter(
     term: int,
     index: int,
 ) -> None:
-    """Make `folder` that of voter `node_id` in `voters`, with `state` committed at `index`."""
+    """Write the files of voter `node_id` in `voters` to `folder`, with `state` committed at
+    `index`.
+    """
     directory_id = voters.voters[node_id].directory_id
     assert directory_id is not None
     previous, last = _no_ops(index, term)
@@ -139,7 +145,7 @@ def _no_ops(index: int, term: int) -> list[Entry]:
 
 
 def _kept_folders(vfs: Vfs, folder: str) -> list[str]:
-    """The folders with the files of earlier recoveries, oldest first."""
+    """Return the folders with the files of earlier recoveries, oldest first."""
     found = [
         f"{folder}/{name}"
         for name in vfs.listdir(folder)

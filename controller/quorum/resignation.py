@@ -1,4 +1,4 @@
-"""When a leader hands leadership over: on request, or while its node is stuck.
+"""Decides when a leader hands leadership over: on request, or while its node is stuck.
 
 The voter's thread decides this, because a disk that hangs can block the event loop of a broker too
 (SAFETY.md, rule 25).
@@ -24,9 +24,9 @@ class Resignation:
         self.is_requested = False
         """Whether the event loop has asked this voter to resign. It then refuses commands."""
         self.successor_id: int | None = None
-        """The voter that the request names."""
+        """The voter that should take over, if the request names one."""
         self.probe: DiskProbe | None = None
-        """Set when the voter starts."""
+        """The disk probe, which is set when the voter starts."""
         self._resign_at = float("-inf")
         self._loop_step: int | None = None
         self._disk_stall = Stall()
@@ -41,11 +41,15 @@ class Resignation:
         return None if self.probe is None else self.probe.write_number
 
     def is_due(self) -> bool:
-        """Whether this voter should not lead. Call this in every turn, since it observes stalls."""
+        """Return whether this voter should not lead. Call this in every turn, since it observes
+        stalls.
+        """
         return self._is_node_stuck() or self.is_requested
 
     def _is_node_stuck(self) -> bool:
-        """Whether the disk or the event loop is stuck, so that this node cannot serve brokers."""
+        """Return whether the disk or the event loop is stuck, so that this node cannot serve
+        brokers.
+        """
         now_ms = 1000 * library.now()
         self._disk_stall.observe(self.disk_write, now_ms)
         self._loop_stall.observe(self._loop_step, now_ms)
@@ -60,5 +64,5 @@ class Resignation:
         if now >= self._resign_at:
             self._resign_at = now + RESIGN_RETRY_SECONDS
             engine.try_transfer(self.successor_id if self.is_requested else None)
-            return 0.0  # the next turn sends it
+            return 0.0  # the next turn sends the request
         return self._resign_at - now

@@ -7,11 +7,16 @@ from typing import Final
 from controller.quorum.messages import Message
 
 REPORT_MS_MAX: Final = 500
-"""A report expires after this time, for example because its event loop or its line has stopped."""
+"""A report expires after this time, for example if the reporter's event loop or network link has
+stopped.
+"""
 
 
 class SearchReports:
-    """Sees all messages of one voter. Any thread may call each method."""
+    """Adds reports to the messages of one voter, and collects the reports that it receives.
+
+    Any thread may call each method.
+    """
 
     def __init__(self) -> None:
         self._own: tuple[frozenset[int], int] = (frozenset(), 0)

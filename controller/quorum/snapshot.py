@@ -90,7 +90,7 @@ class Snapshot:
 
     @classmethod
     def decode(cls, content: bytes) -> Snapshot:
-        """Raises DecodeError with the reason."""
+        """Decode a snapshot. Raises DecodeError with the reason if it is invalid."""
         if len(content) < _PREFIX.size + _CRC.size:
             raise DecodeError(f"it has only {len(content)} bytes")
         magic, version = _PREFIX.unpack_from(content)
@@ -145,8 +145,9 @@ def write_snapshot(vfs: Vfs, folder: str, content: bytes) -> None:
 
 
 def load_snapshot(vfs: Vfs, folder: str) -> tuple[Snapshot, bytes] | None:
-    """The snapshot of `folder` and its bytes, or None if there is none. Raises ConfigError if the
-    file is damaged or a newer release wrote it."""
+    """Return the snapshot of `folder` and its bytes, or None if there is none. Raises ConfigError
+    if the file is damaged or a newer release wrote it.
+    """
     path = f"{folder}/{FILE_NAME}"
     if not vfs.exists(path):
         return None
@@ -168,7 +169,7 @@ class OutgoingSnapshot:
         self._position = 0
 
     def next_piece(self) -> tuple[bytes, bool, bool]:
-        """Returns (piece, whether it is the first, whether it is the last)."""
+        """Return (piece, whether it is the first, whether it is the last)."""
         start = self._position
         data = self._content[start : start + PIECE_BYTES_MAX]
         self._position = start + len(data)
@@ -184,8 +185,10 @@ class IncomingSnapshot:
         self._content = bytearray()
 
     def feed(self, piece: bytes) -> bytes | None:
-        """Returns the whole content with the last piece, else None. Raises DecodeError if `piece`
-        is invalid."""
+        """Add a piece. Returns the whole content after the last piece, and None before that.
+
+        Raises DecodeError if `piece` is invalid.
+        """
         if len(piece) < _PIECE.size:
             raise DecodeError("a piece of a snapshot is too short")
         index, term, total, position = _PIECE.unpack_from(piece)

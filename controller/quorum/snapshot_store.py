@@ -33,7 +33,7 @@ that entry is never sent or applied."""
 
 
 def run_inline(task: Callable[[], None]) -> Future[None]:
-    """A worker that runs the task at once, in the caller's thread."""
+    """Run the task at once in the caller's thread, and return its completed future."""
     future: Future[None] = Future()
     try:
         task()
@@ -76,8 +76,9 @@ class SnapshotStore:
         self._incoming = IncomingSnapshot()
         self.was_restored = False
         self.is_rewrite_due = False
-        """Any thread sets it if the snapshot or the journal is damaged. A compaction replaces both
-        from memory."""
+        """Whether the snapshot or the journal is damaged. Any thread may set it. A compaction then
+        rewrites both from memory.
+        """
 
     # Start
 
@@ -188,8 +189,10 @@ class SnapshotStore:
     # Sending; called by the library
 
     def getTransmissionData(self, node: Any) -> tuple[bytes, bool, bool] | None:
-        """The next piece for that voter; None while too much is queued for it, or without a
-        snapshot."""
+        """Return the next piece of the snapshot for a voter.
+
+        Returns None while too much is queued for the voter, or if there is no snapshot.
+        """
         if not self._has_credit(node.id):
             return None
         outgoing = self._outgoing.get(node)
@@ -258,7 +261,7 @@ class SnapshotStore:
 
 
 def _holds(journal: Journal, snapshot: Snapshot) -> bool:
-    """Whether the log contains the last entry of the snapshot."""
+    """Return whether the log contains the last entry of the snapshot."""
     if not len(journal):
         return False
     position = snapshot.index - journal[0][1]

@@ -18,11 +18,16 @@ CALL_SECONDS_MAX: Final = 3.0
 OLD_RELEASE: Final = "runs an earlier release"
 
 Statuses: TypeAlias = Mapping[int, raft_pb2.VoterStatus | str]
-"""By node id: the status, or why there is none, as a clause whose subject is that controller."""
+"""Maps each node id to its status, or to the reason why there is none. A reason is a clause whose
+subject is that controller.
+"""
 
 
 class StatusCalls:
-    """Each call has its own connection, so a name that has moved is looked up again."""
+    """Calls other controllers for their status.
+
+    Each call has its own connection, so a name whose address has changed is looked up again.
+    """
 
     def __init__(self, identity: Identity, tls: QuorumTls | None) -> None:
         self._identity = identity

@@ -7,7 +7,9 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Timings:
-    """The defaults suit voters within one region. With a round trip of 300 ms it takes 2 to 6 s to
+    """The timings of the quorum.
+
+    The defaults suit voters within one region. With a round trip of 300 ms it takes 2 to 6 s to
     elect a leader, because each election without a result makes the next one longer (elections.py).
 
     Election times are well above the p99 of a journal sync while brokers write 150 MB/s to the same

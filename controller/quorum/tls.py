@@ -33,8 +33,11 @@ class PemContents:
 
 @dataclass(frozen=True, slots=True)
 class QuorumTls:
-    """`pem` returns the contents for a new connection. Any thread calls it. `name_of` returns the
-    name in the certificate of a node id."""
+    """The TLS configuration of a voter.
+
+    `pem` returns the PEM contents for a new connection, and any thread may call it. `name_of`
+    returns the name in the certificate of a node id.
+    """
 
     pem: Callable[[], PemContents]
     name_of: Callable[[int], str] = identity
@@ -43,12 +46,14 @@ class QuorumTls:
     dials: bool = True
     """Whether this voter uses TLS when it calls others."""
     fault_of: Callable[[bytes], str | None] = lambda shown: None
-    """Why a caller is refused although gRPC has verified its chain (`shown_chain`), or None."""
+    """Returns why a caller is refused although gRPC has verified its chain (`shown_chain`), or
+    None.
+    """
     revocation_of: Callable[[bytes], str | None] = lambda shown: None
     """The part of `fault_of` that also ends open calls. It is cheap enough for each batch."""
 
     def server_credentials(self) -> grpc.ServerCredentials:
-        """Credentials that ask `pem` before each handshake.
+        """Return credentials that ask `pem` before each handshake.
 
         When gRPC receives a configuration, it frees its TLS context, even if another thread is just
         starting a handshake with it. That crashes the process (ssl_security_connector.cc in 1.85).
@@ -77,14 +82,18 @@ class QuorumTls:
 
 
 def shown_chain(context: Any) -> bytes:
-    """The certificates that the caller has sent, in PEM, its own first. Empty without TLS."""
+    """Return the certificates that the caller has sent, in PEM, with its own certificate first.
+
+    The result is empty without TLS.
+    """
     proved: dict[str, list[bytes]] = context.auth_context()
     return b"".join((*proved.get("x509_pem_cert", ()), *proved.get("x509_pem_cert_chain", ())))
 
 
 def certificate_names(context: Any) -> set[str]:
-    """The subject alternative names of the caller's certificate, or its common name if it has
-    none."""
+    """Return the subject alternative names of the caller's certificate, or its common name if it
+    has none.
+    """
     proved: dict[str, list[bytes]] = context.auth_context()
     names = proved.get("x509_subject_alternative_name") or proved.get("x509_common_name") or []
     return {name.decode("utf-8", "replace") for name in names}

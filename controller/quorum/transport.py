@@ -106,15 +106,17 @@ class Transport:
         return peer is not None and peer.queued_bytes < CREDIT_BYTES_MAX
 
     def software_of(self, peer_id: int) -> Software | None:
-        """The release of that voter; None if it has not called yet."""
+        """Return the release of a voter, or None if it has not called yet."""
         return self._listener.software.get(peer_id)
 
     def clock_of(self, peer_id: int) -> int | None:
-        """The wall time of that voter; None if it has reported none lately."""
+        """Return the wall time of a voter, or None if it has reported none lately."""
         return self._listener.clock_of(peer_id)
 
     def refusal_of(self, peer_id: int) -> str:
-        """Why one side refused the last call to that voter; empty if neither did."""
+        """Return why one side refused the last call to a voter, or an empty string if
+        neither did.
+        """
         peer = self._peers.get(peer_id)
         return "" if peer is None else peer.fault
 
@@ -122,13 +124,16 @@ class Transport:
         return [problem for peer in [*self._peers.values()] if (problem := peer.problem)]
 
     def addresses_of(self, peer_id: int) -> tuple[Address | None, Address | None]:
-        """The Raft listener at which that voter last accepted a call, and the internal listener
-        that it last reported; None for what is unknown."""
+        """Return the Raft listener at which a voter last accepted a call, and the internal listener
+        that it last reported.
+
+        An unknown address is None.
+        """
         peer = self._peers.get(peer_id)
         return None if peer is None else peer.connected_at, self._listener.internal.get(peer_id)
 
     def stop(self) -> None:
-        """Close everything and wait for all threads. Blocks, but limited by `STOP_SECONDS_MAX`.
+        """Close everything and wait for all threads. Blocks for at most `STOP_SECONDS_MAX`.
 
         The limit exists because a cancelled call may never end in gRPC, and this must not block the
         stop of a node (SAFETY.md, rule 14).

@@ -33,7 +33,8 @@ logger = logging.getLogger(__name__)
 REPLACE_SILENT_SECONDS = 3.0
 """How long a voter must be silent before another disk with its node id replaces it."""
 ADMIT_SECONDS_MAX = 30.0
-"""For one step of `admit`. The node asks again, and keeps what it has received."""
+"""The time limit for one step of `admit`. The node then asks again, and keeps what it has received.
+"""
 
 Done = Callable[[Outcome], None]
 
@@ -162,7 +163,7 @@ class VoterChanges:
             and now - self._leader.heard_at(node_id) >= REPLACE_SILENT_SECONDS
         ):
             logger.warning("voter %d has a new disk, which replaces %s", node_id, _directory(known))
-            # Without time to wait, since the old disk could return meanwhile.
+            # The deadline allows no wait, since the old disk could return meanwhile.
             self.remove(node_id, known.directory_id, now=now, deadline=now, done=done)
 
     def step(self, now: float) -> None:
@@ -197,8 +198,9 @@ class VoterChanges:
         return float("inf") if self._change is None else self._change.deadline
 
     def _has_caught_up(self, change: _Change, node: VoterNode, now: float) -> bool:
-        """Whether the node has all entries that existed when the round began, and the round was
-        short enough. If the round took too long, a new one begins."""
+        """Return whether the node has all entries that existed when the round began, and the round
+        was short enough. If the round took too long, a new one begins.
+        """
         leader = self._leader
         if leader.matched(change.node_id) < change.target:
             return False
@@ -208,8 +210,10 @@ class VoterChanges:
         return False
 
     def _maybe_append(self, change: _Change) -> str:
-        """Append the new set if a majority of it responds. Returns an empty string, or why it did
-        not."""
+        """Append the new set if a majority of it responds.
+
+        Returns why the set was not appended, or an empty string if it was.
+        """
         leader = self._leader
         voters = leader.voter_set()
         if change.node is None:
@@ -237,7 +241,7 @@ class VoterChanges:
             done(Refused(self._leader.leader_id()))
             return True
         if self._change is not None or self._leader.has_uncommitted_voters():
-            # A client that repeats its request meets its own first attempt here.
+            # A client that repeats its request finds its own first attempt under way.
             why = self._change and self._change.waits_because
             message = (
                 f"a change of the voters waits: {why}"

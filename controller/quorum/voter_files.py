@@ -35,13 +35,16 @@ _CRC_BYTES: Final = 4
 
 
 class VoterFiles:
-    """The methods block, may run in any thread, and raise the OSError of the disk."""
+    """Checks and repairs the files of a running voter.
+
+    The methods block, may run in any thread, and raise the OSError of the disk.
+    """
 
     def __init__(
         self, vfs: Vfs, folder: str, mark: VoterMark, log: journal.Journal, snapshots: SnapshotStore
     ) -> None:
         self.read_bytes = 0
-        """By the last scrub."""
+        """The number of bytes that the last scrub read."""
         self._vfs = vfs
         self._folder = folder
         self._mark = mark

@@ -68,7 +68,7 @@ class VoterSet:
         return VoterSet({one: node for one, node in self.voters.items() if one != node_id})
 
     def with_directories(self, found: Mapping[int, Uuid]) -> VoterSet:
-        """This set, with directory ids from `found` for the voters that have none yet."""
+        """Return this set, with directory ids from `found` for the voters that have none yet."""
         return VoterSet(
             {
                 one: replace(node, directory_id=node.directory_id or found.get(one))
@@ -89,7 +89,7 @@ class VoterSet:
 
     @classmethod
     def decode(cls, data: bytes) -> VoterSet:
-        """Raises DecodeError unless `data` is exactly one set."""
+        """Decode a set of voters. Raises DecodeError unless `data` is exactly one set."""
         try:
             voters: dict[int, VoterNode] = {}
             position = 1
@@ -107,7 +107,7 @@ class VoterSet:
 
 
 def founders(addresses: Mapping[int, Address]) -> VoterSet:
-    """The set at index 0, with the addresses from the settings."""
+    """Return the set at index 0, with the addresses from the settings."""
     return VoterSet({one: VoterNode(raft=address) for one, address in addresses.items()})
 
 
@@ -142,8 +142,10 @@ class VoterHistory:
         return self._sets[-1][0]
 
     def at(self, index: int) -> tuple[int, VoterSet]:
-        """The latest set at or before `index`, after the index of its entry. If there is none, the
-        oldest known set."""
+        """Return (index of its entry, set) for the latest set at or before `index`.
+
+        If there is none, return the oldest known set.
+        """
         return next((one for one in reversed(self._sets) if one[0] <= index), self._sets[0])
 
     def append(self, index: int, voters: VoterSet) -> None:

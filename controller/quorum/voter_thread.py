@@ -66,7 +66,7 @@ from storage.vfs import Vfs
 
 _log = logging.getLogger(__name__)
 
-INBOX_EVENTS_MAX = 2048  # from the network; above it, calls from other voters wait
+INBOX_EVENTS_MAX = 2048  # Above this many waiting events, the calls of other voters wait.
 EVENTS_PER_TURN_MAX = 512
 LOCK_NAME = "voter.lock"
 
@@ -103,7 +103,7 @@ class VoterThread:
         self._marked_level = Level.FIRST
         """The level for which this voter has written its mark, or tried to."""
         self.files: VoterFiles
-        """Set by `start`."""
+        """The voter's files. `start` sets this attribute."""
         self._resignation = Resignation()
         self._turn = 0
         self._has_successor = False
@@ -132,7 +132,9 @@ class VoterThread:
         return self._engine is not None and len(self._engine.voter_set()) == 1
 
     def majority_silence_ms(self, term: int) -> int | None:
-        """See `MetadataLog.majority_silence_ms`."""
+        """Return how long ago a majority certainly followed this voter in `term`, or None if that
+        is unknown.
+        """
         if self._engine is None or self.published != Leadership(self._node_id, term, True):
             return None
         now_ms = elapsed_ms()
@@ -140,7 +142,7 @@ class VoterThread:
         return None if contact_ms is None else max(now_ms - contact_ms, 0)
 
     def problems(self) -> Iterator[Problem]:
-        """Mistakes that keep this voter and another one apart."""
+        """Yield the mistakes that prevent this voter from working with another voter."""
         if self._transport is not None:
             yield from dict.fromkeys(self._transport.problems())
             yield from self._auto_join.problems()
@@ -148,7 +150,7 @@ class VoterThread:
 
     @property
     def level(self) -> int:
-        """See `StateMachine.level`."""
+        """The finalized level of metadata.version, as in `StateMachine.level`."""
         return self.state.level
 
     @property
@@ -167,13 +169,17 @@ class VoterThread:
         self._inbox.put(event)
 
     def progress(self) -> Progress:
-        """See `WatchedVoter.progress`. Only the event loop calls this."""
+        """Return what the voter is doing, and record that the event loop is running.
+
+        Only the event loop calls this.
+        """
         self._resignation.note_loop_step()
         return Progress(self._turn, self._resignation.disk_write, self._has_successor)
 
     def join(self, timeout_seconds: float | None = None) -> bool:
         """Wait until the thread ends, and return whether it did. If it is stuck, close its
-        connections, so that the other voters see this one end."""
+        connections, so that the other voters see this voter end.
+        """
         if self._thread is None:
             return True
         self._thread.join(timeout_seconds)
@@ -187,7 +193,9 @@ class VoterThread:
     # What the transport reports, from its threads
 
     def fault_of(self, peer_id: int, directory_id: Uuid) -> str | None:
-        """Why this voter rejects that node with that log directory (SAFETY.md, rule 3), or None."""
+        """Return why this voter rejects a node with this log directory (SAFETY.md, rule 3), or
+        None.
+        """
         engine = self._engine
         return (
             "this voter is not ready"
@@ -250,7 +258,7 @@ class VoterThread:
             self.peers.attach(engine, transport, self._status_calls)
             self._update_peers(engine)
             if self._join_policy is not None:
-                transport.listen()  # also the only voter, so that others can join it
+                transport.listen()  # even a single voter listens, so that others can join it
             self._auto_join.start()
             undo.callback(self._auto_join.stop)
             probe = self._resignation.probe = DiskProbe(vfs, f"{directory}/{LOCK_NAME}")
@@ -448,8 +456,11 @@ class VoterThread:
                 pass  # `_take_events` handles them
 
     def _receive(self, engine: GuardedSyncObj, event: Received) -> bool:
-        """Returns whether a turn must follow. A leader with another history is ignored for a while.
-        It does not end this voter (SAFETY.md, rule 23)."""
+        """Pass received messages to the engine, and return whether a turn must follow.
+
+        A leader with another history is ignored for a while. It does not end this voter (SAFETY.md,
+        rule 23).
+        """
         peer_id, needs_turn = event.peer_id, False
         # The set of voters or the level may have changed since that voter connected.
         if engine.members.fault_of(peer_id, event.directory_id):
