@@ -136,6 +136,19 @@ def test_empty_brokers_form_a_new_cluster_in_a_zookeeper_that_lists_the_old_one(
     project.wait_for_voters(2)
 
 
+def test_an_emptied_broker_waits_while_all_others_are_stopped(project):
+    project.write(**{name: numbered(number) for number, name in enumerate(BROKERS, 1)})
+    project.up("zookeeper", *BROKERS)
+    project.wait_for_voters(3)
+    project.send("kafka1", "first")
+    project.compose("kill", "kafka2", "kafka3")
+    project.erase("kafka1")
+    project.compose("up", "-d", "kafka1")
+    project.wait_for("the stopped brokers [2, 3]", "kafka1")
+    project.up(*BROKERS)
+    assert project.records("kafka1") == ["first"]
+
+
 def test_a_single_broker_keeps_its_records_when_its_name_changes(project):
     project.write(kafka1=broker(advertised_host_name="localhost"))
     project.up("zookeeper", "kafka1")

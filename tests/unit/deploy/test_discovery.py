@@ -4,11 +4,13 @@ from pathlib import Path
 
 import pytest
 from ottla_server.container import discovery, member
+from ottla_server.container import zookeeper as client
 from ottla_server.container.member import Member, Obstacle, Voter, new_member
-from ottla_server.container.zookeeper import Unavailable
+from ottla_server.container.zookeeper import Unavailable, ZooKeeper
 
 from broker.server.settings.kafka.conversion import convert
 from ottla.core.errors import ConfigError
+from tests.unit.deploy.memory_zookeeper import MemoryZooKeeper
 
 CLUSTER, DEFAULT_CLUSTER = "A" * 21 + "Q", "B" * 21 + "Q"
 A, B, C = (Voter(host, 9592, 9692) for host in "abc")
@@ -21,7 +23,7 @@ class FakeZooKeeper:
     def __init__(self):
         self.members, self.joins = [RUNNING], 0
 
-    def join(self, choose):
+    def join(self, choose, node_id):
         self.joins += 1
         if self.members is None:
             raise Unavailable("it does not respond")
@@ -87,12 +89,91 @@ def test_later_starts_use_the_saved_cluster_and_the_voters_seen_since(zookeeper)
         started({"broker.id": "2"})
 
 
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="only running brokers are listed")
-def test_an_emptied_broker_keeps_its_cluster_while_all_others_are_stopped(zookeeper):
-    assert started()["cluster.id"] == CLUSTER
+@pytest.fixture
+def server(monkeypatch):
+    """Replace the fake client with the real one, and give that a server in memory."""
+    monkeypatch.setattr(discovery, "ZooKeeper", ZooKeeper)
+    return MemoryZooKeeper(monkeypatch)
+
+
+def emptied():
     Path(discovery.FILE_NAME).unlink()
-    zookeeper.members = []
+
+
+def test_an_emptied_broker_keeps_its_cluster_while_all_others_are_stopped(server, capsys):
+    """Issue 836 of rancher/k3k: a server with an emptied volume formed a parallel cluster."""
+    server.run(RUNNING)
     assert started()["cluster.id"] == CLUSTER
+    emptied()
+    server.stop_brokers()
+    server.after(600, lambda: server.run(RUNNING))
+    assert started()["cluster.id"] == CLUSTER
+    assert "the stopped brokers [1001, 1002, 1003]" in capsys.readouterr().err
+    assert not server.children("/ottla-empty")
+
+
+@pytest.mark.parametrize("fault", ["stop", "lose_data"])
+def test_a_waiting_broker_forms_no_cluster_when_zookeeper_fails(server, monkeypatch, fault):
+    """Issue 10880 of seaweedfs: a master that reached no peer formed a cluster of its own."""
+    monkeypatch.setattr(client, "STOPPED_SECONDS_MAX", 200)
+    server.run(RUNNING)
+    started({"broker.id": "1"})
+    emptied()
+    server.stop_brokers()
+    server.after(10, getattr(server, fault))
+    with pytest.raises(ConfigError, match=r"stopped brokers \[1001, 1002\].*start them"):
+        started({"broker.id": "1"})
+    assert not [*Path().iterdir()]
+
+
+@pytest.mark.parametrize("given", [{}, {"broker.id": "7"}])
+def test_a_first_start_and_an_emptied_only_broker_never_wait(server, capsys, given):
+    first = started(given)
+    emptied()
+    server.stop_brokers()
+    assert started(given)["cluster.id"] != first["cluster.id"]
+    assert server.seconds < 10
+    assert "waiting" not in capsys.readouterr().err
+
+
+def test_brokers_that_are_all_empty_form_a_new_cluster(server):
+    server.run(Member(CLUSTER, 1, {1: A, 2: B}))
+    started({"broker.id": "3"})
+    emptied()
+    server.stop_brokers()
+    server.after(20, lambda: server.wait_empty(1))
+    server.after(90, lambda: server.wait_empty(2))
+    assert started({"broker.id": "3"})["cluster.id"] != CLUSTER
+    assert server.seconds > 90
+    assert Member.decode(server.values["/ottla"]).voters.keys() == {3}
+
+
+def test_a_restarted_empty_broker_does_not_count_twice(server):
+    running = Member(CLUSTER, 1001, {1001: A})
+    server.run(running)
+    started()
+    emptied()
+    server.stop_brokers()
+    earlier = server.wait_empty(None)
+    server.after(client.SESSION_SECONDS, lambda: server.values.pop(earlier))
+    server.after(60, lambda: server.run(running))
+    assert started()["cluster.id"] == CLUSTER
+
+
+def test_a_running_broker_records_its_cluster_again_but_a_lone_one_erases_no_record(server):
+    server.run(RUNNING)
+    started()
+    server.after(5, lambda: server.values.update({"/ottla": b""}))
+    server.watch(10)
+    recorded = server.values["/ottla"]
+    assert Member.decode(recorded).voters.keys() == {1001, 1002, 1003}
+    emptied()
+    server.stop_brokers()
+    Path("log").mkdir()
+    started()
+    server.watch(10)
+    assert server.children("/ottla")
+    assert server.values["/ottla"] == recorded
 
 
 @pytest.mark.parametrize("folder", ["log", "metadata"])

@@ -73,7 +73,7 @@ def with_quorum(
     if is_new:
         sys.stderr.write(f"note: looking for other brokers in ZooKeeper at {connect}\n")
         try:
-            member = zookeeper.join(partial(new_member, node_id, own))
+            member = zookeeper.join(partial(new_member, node_id, own), node_id)
         except Unavailable as error:
             sys.stderr.write(f"note: ZooKeeper at {connect} is not used: {error}\n")
             member = replace(member, voters={})

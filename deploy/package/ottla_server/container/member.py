@@ -116,6 +116,17 @@ def new_member(node_id: int | None, own: Voter | None, members: list[Member]) ->
     return Member(members[0].cluster_id, node_id, known | voters)
 
 
+def awaited_brokers(recorded: Member, empty_ids: list[int | None]) -> list[int]:
+    """Return the brokers of a stopped cluster that may still have its data.
+
+    `empty_ids` are the configured ids of the brokers that have started without data. A recreated
+    container may have another address, so the brokers without an id are only counted.
+    """
+    awaited = recorded.voters.keys() - {*empty_ids}
+    generated = {node_id for node_id in awaited if node_id >= FIRST_GENERATED_ID}
+    return sorted(awaited - generated if len(generated) <= empty_ids.count(None) else awaited)
+
+
 def accepts_connections(address: Address) -> bool:
     with contextlib.suppress(OSError, UnicodeError):
         socket.create_connection(address, CONNECT_SECONDS_MAX).close()

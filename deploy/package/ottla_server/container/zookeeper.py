@@ -1,22 +1,30 @@
 """Lets the brokers of one ZooKeeper find each other. ZooKeeper stores none of their metadata.
 
-Each running broker has an ephemeral node below CHROOT/ottla, with its `Member` as JSON. Nothing
-there outlives the brokers, so ZooKeeper may keep or lose its data. Kafka's nodes are only read.
+    CHROOT/ottla                  persistent  a `Member` that names the cluster's voters
+    CHROOT/ottla/broker-N         ephemeral   the `Member` of a running broker
+    CHROOT/ottla-empty/broker-N   ephemeral   the id of an empty broker that waits, or null
+
+All values are JSON. The persistent node keeps an emptied broker from forming a second cluster while
+the others are stopped. If ZooKeeper loses it, a running broker writes it again. Kafka's nodes are
+only read.
 """
 
 from __future__ import annotations
 
 import contextlib
+import json
 import logging
 import socket
+import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
+from dataclasses import dataclass
 from typing import Any, Final
 
 from broker.ports.addresses import Address, is_loopback, parse_address
 from ottla.core.errors import ConfigError
-from ottla_server.container.member import Member, Obstacle, accepts_connections
+from ottla_server.container.member import Member, Obstacle, accepts_connections, awaited_brokers
 
 logger = logging.getLogger(__name__)
 
@@ -25,6 +33,8 @@ WAIT_SECONDS_MAX: Final = 40.0
 
 A killed Kafka broker stays listed for 18 s.
 """
+STOPPED_SECONDS_MAX: Final = 3600.0
+"""How long an empty broker waits for the stopped brokers of its cluster."""
 UNKNOWN_HOST_SECONDS_MAX: Final = 10.0
 """How long to wait for an unknown host name. A container's name resolves as soon as it starts."""
 SESSION_SECONDS: Final = 6.0
@@ -41,6 +51,26 @@ class Unavailable(Exception):
     """ZooKeeper does not respond, or refuses this client."""
 
 
+@dataclass(frozen=True, slots=True)
+class _Listing:
+    members: list[Member]
+    """The other running brokers."""
+    recorded: Member | None
+    """The cluster that has last run here."""
+    version: int
+    """Each registration and each change of `recorded` increments the version."""
+
+    def record_with(self, member: Member) -> Member | None:
+        """Return the cluster to record while `member` runs."""
+        recorded = self.recorded
+        if not member.voters or any(peer.cluster_id != member.cluster_id for peer in self.members):
+            return recorded
+        if recorded is None or recorded.cluster_id != member.cluster_id:
+            return member
+        is_known = member.voters.keys() <= recorded.voters.keys()
+        return recorded if is_known else member.knowing([recorded])
+
+
 class ZooKeeper:
     def __init__(self, connect: str) -> None:
         hosts, _, chroot = connect.partition("/")
@@ -48,34 +78,58 @@ class ZooKeeper:
         self._folder = f"{self._root}/ottla"
         self._client: Any = None
         self._own_node: str | None = None
+        self._empty_node: str | None = None
         self.servers: list[Address] = []
         for host in map(str.strip, hosts.split(",")):
             with contextlib.suppress(ConfigError):
                 self.servers.append(parse_address(host if ":" in host else f"{host}:2181", ""))
 
-    def join(self, choose: Callable[[list[Member]], Member]) -> Member:
+    def join(self, choose: Callable[[list[Member]], Member], node_id: int | None) -> Member:
         """Register the member that `choose` returns for the running members.
 
-        The waits for ZooKeeper and for an obstacle are bounded. Raises ConfigError if an obstacle
-        lasts, or if ZooKeeper fails after it has listed other brokers.
+        `node_id` is the configured id of this broker, which has no data. If the recorded cluster is
+        stopped, the broker waits until one of its brokers runs, or until all of them are empty.
+
+        All waits are bounded. Raises ConfigError if an obstacle lasts, or if ZooKeeper fails after
+        it has listed other brokers.
         """
         began, connected, obstacle = time.monotonic(), None, None
+        recorded, stopped, report_at = None, None, began
         while True:
             try:
                 with self._session():
                     connected = connected or time.monotonic()
                     self._refuse_kafka()
-                    members, version = self._members()
-                    member = choose(members)
-                    may_found = time.monotonic() >= connected + FOUNDING_DELAY_SECONDS
-                    if (members or may_found) and self._register(member, version):
+                    listing = self._list()
+                    recorded, delay = listing.recorded or recorded, FOUNDING_DELAY_SECONDS
+                    stopped = None
+                    if recorded and not listing.members:
+                        others = self._other_empty_brokers(node_id)
+                        stopped = awaited_brokers(recorded, [node_id, *others])
+                        # A broker that has just restarted is listed twice until its session ends.
+                        delay += SESSION_SECONDS if others else 0
+                    member = choose(listing.members)
+                    may_found = not stopped and time.monotonic() >= connected + delay
+                    if (listing.members or may_found) and self._register(member, listing):
                         return member
             except Obstacle as error:
                 obstacle = error
             except Unavailable:
                 if not connected and time.monotonic() >= began + self._patience_seconds():
                     raise
-            if connected and time.monotonic() >= connected + WAIT_SECONDS_MAX:
+            if stopped:
+                connected = time.monotonic()
+                obstacle = Obstacle(
+                    f"this broker has no data, and the stopped brokers {stopped} may have its "
+                    "cluster's records; start them. If their data is gone for good, restart all "
+                    "brokers with an empty ZooKeeper, or with a new path, as in zookeeper:2181/new"
+                )
+                if connected >= began + STOPPED_SECONDS_MAX:
+                    raise ConfigError(f"zookeeper.connect: {obstacle}")
+                if connected >= report_at:
+                    report_at = connected + REPORT_SECONDS
+                    sys.stderr.write(f"note: waiting, because {obstacle}\n")
+            elif connected and time.monotonic() >= connected + WAIT_SECONDS_MAX:
                 if obstacle is None:
                     raise Unavailable("it refuses requests, or the connection is unstable")
                 raise ConfigError(f"zookeeper.connect: {obstacle}")
@@ -89,12 +143,17 @@ class ZooKeeper:
         responded = agreed = time.monotonic()
         while True:
             with contextlib.suppress(Unavailable), self._session():
-                members, version = self._members()
+                listing = self._list()
+                members = listing.members
                 if (learned := learn(members)) != member and self._own_node:
                     _result(self._client.set_async(self._own_node, learned.encode()))
                 member, responded = learned, time.monotonic()
                 if self._own_node is None:
-                    self._register(member, version)
+                    self._register(member, listing)
+                elif (record := listing.record_with(member)) and record != listing.recorded:
+                    change = self._client.transaction()
+                    change.set_data(self._folder, record.encode(), listing.version)
+                    _result(change.commit_async())  # after a conflict, the next round repeats it
                 others = [one.node_id for one in members if one.cluster_id != member.cluster_id]
                 if not others:
                     agreed = responded
@@ -144,7 +203,8 @@ class ZooKeeper:
                 self._own_node = None
             yield
         except (KazooException, KazooTimeoutError, OSError, ValueError) as error:
-            client, self._client, self._own_node = self._client, None, None
+            client, self._client = self._client, None
+            self._own_node = self._empty_node = None
             with contextlib.suppress(Exception):
                 client.stop()
                 client.close()
@@ -159,24 +219,42 @@ class ZooKeeper:
                 "the image of every broker, or append another path, as in zookeeper:2181/other"
             )
 
-    def _members(self) -> tuple[list[Member], int]:
-        """Return the other brokers, and the version that each registration increments."""
+    def _list(self) -> _Listing:
+        # Read the version first, so that any later registration makes it outdated.
+        record, folder = _result(self._client.get_async(self._folder))
+        members = [*map(Member.decode, self._children(self._folder, but=self._own_node))]
+        return _Listing(members, Member.decode(record) if record else None, folder.version)
+
+    def _other_empty_brokers(self, node_id: int | None) -> list[int | None]:
+        """List this broker as empty, and return the configured ids of the other empty brokers."""
+        folder = f"{self._folder}-empty"
+        if not (self._empty_node and _result(self._client.exists_async(self._empty_node))):
+            value = json.dumps(node_id).encode()
+            self._empty_node = _result(
+                self._client.create_async(
+                    f"{folder}/broker-", value, ephemeral=True, sequence=True, makepath=True
+                )
+            )
+        return [*map(json.loads, self._children(folder, but=self._empty_node))]
+
+    def _children(self, folder: str, *, but: str | None) -> Iterator[bytes]:
         from kazoo.exceptions import NoNodeError
 
-        names, folder = _result(self._client.get_children_async(self._folder, include_data=True))
-        members = []
-        for path in {f"{self._folder}/{name}" for name in names} - {self._own_node}:
+        names = _result(self._client.get_children_async(folder))
+        for path in {f"{folder}/{name}" for name in names} - {but}:
             with contextlib.suppress(NoNodeError):
-                members.append(Member.decode(_result(self._client.get_async(path))[0]))
-        return members, folder.version
+                yield _result(self._client.get_async(path))[0]
 
-    def _register(self, member: Member, version: int) -> bool:
-        """Register the member. Returns False if another broker has registered since `version`."""
-        both = self._client.transaction()
-        both.set_data(self._folder, b"", version)
-        both.create(f"{self._folder}/broker-", member.encode(), ephemeral=True, sequence=True)
-        _, created = _result(both.commit_async())
-        self._own_node = created if isinstance(created, str) else None
+    def _register(self, member: Member, listing: _Listing) -> bool:
+        """Register the member. Returns False if the listing is outdated."""
+        record, change = listing.record_with(member), self._client.transaction()
+        change.set_data(self._folder, record.encode() if record else b"", listing.version)
+        change.create(f"{self._folder}/broker-", member.encode(), ephemeral=True, sequence=True)
+        if self._empty_node:
+            change.delete(self._empty_node)
+        created = _result(change.commit_async())[1]
+        if isinstance(created, str):
+            self._own_node, self._empty_node = created, None
         return self._own_node is not None
 
 
