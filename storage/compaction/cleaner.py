@@ -36,6 +36,7 @@ from storage.compaction.job import CleanedSegment, CompactionJob, Damaged, Finis
 from storage.compaction.key_scan import KeyScan
 from storage.compaction.latest_offsets import KeyMap, LatestOffsets, Mark, SortedKeys, mark_of
 from storage.compaction.runs import RunFilter
+from storage.compaction.unreadable import UnreadableBatches
 from storage.errors import DISK_FULL
 from storage.producers.markers import read_marker
 from storage.segments import swap
@@ -113,8 +114,7 @@ class _KnownKeys(NamedTuple):
     keys: LatestOffsets
     first_offset: int
     end_offset: int
-    unreadable: range
-    """The offsets from the first to the last batch with unreadable records."""
+    unreadable: UnreadableBatches
 
 
 def _find_latest(vfs: Vfs, job: CompactionJob, reader: ChunkReader) -> _KnownKeys:
@@ -207,12 +207,14 @@ class _SecondReading:
             timestamp_ms=job.timestamp_ms,
             delete_retention_ms=job.delete_retention_ms,
             limits=job.limits,
+            unreadable=known.unreadable,
         )
         self._reader = reader
         self._known = known
         self._runs = RunFilter(self.batches, known.end_offset, job.producers)
         transactions = TransactionFilter(job.aborted, base_offset)
         self._scan = KeyScan(transactions, control_type_of, base_offset, known.end_offset)
+        self._scan.unreadable = known.unreadable
         self._has_known_marks = False
         self._only_epoch = job.epochs[0][0] if len(job.epochs) == 1 else None
 
@@ -221,9 +223,8 @@ class _SecondReading:
         self._runs.begin_segment(group[-1].next_offset, self._only_epoch)
         for chunk in self._reader.read(group):
             self._find_marks(chunk)
-            may_be_unreadable = any(
-                offsets.start < chunk.next_offset and chunk.base_offset < offsets.stop
-                for offsets in (self._known.unreadable, self._scan.unreadable)
+            may_be_unreadable = self._known.unreadable.may_overlap(
+                chunk.base_offset, chunk.next_offset
             )
             yield from self._runs.apply(chunk, may_be_unreadable=may_be_unreadable)
 

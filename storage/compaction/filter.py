@@ -17,9 +17,9 @@ The rules are Kafka's, with KIP-534 for delete horizons:
 Two rules are Ottla's own:
 
 - A rebuilt batch is read back and compared with the original.
-- A batch that decompresses to *unreadable* records stays as it is, and replaces no other record.
-  Its CRC is valid, so no repair would help. All later tombstones stay too: consumers may read a
-  part of the batch, and its deleted keys would return.
+- A batch is *unreadable* if its codec fails, or if its records are malformed or too large. It stays
+  as it is, and replaces no other record. Its CRC is valid, so no repair would help. All later
+  tombstones stay too: consumers may read a part of the batch, and its deleted keys would return.
 """
 
 from __future__ import annotations
@@ -115,7 +115,9 @@ class BatchFilter:
     """The filter of one pass.
 
     The pass knows the keys from the dirty offset to `keys_end` (exclusive). Records from
-    `keys_end` on all stay, since their later keys are unknown."""
+    `keys_end` on all stay, since their later keys are unknown. So do the batches whose base offsets
+    are in `unreadable`.
+    """
 
     __slots__ = (
         "_delete_retention_ms",
@@ -123,6 +125,7 @@ class BatchFilter:
         "_limits",
         "_producers",
         "_timestamp_ms",
+        "_unreadable",
         "pending",
         "records_after",
         "records_before",
@@ -141,7 +144,9 @@ class BatchFilter:
         timestamp_ms: int,
         delete_retention_ms: int,
         limits: Limits = ALONE,
+        unreadable: Container[int] = (),
     ) -> None:
+        self._unreadable = unreadable
         self._limits = limits
         self.with_batches: set[int] = set()  # producers whose current transaction keeps a batch
         self._keys_end = keys_end
@@ -164,7 +169,7 @@ class BatchFilter:
 
         `latest` has the offsets of the records that have a key, and no later record with that key.
         With `must_stay`, at least an empty batch keeps the offsets and the leader epoch. Raises
-        DecodeError if the batch cannot be decompressed, and RewriteError if the copy is wrong.
+        RewriteError if the copy is wrong.
         """
         self.records_before += header.record_count
         keeps_header = must_stay and (header.is_control or header.producer_id < 0)
@@ -192,7 +197,7 @@ class BatchFilter:
         ):
             return self._emptied(batch, header, must_stay)
         data, spans = spans_of(batch, header)
-        if header.record_count and not spans:
+        if header.record_count and (not spans or header.base_offset in self._unreadable):
             self.unreadable_offset = header.base_offset
             return batch
         base_offset, unknown_delta = header.base_offset, self._keys_end - header.base_offset
@@ -337,18 +342,14 @@ def records_of(packed: Buffer, attributes: int) -> bytes:
 
 
 def spans_of(batch: Buffer, header: BatchHeader) -> tuple[bytes, list[RecordSpan]]:
-    """Return the decompressed records and their spans. Unreadable records have no spans.
-
-    An error of the codec is raised instead: it may be temporary, and both readings of a pass must
-    find the same keys.
-    """
+    """Return the decompressed records and their spans. An unreadable batch has no spans."""
     if not header.record_count:
         return b"", []
-    data = records_of(memoryview(batch)[HEADER_SIZE:], header.attributes)
     try:
+        data = records_of(memoryview(batch)[HEADER_SIZE:], header.attributes)
         return data, list(iter_spans(data, header))
     except DecodeError:
-        return data, []
+        return b"", []
 
 
 def _reads_back(

@@ -25,6 +25,7 @@ from ottla.record.batch import (
 from ottla.record.control import ControlRecordType
 from storage.compaction.filter import TransactionFilter, records_of, spans_of
 from storage.compaction.latest_offsets import Mark, mark_of
+from storage.compaction.unreadable import UnreadableBatches
 
 # base offset, length, attributes, last offset delta, producer id, record count
 _FIELDS: Final = Struct(">qi9xhi16xq6xi")
@@ -55,11 +56,10 @@ class KeyScan:
         self._end_offset = end_offset
         self.next_offset = first_offset
         """The offset after the last batch that was scanned."""
-        self.unreadable = range(0)
-        """The offsets from the first to the last batch with unreadable records."""
+        self.unreadable = UnreadableBatches()
 
     def keys_in(self, chunk: bytes) -> Iterator[tuple[list[bytes], list[Mark]]]:
-        """Yield keys and the marks of their records. Raises DecodeError if a codec fails."""
+        """Yield keys and the marks of their records. Raises as `control_type_of` does."""
         unpack, first_offset, end_offset = _FIELDS.unpack_from, self._first_offset, self._end_offset
         keys: list[bytes] = []
         marks: list[Mark] = []
@@ -87,7 +87,11 @@ class KeyScan:
                     if decompressed_bytes > _DECOMPRESSED_BYTES_MAX:
                         yield keys, marks
                         keys, marks, decompressed_bytes = [], [], 0
-                    data = records_of(chunk[at:end], attributes)
+                    try:
+                        data = records_of(chunk[at:end], attributes)
+                    except DecodeError:  # the second attempt decides
+                        self._add_unusual(chunk[start:end], keys, marks)
+                        continue
                     at, stop = 0, len(data)
                     decompressed_bytes += stop
             left, previous_delta = count, -1
@@ -165,8 +169,7 @@ class KeyScan:
         header = read_header(batch)
         _, spans = spans_of(batch, header)
         if header.record_count and not spans:
-            first_offset = self.unreadable.start if self.unreadable else header.base_offset
-            self.unreadable = range(first_offset, header.next_offset)
+            self.unreadable.add(header)
         for _, _, offset_delta, _, key, has_value in spans:
             offset = header.base_offset + offset_delta
             if key is not None and offset >= self._first_offset:

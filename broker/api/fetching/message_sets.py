@@ -68,8 +68,8 @@ def message_set(
     """The records from `fetch_offset` on, in the format for this version of Fetch.
 
     `first` is the slice at `fetch_offset`. If it has no record for the client, `read` returns the
-    slice at a later offset. The result is None if no record is found. Raises CORRUPT_MESSAGE if a
-    batch cannot be read.
+    slice at a later offset. The result is None if no record is found. Raises CORRUPT_MESSAGE if the
+    first batch with records cannot be read. A later batch of that kind ends the result.
     """
     found: LogSlice | None = first
     for _ in range(SLICES_MAX):
@@ -94,14 +94,20 @@ def _convert(found: LogSlice, fetch_offset: int, version: int, pace: Pace) -> Me
         if header.is_control:
             continue
         packed = batches[position + HEADER_SIZE : position + header.size]
-        with unpacked(packed, header.compression, DECOMPRESSED_BYTES_MAX, pace) as data:
-            for start, _, offset_delta, _, _, _ in iter_spans(data, header):
-                pace.step(_RECORD_STEPS)
-                if header.base_offset + offset_delta >= fetch_offset:
-                    _append(out, memoryview(data), start, header, version)
-                    end_offset = header.base_offset + offset_delta + 1
-                    if len(out) >= BYTES_MAX:
-                        return MessageSet(out, end_offset)
+        size_before = len(out)
+        try:
+            with unpacked(packed, header.compression, DECOMPRESSED_BYTES_MAX, pace) as data:
+                for start, _, offset_delta, _, _, _ in iter_spans(data, header):
+                    pace.step(_RECORD_STEPS)
+                    if header.base_offset + offset_delta >= fetch_offset:
+                        _append(out, memoryview(data), start, header, version)
+                        end_offset = header.base_offset + offset_delta + 1
+                        if len(out) >= BYTES_MAX:
+                            return MessageSet(out, end_offset)
+        except DecodeError:
+            if not size_before:
+                raise
+            return MessageSet(out[:size_before], header.base_offset)
     return MessageSet(out, end_offset)
 
 

@@ -72,8 +72,9 @@ class RandomLog:
         if self._has("unreadable") and rng.random() < 0.3:
             data[rng.randrange(min(len(data), 12))] = rng.randrange(256)
         codec = rng.choice(list(Compression)) if self._has("codec") else Compression.NONE
+        packed = compress(data, codec)
         return pack_batch(
-            compress(data, codec),
+            packed[:-9] if self._has("unreadable") and rng.random() < 0.1 else packed,
             base_offset=0,
             leader_epoch=0,
             attributes=header.attributes | codec,

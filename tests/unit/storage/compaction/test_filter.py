@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from ottla.core.errors import DecodeError
 from ottla.record.batch import Record, crc_matches, iter_records, read_header
 from ottla.record.build import build_batch
 from ottla.record.compression import Buffer, Compression
@@ -183,11 +182,10 @@ def test_log_append_time_stays() -> None:
     assert [(r.key, r.timestamp) for r in records(kept)] == [(b"b", NOW)]
 
 
-def test_an_error_of_the_codec_is_raised() -> None:
+def test_a_batch_that_does_not_decompress_stays() -> None:
     batch = bytearray(stored(keyed((b"a", b"1"), compression=Compression.GZIP)))
     batch[61] = 0x7E  # gzip's magic number
-    with pytest.raises(DecodeError):
-        apply(filter_of({}), bytes(batch))
+    assert apply(filter_of({b"a": 9}), bytes(batch)) == batch
 
 
 def test_the_emptied_batch_of_an_expired_producer_waits_for_the_other_replicas() -> None:

@@ -142,3 +142,15 @@ def test_records_that_nobody_can_read_are_an_error(
     broken[17:21] = crc32c(broken[21:]).to_bytes(4, "big")
     partition.append(memoryview(broken), acks=1)
     assert fetched(fake_broker, 0, 3) == (ErrorCode.CORRUPT_MESSAGE, b"")
+
+
+def test_the_records_before_an_unreadable_batch_are_served(
+    fake_broker: FakeBroker, partition: Partition
+) -> None:
+    write(partition, b"a")
+    broken = build_batch([(b"k", b"v" * 100, (), TIME_MS)] * 2, compression=Compression.NONE)
+    broken[(len(broken) + 61) // 2] ^= 0xFF  # the size of its second record
+    broken[17:21] = crc32c(broken[21:]).to_bytes(4, "big")
+    partition.append(memoryview(broken), acks=1)
+    assert read(fetched(fake_broker, 0, 3)[1], 1) == [(0, b"a")]
+    assert fetched(fake_broker, 1, 3) == (ErrorCode.CORRUPT_MESSAGE, b"")

@@ -1,0 +1,48 @@
+"""Remembers the batches whose keys a pass could not read. Pure."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from ottla.record.batch import BatchHeader
+
+BATCHES_MAX: Final = 100_000
+"""The most batches that are remembered one by one. One range covers all further batches."""
+
+
+class UnreadableBatches:
+    """The batches that a pass must keep, by their base offsets.
+
+    A codec may fail in the first reading only, for example if memory is short. The second reading
+    would then find records that are not known as the latest of their keys, and remove them.
+    """
+
+    __slots__ = ("_base_offsets", "_further", "_offsets")
+
+    def __init__(self) -> None:
+        self._base_offsets: set[int] = set()
+        self._further = range(0)
+        self._offsets = range(0)  # from the first to the last batch
+
+    def __bool__(self) -> bool:
+        return bool(self._offsets)
+
+    def __contains__(self, base_offset: object) -> bool:
+        return base_offset in self._base_offsets or base_offset in self._further
+
+    def add(self, header: BatchHeader) -> None:
+        self._offsets = _extended(self._offsets, header)
+        if len(self._base_offsets) < BATCHES_MAX:
+            self._base_offsets.add(header.base_offset)
+        else:
+            self._further = _extended(self._further, header)
+
+    def may_overlap(self, base_offset: int, next_offset: int) -> bool:
+        """Whether one of the batches may lie in [`base_offset`, `next_offset`)."""
+        return self._offsets.start < next_offset and base_offset < self._offsets.stop
+
+
+def _extended(offsets: range, header: BatchHeader) -> range:
+    if not offsets:
+        return range(header.base_offset, header.next_offset)
+    return range(min(offsets.start, header.base_offset), max(offsets.stop, header.next_offset))
