@@ -282,6 +282,15 @@ groups:
           remedy: "Start the broker that 'ottla doctor' names, or move its replicas."
           procedure: "docs/operate/recovery.md#compaction-waits-for-a-replica"
 
+      - alert: OttlaBackgroundWorkFails
+        expr: ottla_node_problem{kind="background_work_fails"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Compaction, retention, a scrub or an upload keeps failing on {{ $labels.instance }}"
+          remedy: "Mend the cause before the disk fills; 'ottla doctor' names the work, the partitions and the error."
+          procedure: "docs/operate/recovery.md#background-work-keeps-failing"
+
       - alert: OttlaHealingBlocked
         expr: ottla_node_problem{kind="healing_blocked"} == 1
         for: 5m

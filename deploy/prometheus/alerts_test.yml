@@ -442,6 +442,7 @@ tests:
       - {series: 'ottla_node_problem{instance="a",kind="scrub_overdue"}', values: "0x8 1x30 0x8"}
       - {series: 'ottla_node_problem{instance="a",kind="bytes_set_aside"}', values: "0x8 1x30 0x8"}
       - {series: 'ottla_node_problem{instance="a",kind="compaction_waits"}', values: "0x8 1x30 0x8"}
+      - {series: 'ottla_node_problem{instance="a",kind="background_work_fails"}', values: "0x8 1x30 0x8"}
       - {series: 'ottla_node_problem{instance="a",kind="clock_unconfirmed"}', values: "0x8 1x30 0x8"}
       - {series: 'ottla_node_problem{instance="a",kind="clock_differs"}', values: "0x8 1x30 0x8"}
       - {series: 'ottla_node_problem{instance="a",kind="healing_blocked"}', values: "0x8 1x30 0x8"}
@@ -481,6 +482,7 @@ tests:
           - {labels: '{alertname="OttlaScrubOverdue", kind="scrub_overdue"}', value: 1}
           - {labels: '{alertname="OttlaBytesSetAside", kind="bytes_set_aside"}', value: 1}
           - {labels: '{alertname="OttlaCompactionWaits", kind="compaction_waits"}', value: 1}
+          - {labels: '{alertname="OttlaBackgroundWorkFails", kind="background_work_fails"}', value: 1}
           - {labels: '{alertname="OttlaClockUnconfirmed", kind="clock_unconfirmed"}', value: 1}
           - {labels: '{alertname="OttlaClockDiffers", kind="clock_differs"}', value: 1}
           - {labels: '{alertname="OttlaHealingBlocked", kind="healing_blocked"}', value: 1}

@@ -37,6 +37,8 @@ class ProblemKind(Enum):
     """A start has cut bytes off a log that were not an unfinished write."""
     COMPACTION_WAITS = "compaction_waits"
     """A leader has kept expired tombstones or markers for another replica for a long time."""
+    BACKGROUND_WORK_FAILS = "background_work_fails"
+    """Compaction, retention, a scrub or an upload keeps failing for a partition."""
     HEALING_BLOCKED = "healing_blocked"
     """The active controller cannot replace the replicas of a dead broker, or fill a new one."""
     MOVE_BLOCKED = "move_blocked"
@@ -106,6 +108,7 @@ _WARNINGS: Final = frozenset(
         ProblemKind.SCRUB_OVERDUE,
         ProblemKind.BYTES_SET_ASIDE,
         ProblemKind.COMPACTION_WAITS,
+        ProblemKind.BACKGROUND_WORK_FAILS,
         ProblemKind.HEALING_BLOCKED,
         ProblemKind.MOVE_BLOCKED,
         ProblemKind.CLOCK_DIFFERS,

@@ -40,6 +40,7 @@ _BY_KIND: Final = {
     "log_set_aside": "docs/operate/recovery.md#a-folder-ends-in--diverged",
     "undeleted_log_missing": "docs/operate/recovery.md#a-topic-was-deleted-by-mistake",
     "compaction_waits": "docs/operate/recovery.md#compaction-waits-for-a-replica",
+    "background_work_fails": "docs/operate/recovery.md#background-work-keeps-failing",
     "disk_slow": "docs/operate/recovery.md#a-disk-is-slow",
     "log_directory_offline": "docs/operate/recovery.md#a-disk-has-failed",
     "unknown_logs": "docs/operate/recovery.md#a-broker-reports-unknown-logs",

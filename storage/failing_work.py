@@ -1,0 +1,123 @@
+"""Reports background work on logs that keeps failing: compaction, retention, scrubs and uploads.
+
+Such work retries in silence, while the disk fills or damage stays unnoticed. Everything here runs
+on the event loop.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from enum import Enum
+from typing import Final, Protocol
+
+from ottla.core.health.problems import Problem, ProblemKind, named
+
+FAILURES_MIN: Final = 3
+LASTING_MS: Final = 60_000
+"""Work is reported this long after the first of at least FAILURES_MIN failures in a row."""
+GRACE_MS: Final = 3_600_000
+"""A failure is forgotten if its retry is this late, since the work is then no longer due."""
+LOGS_MAX: Final = 1_000
+"""For each kind of work. Further logs are followed once others have recovered."""
+_ERROR_CHARACTERS_MAX: Final = 300
+
+
+class Task(Enum):
+    """The kinds of background work. Each value is the subject of a sentence."""
+
+    COMPACTION = "compaction"
+    RETENTION = "retention"
+    SCRUB = "the scrub"
+    UPLOAD = "the upload to the archive"
+
+
+_REMEDIES: Final = {
+    Task.COMPACTION: "mend that before the disk fills; compaction retries by itself, and at once "
+    "after a change of the topic's settings",
+    Task.RETENTION: "mend that before the disk fills; retention retries by itself",
+    Task.SCRUB: "mend that, and run 'ottla scrub'",
+    Task.UPLOAD: "mend that before the disk fills, since retention keeps all that is not archived; "
+    "'ottla backup status' shows the progress",
+}
+
+
+class _Health(Protocol):
+    usable: bool
+
+
+class _Log(Protocol):
+    topic: str
+    partition: int
+
+    @property
+    def health(self) -> _Health: ...
+
+
+@dataclass(frozen=True, slots=True)
+class _Failures:
+    """The failures of one kind of work on one log, since its last success."""
+
+    count: int
+    first_ms: int
+    expires_ms: int
+    error: str
+    is_wanted: Callable[[], bool]
+
+
+class FailingWork:
+    """The failures in one log directory."""
+
+    def __init__(self) -> None:
+        self._failures: dict[Task, dict[_Log, _Failures]] = {task: {} for task in Task}
+
+    def note_failure(
+        self,
+        task: Task,
+        log: _Log,
+        error: Exception | str,
+        *,
+        now_ms: int,
+        retry_ms: int = 0,
+        is_wanted: Callable[[], bool] = lambda: True,
+    ) -> None:
+        """Note a failed attempt. The next attempt follows within `retry_ms`.
+
+        The report ends when `is_wanted` returns False, or when the log is out of use.
+        """
+        failures = self._failures[task]
+        before = failures.pop(log, None)
+        if before is not None and before.expires_ms < now_ms:
+            before = None
+        if len(failures) < LOGS_MAX:
+            failures[log] = _Failures(
+                count=before.count + 1 if before else 1,
+                first_ms=before.first_ms if before else now_ms,
+                expires_ms=now_ms + retry_ms + GRACE_MS,
+                error=str(error)[:_ERROR_CHARACTERS_MAX],
+                is_wanted=is_wanted,
+            )
+
+    def note_success(self, task: Task, log: _Log) -> None:
+        self._failures[task].pop(log, None)
+
+    def problems(self, now_ms: int) -> Iterator[Problem]:
+        """Yield one problem for each kind of work, and forget the failures that have ended."""
+        for task in Task:
+            self._failures[task] = current = {
+                log: failures
+                for log, failures in self._failures[task].items()
+                if log.health.usable and now_ms <= failures.expires_ms and failures.is_wanted()
+            }
+            lasting = {
+                f"{log.topic}-{log.partition}": failures.error
+                for log, failures in current.items()
+                if failures.count >= FAILURES_MIN and now_ms - failures.first_ms >= LASTING_MS
+            }
+            if lasting:
+                yield Problem(
+                    ProblemKind.BACKGROUND_WORK_FAILS,
+                    f"{task.value} keeps failing for {named('partition', sorted(lasting))}: "
+                    f"{lasting[min(lasting)]}",
+                    _REMEDIES[task],
+                )
