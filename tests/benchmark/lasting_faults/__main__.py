@@ -8,12 +8,11 @@ from __future__ import annotations
 
 import argparse
 import logging
-import subprocess
 import sys
 from datetime import UTC, datetime
 
-import ottla
 from docs.generator.lasting_faults import Row, lasting_faults_table, load_rows, save_rows
+from ottla.core.levels import Level
 from tests.benchmark.compare.kafka_system import kafka_versions
 from tests.benchmark.lasting_faults.clusters import SYSTEMS, running
 from tests.benchmark.lasting_faults.faults import FAULTS
@@ -26,16 +25,11 @@ def row_of(system: str, outcome: Outcome) -> Row:
         gap_seconds=outcome.gap_seconds,
         load_average=outcome.load_average,
         date=datetime.now(UTC).date().isoformat(),
-        software=kafka_versions()[0] if system == "kafka" else _ottla_version(),
+        software=kafka_versions()[0]
+        if system == "kafka"
+        else f"Ottla at metadata.version {Level.LATEST}",
         hardware=hardware(),
     )
-
-
-def _ottla_version() -> str:
-    """Name the commit too, because the rows of one file may come from several runs."""
-    command = ["git", "rev-parse", "--short", "HEAD"]
-    commit = subprocess.run(command, capture_output=True, text=True, check=False).stdout.strip()
-    return f"Ottla {ottla.__version__}" + (f", commit {commit}," if commit else "")
 
 
 def record(system: str, name: str, row: Row) -> None:
