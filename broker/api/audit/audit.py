@@ -58,7 +58,7 @@ logger = logging.getLogger(__name__)
 _RESOURCES: Final = {
     int(code): resource
     for resource, code in REFUSAL_CODES.items()
-    if resource is not ResourceType.SUBJECT  # no Kafka request names one
+    if resource is not ResourceType.SUBJECT  # no Kafka request names a subject
 }
 _CREATE_ON_DEMAND: Final = (Operation.CREATE, True)
 _CREATED: Final = (ErrorCode.NONE, ErrorCode.LEADER_NOT_AVAILABLE)
@@ -71,7 +71,7 @@ _SLICE: Final = 100
 """How many entries are made before the event loop does other work."""
 
 Look: TypeAlias = Callable[[HandlerSpec, "BrokerServices", RequestContext, Any, Any], None]
-"""Sees a request and its response, or the error of the handler."""
+"""A function that receives a request together with its response, or with the handler's error."""
 
 
 class Audit:
@@ -89,7 +89,7 @@ class Audit:
                 group.create_task(journal.run())
 
     async def flush(self) -> None:
-        """Wait until all entries are written, but not for long."""
+        """Wait a limited time until all entries are written."""
         await asyncio.gather(*(journal.flush() for journal in self.journals))
 
     def _note(self, entry: Entry) -> None:
@@ -101,7 +101,7 @@ class Audit:
             journal.lost += count
 
     def wrap(self, spec: HandlerSpec, *, has_authorizer: bool) -> HandlerSpec:
-        """`spec`, or a copy of it whose handler also makes entries."""
+        """Return `spec`, or a copy of it whose handler also makes audit entries."""
         row = CHANGES.get(spec.api_key)
         if row is not None:
             return dataclasses.replace(spec, handle=partial(self._change, spec, row))
@@ -137,7 +137,7 @@ class Audit:
         part: Any,
         code: ErrorCode,
     ) -> None:
-        """Dispatch refused `part` of a request."""
+        """Make entries for the `part` of a request that dispatch has refused."""
         resource = _RESOURCES[code]
         if resource is ResourceType.CLUSTER:
             names: list[Any] = [CLUSTER_NAME]
@@ -149,7 +149,9 @@ class Audit:
     def note_refused_http(
         self, session: Session, operation: Operation, resource: ResourceType, name: str
     ) -> None:
-        """The console or the HTTP API refused a user before it sent a request."""
+        """Make an entry for a user whom the console or the HTTP API refused before sending a
+        request.
+        """
         self._note(_http_entry(session, operation, resource, name, REFUSAL_CODES[resource]))
 
     def note_registry_change(
@@ -161,7 +163,7 @@ class Audit:
         change: Mapping[str, str | int | bool | None],
         error: int = ErrorCode.NONE,
     ) -> None:
-        """A user changed a subject, or a setting of the whole schema registry.
+        """Make an entry for a change of a subject, or of a setting of the whole schema registry.
 
         `change` has a few short values, such as the version and the id, and never a schema.
         """
@@ -170,18 +172,24 @@ class Audit:
         self._note(dataclasses.replace(entry, change=shown) if is_change(error) else entry)
 
     def note_login(self, session: Session, api: str, mechanism: str | None = None) -> None:
-        """A client authenticated. `api` is SASL_AUTHENTICATE, TLS or HTTP."""
+        """Make an entry for a login, if logins are audited. `api` is SASL_AUTHENTICATE, TLS or
+        HTTP.
+        """
         if self._has_logins:
             entry = _repeated(session, api)
             self._note(dataclasses.replace(entry, mechanism=mechanism or session.mechanism))
 
     def note_read_http(self, session: Session, path: str) -> None:
-        """A user got a page of the console, or a resource of the HTTP API."""
+        """Make an entry for a read of a console page or an HTTP API resource, if such reads are
+        audited.
+        """
         if self._has_http_reads:
             self._note(_repeated(session, _HTTP, resource_type="PATH", name=cut(path)))
 
     def note_refused_login(self, session: Session, api: ApiKey, reason: str) -> None:
-        """A client did not authenticate. `api` is the request that was refused."""
+        """Make an entry for a client that failed to authenticate. `api` is the request that was
+        refused.
+        """
         self._note(
             Entry(
                 principal=cut(session.principal),
@@ -210,7 +218,8 @@ class Audit:
         if row.applies is not None and not row.applies(request):
             return spec.handle(services, context, request)
         if spec.api_key in _OF_TOKENS and services.tokens is not None:
-            token = services.tokens.with_hmac(request.hmac)  # afterwards, it may be gone
+            # the token may not exist after the request
+            token = services.tokens.with_hmac(request.hmac)
             row = dataclasses.replace(row, name=lambda _: token and token.token_id)
         reply: Reply[Response] | Exception
         try:
@@ -274,8 +283,11 @@ class Audit:
     def _find(
         self, spec: HandlerSpec, services: BrokerServices, context: RequestContext, request: Any
     ) -> Reply[Response]:
-        """Metadata creates the topics that it does not find (`auto.create.topics.enable`). Its
-        response then waits."""
+        """Call the handler, and make entries for the topics that it creates on demand.
+
+        Metadata creates the topics that it does not find (`auto.create.topics.enable`). Its
+        response then waits.
+        """
         reply = spec.handle(services, context, request)
         if isinstance(reply, Coroutine):
             known = services.metadata.state.topic_ids
@@ -307,7 +319,9 @@ class Audit:
         request: Any,
         response: Any,
     ) -> None:
-        """A streams group creates its missing repartition and changelog topics."""
+        """Make entries for the repartition and changelog topics that a streams group has
+        created.
+        """
         for name in context.created_topics:
             self._note(_entry(context, Operation.CREATE.name, ResourceType.TOPIC.name, name, 0))
 
@@ -335,7 +349,10 @@ class Audit:
     def _read(
         self, spec: HandlerSpec, services: BrokerServices, context: RequestContext, request: Any
     ) -> Reply[Response]:
-        """Each page or route that shows or searches records sends Fetch, whatever its path is."""
+        """Make entries for the topics that an HTTP user reads, and call the Fetch handler.
+
+        Each page or route that shows or searches records sends Fetch, whatever its path is.
+        """
         session = context.session
         if session.mechanism == _HTTP:
             right = Operation.READ, ResourceType.TOPIC
@@ -349,8 +366,11 @@ class Audit:
     def _fetch(
         self, spec: HandlerSpec, services: BrokerServices, context: RequestContext, request: Any
     ) -> Reply[Response]:
-        """Fetch counts its errors, so that only a response with a refusal is looked at. Such a
-        response never waits."""
+        """Call the Fetch handler, and make entries for its refusals.
+
+        Fetch counts its errors, so only a response with a refusal is inspected. Such a response
+        never waits.
+        """
         refusals = services.errors.refusals
         reply = spec.handle(services, context, request)
         if services.errors.refusals != refusals:
@@ -492,7 +512,9 @@ def _repeated(
     resource_type: str | None = None,
     name: str | None = None,
 ) -> Entry:
-    """The entry of a login or a read. Clients repeat those."""
+    """Return the entry for a login or a read. Clients repeat these events, so the entry belongs to
+    a series.
+    """
     is_named = session.client_id is not None and session.mechanism != _HTTP
     client_id = cut(session.client_id or "") if is_named else None
     return Entry(
@@ -509,7 +531,7 @@ def _repeated(
 
 
 def _named(services: BrokerServices, topics: Iterable[Any]) -> Iterator[Any]:
-    """Topics of a request, with names in the place of ids."""
+    """Yield the topics of a request, with names in place of ids."""
     for topic in paced(topics):
         known = services.metadata.state.topics.get(topic.topic_id)
         name = topic.name or (uuid_text(topic.topic_id) if known is None else known.name)
@@ -517,7 +539,7 @@ def _named(services: BrokerServices, topics: Iterable[Any]) -> Iterator[Any]:
 
 
 def _text(name: str | bytes | int | None) -> str | None:
-    """A name, an id of a topic or a number as text."""
+    """Return a name, a topic id or a number as text."""
     if name is None:
         return None
     return uuid_text(name) if isinstance(name, bytes) else cut(str(name))
@@ -526,7 +548,9 @@ def _text(name: str | bytes | int | None) -> str | None:
 def open_audit(
     settings: AuditSettings, clock: Clock, node_id: int, topic: AuditTopic | None
 ) -> Audit | None:
-    """The audit log, or None if it is off. ConfigError: its file cannot be written."""
+    """Open the audit log, or return None if it is off. Raises ConfigError if its file cannot be
+    written.
+    """
     journals = []
     if settings.file is not None:
         file = RotatedFile(settings.file, settings.file_bytes_max, settings.files_kept)

@@ -24,7 +24,9 @@ from storage.process.slicing import paced
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """One row. A *part* is an entry of a list, or the whole request or response."""
+    """Describes what one API changes. A *part* is an entry of a list, or the whole request or
+    response.
+    """
 
     resource: str | Callable[[Any], str]
     """The type of the changed resources, or a function that finds it in a part."""
@@ -35,25 +37,26 @@ class Change:
     """The list of the response that has an error code for each part. If empty, one code applies to
     all parts."""
     name: Callable[[Any], Any] = name_of
-    """The name of the resource in a part."""
+    """Returns the name of the resource in a part."""
     is_in_order: bool = False
-    """The results have the order of the request. Otherwise, they are found by their names."""
+    """Whether the results have the order of the request. Otherwise, they are found by their names.
+    """
     is_in_response: bool = False
-    """The response describes the changes, since the request has only ids."""
+    """Whether the changes are read from the response, since the request has only ids."""
     details: str = ""
     """A list of the result that belongs to the summary, such as the ACLs that a filter deleted."""
     has_partitions: bool = False
-    """Each partition of a part has a result of its own (partitions.py)."""
+    """Whether each partition of a part has its own result (partitions.py)."""
     repeats_first: bool = False
-    """The response reports the repetitions of a partition before its first entry."""
+    """Whether the response reports the repetitions of a partition before its first entry."""
     parts: Callable[[Any], Iterable[Any]] | None = None
     """Finds the parts of a request, if no list has them."""
     applies: Callable[[Any], bool] | None = None
-    """Whether a request is an administrator's. None: all are."""
+    """Returns whether a request is an administrator's. If the field is None, all requests are."""
     completed: Callable[[Any, Any], Any] | None = None
-    """Returns the request with what only its response knows."""
+    """Returns the request, completed with values that only its response has."""
     is_frequent: bool = False
-    """Ordinary clients may send such requests all the time (series.py)."""
+    """Whether ordinary clients may send such requests all the time (series.py)."""
     describe: Callable[[Any, int], Iterator[Changed]] | None = None
     """Finds the changes from a request and its error code, in place of the fields above."""
 
@@ -72,7 +75,7 @@ class Changed:
 
 
 def changed(row: Change, request: Any, response: Any, error: int) -> Iterator[Changed]:
-    """The resources that `request` changed.
+    """Yield the resources that `request` changed.
 
     `response` is None if the handler failed as a whole, with the code `error`.
     """
@@ -130,7 +133,7 @@ def _by_resources(row: Change, request: Any, results: list[Any], error: int) -> 
 
 
 def _parts(row: Change, request: Any) -> Iterator[tuple[str, Any]]:
-    """The parts of the request, each with the name of its list."""
+    """Yield the parts of the request, each with the name of its list."""
     if not row.lists:
         for part in [request] if row.parts is None else row.parts(request):
             yield "", part
@@ -145,7 +148,9 @@ def _changed(row: Change, part: Any, error: int, shown: dict[str, Any]) -> Chang
 
 
 def _with_offsets(request: Any, response: Any) -> Any:
-    """DeleteRecords, with the new log start in the place of -1, which means the high watermark."""
+    """Return a DeleteRecords request with the new log start offset in place of -1, which means the
+    high watermark.
+    """
     topics = []
     for topic, results in zip(request.topics, response.topics, strict=True):
         partitions = [
@@ -157,14 +162,17 @@ def _with_offsets(request: Any, response: Any) -> Any:
 
 
 def _marked_topics(request: Any) -> Iterator[Any]:
-    """Each marker of WriteTxnMarkers, once for each of its topics."""
+    """Yield each marker of WriteTxnMarkers, once for each of its topics."""
     for marker in request.markers:
         for topic in marker.topics:
             yield replace(marker, topics=[topic])
 
 
 def _removes_members(request: Any) -> bool:
-    """A member that leaves names only itself, by its id. Kafka's tools give their reason."""
+    """Return whether a LeaveGroup request comes from an administrator who removes members.
+
+    A member that leaves names only itself, by its id. Kafka's tools state their reason.
+    """
     members = request.members
     if len(members) > 1:
         return True
@@ -172,12 +180,17 @@ def _removes_members(request: Any) -> bool:
 
 
 def _quota_name(part: Any) -> str:
-    """``user=alice,client-id=billing``. The name of a default is empty."""
+    """Return the name of a quota entity, such as ``user=alice,client-id=billing``.
+
+    The name of a default is empty.
+    """
     return ",".join(f"{one.entity_type}={one.entity_name or ''}" for one in paced(part.entity))
 
 
 def _of_call(request: Any, error: int) -> Iterator[Changed]:
-    """A call that changes nothing has an entry only if it is refused."""
+    """Yield the change of an OttlaCall. A call that changes nothing has an entry only if it is
+    refused.
+    """
     from ottla.protocol.calls.table import CALLS  # a node starts faster without it
 
     call = CALLS.get(request.name)
@@ -257,7 +270,8 @@ CHANGES: Final[Mapping[ApiKey, Change]] = {
     ApiKey.RENEW_DELEGATION_TOKEN: Change("DELEGATION_TOKEN"),
     ApiKey.EXPIRE_DELEGATION_TOKEN: Change("DELEGATION_TOKEN"),
     ApiKey.DELETE_GROUPS: Change("GROUP", ("groups_names",), "results"),
-    # A reset is a commit from outside the group. So is that of a consumer that assigns itself.
+    # A reset of offsets is a commit from outside the group. So is the commit of a consumer that
+    # assigns partitions to itself.
     ApiKey.OFFSET_COMMIT: Change(
         "GROUP",
         is_in_order=True,

@@ -79,10 +79,12 @@ class Entry:
     change: Any = field(default=None, compare=False)
     mechanism: str | None = None
     series: Hashable | None = field(default=None, compare=False)
-    """Equal entries with an equal value may be joined (series.py). None: each has its own line."""
+    """Identifies a series. Equal entries with an equal value may share one line (series.py). If it
+    is None, each entry has its own line.
+    """
 
     def line(self, timestamp_ms: int, node_id: int, count: int = 1) -> bytes:
-        """The entry as a line, with its line break."""
+        """Return the entry as a line, with its line break."""
         event = {
             "timestamp_ms": timestamp_ms,
             "node_id": node_id,
@@ -113,12 +115,12 @@ class Entry:
 
 
 def is_change(error: int) -> bool:
-    """Whether a request with this error code has changed something, or may have."""
+    """Return whether a request with this error code has changed something, or may have."""
     return not error or error in _UNKNOWN
 
 
 def cut(text: str) -> str:
-    """`text`, shortened if it is long."""
+    """Return `text`, shortened if it is long."""
     return text if len(text) <= TEXT_CHARACTERS_MAX else f"{text[:TEXT_CHARACTERS_MAX]}…"
 
 

@@ -20,12 +20,13 @@ logger = logging.getLogger(__name__)
 ENTRIES_MAX: Final = 1_000
 """How many different entries are counted at once."""
 OF_CLIENT_MAX: Final = 100
-"""How many of them may belong to one principal at one address. A client that invents names cannot
-push out the entries of others."""
+"""How many of the counted entries may belong to one principal at one address. A client that invents
+names therefore cannot displace the entries of others.
+"""
 
 
 class Repeats:
-    """Different entries in the order of their first events."""
+    """Counts equal entries, and keeps the distinct entries in the order of their first events."""
 
     __slots__ = ("_counts", "_of_client")
 
@@ -38,7 +39,9 @@ class Repeats:
         return len(self._counts)
 
     def note(self, entry: Entry, timestamp_ms: int) -> bool:
-        """Count an event. False: it is lost, since there are too many different ones."""
+        """Count an event. Returns False if the event is lost, because there are too many different
+        entries.
+        """
         known = self._counts.get(entry)
         if known is None:
             client = entry.principal, entry.host
@@ -51,7 +54,7 @@ class Repeats:
         return True
 
     def take(self, node_id: int) -> list[bytes]:
-        """The lines of all entries, which are then forgotten."""
+        """Return the lines of all entries, and forget the entries."""
         lines = [entry.line(first, node_id, n) for entry, (first, n) in self._counts.items()]
         self._counts.clear()
         self._of_client.clear()
@@ -59,7 +62,7 @@ class Repeats:
 
 
 WAITING_BYTES_MAX: Final = 8 * 1024 * 1024
-"""Bytes of lines that wait to be written."""
+"""The most bytes of lines that may wait to be written."""
 COUNT_SECONDS: Final = 1.0
 """How long equal entries are counted before their line is written."""
 SERIES_SECONDS: Final = 60.0
@@ -73,7 +76,9 @@ _LOSS_PAUSE_MS: Final = 60_000
 """The shortest time between two log lines about lost entries."""
 
 Write = Callable[[Sequence[bytes]], Awaitable[int]]
-"""Writes the first of the lines and returns how many. OSError, ProtocolError: none was written."""
+"""A function that writes the first lines and returns how many it wrote. It raises OSError or
+ProtocolError if it wrote none.
+"""
 
 
 class Journal:
@@ -107,7 +112,7 @@ class Journal:
         """Lines that were not written, and refusals that were not counted."""
 
     def note(self, entry: Entry) -> None:
-        """Add an entry. It returns at once, whatever the state of the file is."""
+        """Add an entry. This returns at once, whatever the state of the file is."""
         timestamp_ms = self._clock.timestamp_ms()
         if is_change(entry.error):
             if entry.series is None or not self._series.join(entry, timestamp_ms):
@@ -120,11 +125,11 @@ class Journal:
             self.lost += 1
 
     async def run(self) -> None:
-        """Write lines until cancelled, and then those that wait."""
+        """Write lines until cancelled, and then write the lines that still wait."""
         writer = asyncio.create_task(self._write_lines())
         try:
             await asyncio.wait([writer])
-            writer.result()  # it ends only with a fault
+            writer.result()  # the writer ends only with an error
         finally:
             self._end_count()
             self._end_period()
@@ -136,7 +141,7 @@ class Journal:
             self._report_loss()
 
     async def flush(self) -> None:
-        """Wait until all entries are written, but not for long."""
+        """Wait until all entries are written, for at most CLOSE_SECONDS."""
         self._end_count()
         self._end_period()
         with suppress(TimeoutError):

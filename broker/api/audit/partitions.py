@@ -30,7 +30,7 @@ class Leaf(NamedTuple):
     path: tuple[int, ...]
     """The position in each list on the way to the leaf."""
     error: int
-    """In a response: the first error code on the way."""
+    """In a response, the first error code on the path to the leaf."""
 
 
 class Results:
@@ -48,7 +48,9 @@ class Results:
             self._codes[None if is_in_order else leaf.place].append(leaf.error)
 
     def take(self, leaf: Leaf) -> int | None:
-        """The code for a leaf of the request. None: the response has no further one."""
+        """Remove and return the code for a leaf of the request, or None if the response has no
+        further code.
+        """
         codes = self._codes.get(None if self._is_in_order else leaf.place)
         return self._take(codes) if codes else None
 
@@ -56,7 +58,7 @@ class Results:
 def leaves(
     message: Any, topic: str | None = None, path: tuple[int, ...] = (), error: int = 0
 ) -> Iterator[Leaf]:
-    """The leaves of a request, a response or a part of one, in their order."""
+    """Yield the leaves of a request, a response or a part of one, in their order."""
     if isinstance(message, int):
         yield Leaf((topic, message), path, error)
         return
@@ -71,7 +73,7 @@ def leaves(
 
 
 def split(part: Any, found: Sequence[Leaf]) -> Iterator[tuple[int, Any, tuple[Place, ...]]]:
-    """(error code, copy of `part` with only the leaves that have this code, their places).
+    """Yield (error code, copy of `part` with only the leaves that have this code, their places).
 
     A copy has at most `ITEMS_MAX` leaves, so that its summary is complete.
     """

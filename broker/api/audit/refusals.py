@@ -1,4 +1,4 @@
-"""Which resources a response refuses to its client.
+"""Finds the resources that a response refuses to its client.
 
 Dispatch knows what it refuses by itself. A handler that checks rights by itself reports them only
 in its response, as error codes beside the name of the resource or below it.
@@ -29,9 +29,9 @@ _CODES: Final = ("error_code", "partition_error_code", "acknowledge_error_code")
 
 
 def refused(message: Any, name: str | bytes | None = None) -> Iterator[tuple[str | bytes, int]]:
-    """The name or topic id of each refused resource, with the error code.
+    """Yield the name or topic id of each refused resource, with the error code.
 
-    `name` is that of the resource to which the message belongs. The name is empty if the response
+    `name` names the resource to which the message belongs. The name is empty if the response
     has none.
     """
     name = name_of(message) or name
@@ -48,7 +48,7 @@ def refused(message: Any, name: str | bytes | None = None) -> Iterator[tuple[str
 
 
 def first_error(message: Any) -> int:
-    """The first error code in a response or in a part of it; 0 if there is none."""
+    """Return the first error code in a response or in a part of it; 0 if there is none."""
     code = _code_of(message)
     if code:
         return code
@@ -61,7 +61,7 @@ def first_error(message: Any) -> int:
 
 
 def name_of(message: Any) -> str | bytes | None:
-    """The name or topic id of the resource that a message or a part of it describes.
+    """Return the name or topic id of the resource that a message or a part of it describes.
 
     Some lists of requests have only names.
     """
@@ -84,7 +84,7 @@ def _code_of(message: Any) -> int:
 
 @cache
 def _lists_with_codes(kind: type) -> tuple[str, ...]:
-    """The lists of a message whose entries have error codes, at any depth."""
+    """Return the lists of a message whose entries have error codes, at any depth."""
     return tuple(
         field
         for field, hint in get_type_hints(kind).items()
@@ -94,7 +94,7 @@ def _lists_with_codes(kind: type) -> tuple[str, ...]:
 
 
 def _entry_types(hint: Any) -> Iterator[type]:
-    """The messages in a field: those of ``list[X]`` and of ``list[X] | None``."""
+    """Yield the message types in a field of the type ``list[X]`` or ``list[X] | None``."""
     for argument in get_args(hint):
         if isinstance(argument, type) and is_dataclass(argument):
             yield argument

@@ -15,13 +15,13 @@ from ottla.core.errors import ConfigError
 
 
 class RotatedFile:
-    """A new file is begun before the current one exceeds `bytes_max`. `backups` older ones stay.
+    """A file that is rotated before it exceeds `bytes_max`, and keeps `backups` older files.
 
     A device, such as /dev/stdout, is not rotated.
     """
 
     def __init__(self, path: str, bytes_max: int, backups: int) -> None:
-        """ConfigError: the file cannot be written."""
+        """Check that the file can be written, and raise ConfigError if it cannot."""
         self._is_device = path.startswith("/dev/")
         self._path = path if self._is_device else os.path.realpath(path)
         self._bytes_max = bytes_max
@@ -37,7 +37,8 @@ class RotatedFile:
     def write(self, lines: Sequence[bytes]) -> int:
         """Append the first lines, as many as fit into the file, and return how many (at least 1).
 
-        A line that is larger than a file gets a file of its own. OSError: no line was appended.
+        A line that is larger than a file gets a file of its own. Raises OSError if no line was
+        appended.
         """
         while True:
             with self._locked() as file:
@@ -58,7 +59,7 @@ class RotatedFile:
                 try:
                     self._append(file, b"".join(lines[:count]))
                 except OSError:
-                    os.ftruncate(file, size)  # a full disk takes a part of a line
+                    os.ftruncate(file, size)  # a full disk may have stored part of a line
                     raise
                 return count
 

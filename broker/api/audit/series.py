@@ -9,16 +9,16 @@ from typing import Final
 from broker.api.audit.entry import Entry
 
 SINGLE_MAX: Final = 5
-"""The first events of a series have a line each."""
+"""How many events at the start of a series have a line each."""
 SERIES_MAX: Final = 1_000
-"""While so many series are open, each event of a further one has its own line."""
+"""The most open series. Beyond this limit, each event of a further series has its own line."""
 
 
 @dataclass(slots=True)
 class _Open:
     singles_left: int = SINGLE_MAX
     count: int = 0
-    """The events of this period that have no line yet. `last` is the last of them."""
+    """The number of events in this period that have no line yet. `last` is the last of them."""
     last: Entry | None = None
     timestamp_ms: int = 0
 
@@ -35,7 +35,9 @@ class Series:
         return len(self._open)
 
     def join(self, entry: Entry, timestamp_ms: int) -> bool:
-        """Whether the event is counted. If not, it needs a line of its own."""
+        """Add an event to its series, and return whether it is counted there. If not, it needs its
+        own line.
+        """
         key = entry, entry.series
         series = self._open.get(key)
         if series is None:
@@ -50,7 +52,10 @@ class Series:
         return True
 
     def end_period(self, node_id: int) -> list[bytes]:
-        """A line for each series with joined events: their number, and the last of them."""
+        """End the period, and return a line for each series with joined events.
+
+        The line shows the last event and the number of events.
+        """
         lines = []
         for key, series in [*self._open.items()]:
             if series.last is None:

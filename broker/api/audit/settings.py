@@ -53,7 +53,7 @@ class AuditSettings:
     )
 
     def fault(self) -> str | None:
-        """Why these settings cannot be used, in one sentence."""
+        """Return why these settings cannot be used, in one sentence, or None if they can."""
         if (self.logins or self.http_reads) and self.file is None and self.topic is None:
             name = "audit.log.logins" if self.logins else "audit.log.http.reads"
             return (

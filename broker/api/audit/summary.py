@@ -1,4 +1,4 @@
-"""A part of a request in a few words, for people, without secrets.
+"""Summarizes a part of a request in a few words, for people, without secrets.
 
 All secrets of Kafka's requests are fields of bytes (salted passwords, tokens), and no field of
 bytes is shown. The value of a setting is shown only if Ottla knows the setting, since the settings
@@ -33,7 +33,9 @@ _HIDDEN: Final = "(hidden)"
 _NEVER_SHOWN: Final = frozenset(
     {"committed_metadata", "committed_leader_epoch", "commit_timestamp"}
 )
-"""Applications put their own data into the metadata of an offset. The others are noise."""
+"""The fields that a summary omits. Applications put their own data into the metadata of an offset,
+and the other fields are of no interest.
+"""
 
 
 class _ElectionType(IntEnum):
@@ -67,7 +69,7 @@ _SUBJECT_BYTES_MAX: Final = 1 << 19
 
 
 def summary(message: Any, without: Container[str] = ()) -> dict[str, Any]:
-    """The fields of `message` that have a value, without those that `without` names."""
+    """Return the fields of `message` that have a value, without those that `without` names."""
     pause()
     shown: dict[str, Any] = {}
     for name in type(message).__slots__:
@@ -84,13 +86,13 @@ def summary(message: Any, without: Container[str] = ()) -> dict[str, Any]:
 
 
 def call_arguments(arguments: bytes, *, has_secrets: bool) -> str:
-    """The JSON arguments of one of Ottla's own calls."""
+    """Return the JSON arguments of one of Ottla's own calls, shortened and without secrets."""
     text = arguments[:_CALL_CHARACTERS_MAX].decode(errors="replace")
     return _without_secrets(text) if has_secrets else cut(text)
 
 
 def call_subject(arguments: bytes, field: str) -> str | None:
-    """The text of one argument. None if the arguments are invalid."""
+    """Return the text of one argument, or None if the arguments are invalid."""
     try:
         value = json.loads(arguments[:_SUBJECT_BYTES_MAX]).get(field)
     except (ValueError, RecursionError, AttributeError):
@@ -107,7 +109,10 @@ def _without_secrets(text: str) -> str:
 
 
 def _public(name: str, value: object) -> object:
-    """A field's text is hidden unless it is known to be public. An address may have a password."""
+    """Return a field's value, or a placeholder unless the field is known to be public.
+
+    An address is hidden if it may contain a password.
+    """
     if isinstance(value, dict):
         return {key: _public(key, one) for key, one in value.items() if one not in (None, "")}
     is_public = name in _PUBLIC_ARGUMENTS or (name == "bootstrap" and "@" not in str(value))
@@ -128,7 +133,7 @@ def _shown(value: Any) -> Any:
 
 
 def word(words: type[IntEnum], number: int) -> str:
-    """The name of a number, or the number if it has none."""
+    """Return the name of a number, or the number if it has none."""
     try:
         return words(number).name
     except ValueError:

@@ -24,31 +24,35 @@ if TYPE_CHECKING:
     from ottla.core.clock import Clock
 
 BATCH_BYTES_MAX: Final = 500_000
-"""Bytes of lines in one batch. Topics accept 1 MiB by default."""
+"""The most bytes of lines in one batch. Topics accept 1 MiB by default."""
 PARTITIONS_MAX: Final = 1_000
 LEADER_SECONDS: Final = 20.0
 """How long a write waits until the broker leads a partition."""
 SEND_SECONDS_MAX: Final = 45.0
-"""Longer than a stalled follower stays in the ISR by default, because a retry makes duplicates."""
+"""The time limit for a write. It is longer than a stalled follower stays in the ISR by default,
+because a retry creates duplicates.
+"""
 _LOOK_SECONDS: Final = 0.1
 _TIMEOUT_MS: Final = 5_000
 _ACKS_ALL: Final = -1
 _OTHER_WAS_FASTER: Final = (ErrorCode.TOPIC_ALREADY_EXISTS, ErrorCode.INVALID_PARTITIONS)
-"""Another broker created the topic or added its partition at the same moment."""
+"""The errors that mean that another broker created the topic or added its partition at the same
+moment.
+"""
 
 CONFIGS: Final[Mapping[str, str]] = {
     "cleanup.policy": "delete",
     "retention.ms": str(90 * 24 * 3_600_000),
     "retention.bytes": str(1024**3),
 }
-"""Of a new topic. The size is that of one partition."""
+"""The settings of a new audit topic. retention.bytes applies to each partition."""
 
 
 class AuditTopic:
     """Appends lines to the topic.
 
     Each broker writes to a partition that it leads, with acks=all. It therefore needs neither a
-    connection nor a password, and its own writes are no requests that it would have to log. A
+    connection nor a password, and its own writes are not requests that it would have to log. A
     broker that is the preferred leader of no partition adds one for itself, unless it is drained.
 
     While another broker leads its partition, as after a restart or a demotion, a broker sends its
@@ -81,7 +85,7 @@ class AuditTopic:
     async def write(self, lines: Sequence[bytes]) -> int:
         """Write the first lines as one batch, and return how many.
 
-        ProtocolError: they may be missing, so that they have to be written again.
+        Raises ProtocolError if the lines may be missing. They then have to be written again.
         """
         leader = self._led() or await self._find_leader()
         size = count = 0
@@ -107,7 +111,7 @@ class AuditTopic:
         return b""
 
     def _led(self) -> Partition | None:
-        """A partition that this broker leads."""
+        """Return a partition of the topic that this broker leads, or None."""
         topic = self._metadata.state.topic_named(self._name)
         for one in topic.partitions if topic is not None else ():
             partition = self._replicas.maybe_partition(self._name, one.index)
@@ -119,7 +123,7 @@ class AuditTopic:
         """Wait for a partition that this broker leads, or for the id of the broker that leads in
         its place. Add a partition if this broker is the first replica of none.
 
-        ProtocolError: that takes too long, or the controller refuses the partition.
+        Raises ProtocolError if the wait takes too long, or the controller refuses the partition.
         """
         for _ in range(int(LEADER_SECONDS / _LOOK_SECONDS)):
             topic = self._metadata.state.topic_named(self._name)
@@ -158,7 +162,8 @@ class AuditTopic:
                 raise ProtocolError(result.code, result.message)
 
     def _choose(self, count: int) -> list[int]:
-        """This broker and the next ones by their ids, so that brokers share the work.
+        """Return this broker and the next brokers by id as replicas, so that brokers share the
+        work.
 
         Brokers that are down or drained are chosen only if the others are too few.
         """
