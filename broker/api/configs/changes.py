@@ -115,8 +115,10 @@ async def alter(
 
 
 def rows(outcomes: Iterable[Outcome], row: Callable[[int, str | None, int, str], Row]) -> list[Row]:
-    """The outcomes as entries of a response. `row` creates an entry from a code, a message, and the
-    type and name of the resource."""
+    """Return the outcomes as entries of a response.
+
+    `row` creates an entry from a code, a message, and the type and name of the resource.
+    """
     return [
         row(int(one.code), one.message, one.resource.resource_type, one.resource.resource_name)
         for one in paced(outcomes)

@@ -50,11 +50,12 @@ _FROM_DEFAULT: Final = 5
 VERSION: Final = "ottla.version"
 LEVEL_MIN: Final = "ottla.level.min"
 LEVEL_MAX: Final = "ottla.level.max"
-"""These are not settings, but Kafka's protocol has no other place for them. Brokers report their
-levels in ApiVersions, so only those of controllers are reported here."""
+"""The names of entries that are not settings, but have no other place in Kafka's protocol. Brokers
+report their levels in ApiVersions, so only the levels of controllers are reported here.
+"""
 _STRING: Final = 2
 _PASSWORD: Final = 9  # ConfigEntry's type of values that are never reported
-_CUT_CHARACTERS: Final = 1_000  # of a value that is too long to be reported
+_CUT_CHARACTERS: Final = 1_000  # the part that is shown of a value that is too long to report
 _INT_MAX: Final = 2**31 - 1
 _DERIVED: Final = {
     name: ours for name, (ours, factor) in OTHER_NAMES.items() if factor > 1 or name == "broker.id"
@@ -68,7 +69,7 @@ Synonyms = list[DescribeConfigsSynonym]
 
 
 def of_report(name: str, text: str) -> DescribeConfigsResourceResult:
-    """A state of this node, in the form of a read-only setting."""
+    """Return a state of this node, in the form of a read-only setting."""
     return DescribeConfigsResourceResult(
         name=name,
         value=text,
@@ -81,7 +82,10 @@ def of_report(name: str, text: str) -> DescribeConfigsResourceResult:
 def of_controller(
     software: control_pb2.Software, names: Iterable[str] | None
 ) -> list[DescribeConfigsResourceResult]:
-    """The software of a node without a broker. The settings of such a node are only in its file."""
+    """Return the version and the levels of a node without a broker.
+
+    The settings of such a node are only in its file.
+    """
     entries = (
         (VERSION, software.version, ConfigType.STRING, "The version of Ottla that this node runs."),
         (
@@ -147,8 +151,9 @@ class ConfigView:
     def own(
         self, config: ConfigSpec, values: Mapping[str, str], source: int
     ) -> DescribeConfigsResourceResult:
-        """A setting of a resource that has its own `values`, such as a topic. `source` is the
-        source of these values."""
+        """Return a setting of a resource that has its own `values`, such as a topic. `source` is
+        the source of these values.
+        """
         synonyms: Synonyms = []
         if config.name in values:
             value = _reported(config, values[config.name])
@@ -167,10 +172,11 @@ class ConfigView:
         )
 
     def of_broker(self, names: Iterable[str] | None) -> list[DescribeConfigsResourceResult]:
-        """The settings of this broker: all, or those of `names` that exist.
+        """Return the settings of this broker: all, or those of `names` that exist.
 
-        As in Kafka, all does not include a throttle that nobody has set. Tools would take its
-        default for a throttle that is left over."""
+        As in Kafka, the full list omits a throttle that nobody has set. Tools would mistake its
+        default for a throttle that is left over.
+        """
         known = self._file.keys() | {name for name, ours in _DERIVED.items() if ours in self._file}
         wanted = known if names is None else [name for name in names if name in known]
         entries = [
@@ -182,7 +188,7 @@ class ConfigView:
         return [e for e in entries if e.name not in _THROTTLES or e.config_source != _FROM_DEFAULT]
 
     def of_all_brokers(self, names: Iterable[str] | None) -> list[DescribeConfigsResourceResult]:
-        """Only the settings that were changed for all brokers at run time."""
+        """Return only the settings that were changed for all brokers at run time."""
         wanted = self._of_all if names is None else [name for name in names if name in self._of_all]
         entries = []
         for name in sorted(wanted):
@@ -221,7 +227,11 @@ class ConfigView:
         )
 
     def _derived_entry(self, name: str) -> DescribeConfigsResourceResult:
-        """Never a run-time value: tools send those back when they change another setting."""
+        """Return the entry for Kafka's other name of a setting.
+
+        It is never reported as a run-time value, because tools send such values back when they
+        change another setting.
+        """
         ours, factor = OTHER_NAMES[name]
         entry = self._broker_entry(self._file[ours])
         value = str(min(int(entry.value or 0) // factor, _INT_MAX))  # -1 stays -1
@@ -237,7 +247,10 @@ class ConfigView:
         )
 
     def _synonyms(self, name: str, default: str | None) -> Synonyms:
-        """The values of a broker's setting, in order of precedence. The last is the default."""
+        """Return the values of a broker's setting, in order of precedence.
+
+        The last is the default.
+        """
         found: Synonyms = []
         if name in self._of_broker:
             found.append(
@@ -261,7 +274,9 @@ def _public_text(value: object) -> str | None:
 
 
 def _broker_values(state: ClusterState, name: str) -> dict[str, str]:
-    """The values that were set at run time, without settings that only a later release knows."""
+    """Return the values that were set at run time, without settings that only a later release
+    knows.
+    """
     return {
         key: _reported(RUN_TIME_BROKER_CONFIGS[key], value)
         for key, value in state.configs.get((BROKER, name), {}).items()
@@ -276,7 +291,10 @@ def _reported(config: ConfigSpec, value: str) -> str:
 
 
 def broker_settings(settings: object) -> dict[str, BrokerSetting]:
-    """All settings of the node's file, by name. `settings` is an object of a settings class."""
+    """Return all settings of the node's file, by name.
+
+    `settings` is an object of a settings class.
+    """
     found = values(settings)
     return {
         name: BrokerSetting(

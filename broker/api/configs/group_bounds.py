@@ -40,7 +40,9 @@ _BOUNDS: Final[Mapping[str, tuple[str | None, str]]] = {
     },
     group_configs.STREAMS_NUM_STANDBY_REPLICAS: (None, "group.streams.max.standby.replicas"),
 }
-"""For a group's setting, the broker's settings with its inclusive bounds. None means 0."""
+"""Maps a group's setting to the broker's settings that hold its inclusive bounds. A lower bound of
+None means 0.
+"""
 _TIMINGS: Final = tuple(
     (f"{kind}.session.timeout.ms", f"{kind}.heartbeat.interval.ms")
     for kind in ("consumer", "share", "streams")
@@ -77,7 +79,10 @@ class GroupBounds:
                     raise ProtocolError(ErrorCode.INVALID_CONFIG, fault)
 
     def _check_value(self, name: str, value: int) -> None:
-        """The message begins as Kafka's does, because programs match it."""
+        """Raise INVALID_CONFIG if a value is outside its bounds.
+
+        The message begins as Kafka's does, because programs match it.
+        """
         lowest, highest = _BOUNDS[name]
         low = 0 if lowest is None else self._values[lowest]
         high = self._values[highest]

@@ -18,7 +18,7 @@ _VOLATILE: Final = ("tmpfs", "ramfs", "overlay", "fuse.fuse-overlayfs")
 
 
 async def host_report(folders: tuple[str, ...], settings: ControllerSettings) -> HostReport | None:
-    """None if a disk does not respond."""
+    """Return the report about this node's host, or None if a disk does not respond."""
     done, _ = await asyncio.wait([asyncio.wrap_future(_inspect(folders))], timeout=_SECONDS_MAX)
     if not done:
         return None
@@ -33,7 +33,10 @@ async def host_report(folders: tuple[str, ...], settings: ControllerSettings) ->
 
 @cache
 def _inspect(folders: tuple[str, ...]) -> Future[tuple[str, ...]]:
-    """Runs once, so that a disk that hangs occupies only one thread."""
+    """Find the folders on volatile file systems, in a thread.
+
+    This runs only once, so that a disk that hangs occupies only one thread.
+    """
     thread = ThreadPoolExecutor(1, "host")
     found = thread.submit(lambda: tuple(filter(_is_volatile, folders)))
     thread.shutdown(wait=False)

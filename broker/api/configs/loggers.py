@@ -58,7 +58,7 @@ _FROM_LOGGER: Final = 6  # ConfigEntry's source DYNAMIC_BROKER_LOGGER_CONFIG
 def describe_loggers(
     node_id: int, resource_name: str, names: Iterable[str] | None
 ) -> list[DescribeConfigsResourceResult]:
-    """The level that applies to each logger, or to those of `names` that exist."""
+    """Return the level that applies to each logger, or to those of `names` that exist."""
     _check_node(node_id, resource_name)
     loggers = _loggers()
     return [
@@ -77,8 +77,8 @@ def alter_loggers(
 ) -> None:
     """Apply all changes, or none. A logger whose level is deleted follows its parent again.
 
-    INVALID_CONFIG: an unknown logger or level. INVALID_REQUEST: another node, an operation for
-    lists, or the deletion of the root's level.
+    Raises INVALID_CONFIG for an unknown logger or level. Raises INVALID_REQUEST for another node,
+    an operation for lists, or the deletion of the root's level.
     """
     _check_node(node_id, resource_name)
     loggers = _loggers()
@@ -86,7 +86,7 @@ def alter_loggers(
     if validate_only:
         return
     for name, level in levels.items():
-        # First, because the new level may silence this line.
+        # Log first, because the new level may silence this line.
         logger.warning(
             "the level of logger %s is now %s",
             name,
@@ -97,7 +97,7 @@ def alter_loggers(
 
 
 def _loggers() -> dict[str, logging.Logger]:
-    """The loggers by name. That of a module appears when the node first uses the module."""
+    """Return the loggers by name. A module's logger appears when the node first uses the module."""
     names = {
         name: name
         for name in [*logging.root.manager.loggerDict, *PACKAGES]

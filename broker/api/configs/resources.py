@@ -34,7 +34,10 @@ KINDS: Final = {
 
 
 def kind_of(resource_type: int) -> str:
-    """The kind of a resource type. Raises INVALID_REQUEST if the type has no settings here."""
+    """Return the kind of a resource type.
+
+    Raises INVALID_REQUEST if the type has no settings here.
+    """
     try:
         return KINDS[resource_type]
     except KeyError:
@@ -46,7 +49,7 @@ def kind_of(resource_type: int) -> str:
 
 
 def access_to_configs(operation: Operation) -> tuple[Access, ...]:
-    """The rights for a request that applies `operation` to the settings of any resource."""
+    """Return the rights for a request that applies `operation` to the settings of any resource."""
     return tuple(
         Access(operation, resource, by_handler=True, note=f"Settings of {whose}.")
         for resource, whose in (

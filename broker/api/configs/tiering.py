@@ -29,7 +29,7 @@ class _Settings(Protocol):
 
 
 class Broker(Protocol):
-    """broker.api.handlers.services.BrokerServices."""
+    """The part of `BrokerServices` (broker/api/handlers/services.py) that the check needs."""
 
     @property
     def node_id(self) -> int: ...
@@ -44,8 +44,10 @@ class Broker(Protocol):
 def check_tiering(
     broker: Broker, topic: str, changed: Mapping[str, str | None], *, replace_all: bool
 ) -> None:
-    """Raise INVALID_CONFIG if the changes tier a topic that cannot be tiered. None deletes a
-    value."""
+    """Raise INVALID_CONFIG if the changes tier a topic that cannot be tiered.
+
+    In `changed`, None deletes a value.
+    """
     if not is_tiered({REMOTE_STORAGE_ENABLE: changed.get(REMOTE_STORAGE_ENABLE) or ""}):
         return
     state = broker.metadata.state
