@@ -60,25 +60,27 @@ class Departures:
                 self._left[broker_id] = now_ms
 
     def note_dead(self, broker_id: int, broker_epoch: int, now_ms: int) -> None:
-        """The process with `broker_epoch` refuses connections. Only its first refusal counts."""
+        """Record that the process with `broker_epoch` refuses connections. Only its first refusal
+        counts.
+        """
         if broker_id not in self._refused or self._refused[broker_id][0] != broker_epoch:
             self._dead[broker_id] = (broker_epoch, now_ms + DEAD_MS_MAX)
         self._refused[broker_id] = (broker_epoch, now_ms)
 
     def note_not_refused(self, broker_id: int, now_ms: int) -> None:
-        """The broker has accepted a connection, or has been silent."""
+        """Record that the broker has accepted a connection, or has been silent."""
         if broker_id in self._refused and now_ms - self._refused[broker_id][1] >= RECOVERED_MS:
             del self._refused[broker_id]
 
     def lingering(self, now_ms: int) -> frozenset[int]:
-        """Brokers that were fenced less than `LINGER_MS` ago and have not returned."""
+        """Return the brokers that were fenced less than `LINGER_MS` ago and have not returned."""
         if not self._left:
             return _NOBODY
         self._left = {b: at_ms for b, at_ms in self._left.items() if now_ms - at_ms < LINGER_MS}
         return frozenset(self._left)
 
     def dead(self, state: ClusterState, now_ms: int) -> frozenset[int]:
-        """Dead brokers that are not fenced in the metadata."""
+        """Return the dead brokers that are not fenced in the metadata."""
         if not self._dead:
             return _NOBODY
         self._dead = {

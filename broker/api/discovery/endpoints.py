@@ -27,7 +27,10 @@ class LeaderHint:
 
 
 def live_endpoint(state: ClusterState, broker_id: int, listener_name: str) -> Endpoint | None:
-    """The endpoint of a live broker on the listener; None if it is not alive or has no such one."""
+    """Return the endpoint of a live broker on the listener.
+
+    Returns None if the broker is not alive or has no such listener.
+    """
     broker = state.brokers.get(broker_id)
     if broker is None or broker.fenced:
         return None
@@ -35,7 +38,7 @@ def live_endpoint(state: ClusterState, broker_id: int, listener_name: str) -> En
 
 
 def last_endpoint(state: ClusterState, broker_id: int, listener_name: str) -> Endpoint | None:
-    """The endpoint of a registered broker on the listener, even if the broker is fenced."""
+    """Return the endpoint of a registered broker on the listener, even if the broker is fenced."""
     broker = state.brokers.get(broker_id)
     for endpoint in broker.endpoints if broker is not None else ():
         if endpoint.name == listener_name:
@@ -44,7 +47,7 @@ def last_endpoint(state: ClusterState, broker_id: int, listener_name: str) -> En
 
 
 def controller_for_clients(state: ClusterState, listener_name: str) -> int:
-    """The broker to which clients send admin requests, or -1 if no broker is alive.
+    """Return the broker to which clients send admin requests, or -1 if no broker is alive.
 
     Every broker forwards these requests. The result is the active controller's node if that is a
     live broker, or else the live broker with the lowest id. It is never a node without a broker,
@@ -62,7 +65,9 @@ def controller_for_clients(state: ClusterState, listener_name: str) -> int:
 def leader_hint(
     state: ClusterState, listener_name: str, topic: str | Uuid, index: int
 ) -> LeaderHint | None:
-    """The leader, for a client that sent a request to the wrong broker. None if it is unknown."""
+    """Return the leader for a client that sent a request to the wrong broker, or None if it is
+    unknown.
+    """
     topic_id = state.topic_ids.get(topic) if isinstance(topic, str) else topic
     partition = None if topic_id is None else state.partition(topic_id, index)
     if partition is None or partition.leader_id is None:

@@ -36,7 +36,8 @@ class MetadataResponses:
     def __init__(self, entries_max: int = ENTRIES_MAX, bytes_max: int = BYTES_MAX) -> None:
         self._responses: dict[Hashable, bytes] = {}
         self._waiting: dict[Hashable, list[asyncio.Future[bytes]]] = {}
-        """By offset and key of the responses that are being made."""
+        """The clients that wait for each response that is being made, by metadata offset and key.
+        """
         self._bytes = 0
         self._offset: int | None = None
         self._entries_max = entries_max
@@ -49,7 +50,10 @@ class MetadataResponses:
     def shared(
         self, metadata_offset: int, key: Hashable, make: Callable[[], bytes]
     ) -> bytes | asyncio.Future[bytes]:
-        """The cached response, or that of `make`, which may pause."""
+        """Return the cached response, or call `make`, which may pause.
+
+        Returns a future if the same response is already being made.
+        """
         response = self.get(metadata_offset, key)
         if response is not None:
             return response
@@ -72,7 +76,7 @@ class MetadataResponses:
         return response
 
     def get(self, metadata_offset: int, key: Hashable) -> bytes | None:
-        """The response for `key` at exactly this metadata offset."""
+        """Return the response for `key` at exactly this metadata offset, or None."""
         if metadata_offset != self._offset:
             self._clear()
             self._offset = metadata_offset

@@ -72,7 +72,9 @@ class PeerCheck:
         """When each broker was found dead. Entries of brokers that have returned do no harm."""
 
     def check(self, broker_ids: Iterable[int]) -> Coroutine[object, object, None] | None:
-        """A coroutine to await before a response names these leaders; None if no check is due."""
+        """Return a coroutine to await before a response names these leaders, or None if no check is
+        due.
+        """
         now_ms = self._clock.now_ms()
         state = self._metadata.state
         dead = self._departures.dead(state, now_ms)
@@ -103,7 +105,7 @@ class PeerCheck:
         return self._departures.dead(self._metadata.state, self._clock.now_ms())
 
     def _wait_ms(self, dead: Iterable[int]) -> int:
-        """How long a response may still wait until these brokers are fenced."""
+        """Return how long a response may still wait until these brokers are fenced."""
         now_ms = self._clock.now_ms()
         found = (self._found_ms.get(broker_id, now_ms - FENCE_MS_MAX) for broker_id in dead)
         return max((max(0, at_ms + FENCE_MS_MAX - now_ms) for at_ms in found), default=0)
