@@ -40,7 +40,10 @@ class Waiter(Protocol):
     """A fetch that has no response yet."""
 
     def wake(self, partition: FetchedPartition | None) -> None:
-        """This partition has changed, or any. The call comes in the middle of other work."""
+        """Handle a change of `partition`, or of any partition if it is None.
+
+        The call comes in the middle of other work.
+        """
 
 
 @dataclass(slots=True, eq=False)
@@ -52,22 +55,24 @@ class FetchedPartition:
     fetch_offset: int
     bytes_max: int
     current_leader_epoch: int
-    """-1 means unchecked."""
+    """The leader epoch that the client knows, or -1 if the epoch is not checked."""
     last_fetched_epoch: int = -1
     known: Offsets | None = None
-    """What the client has received last, or receives with the next full response."""
+    """The offsets that the client has received last, or receives with the next full response."""
     rank: int = 0
     """A partition with a lower rank is served first."""
     session: FetchSession | None = None
     replica: Partition | None = None
-    """Set while that replica will call `wake`."""
+    """The replica that serves the partition. It is set while that replica will call `wake`."""
     reader: Hashable = None
     """The `Reader.key` for which the rights were checked and `replica` was looked up."""
     idle_offset: int | None = None
-    """A fetch from this offset would find nothing to send. None: unknown."""
+    """An offset from which a fetch would find nothing to send, or None if none is known."""
     request_bytes: bytes = b""
     response_bytes: bytes = b""
-    """Only an `ImplicitSession` uses these two."""
+    """The partition's encoded entries in the request and the response. Only an `ImplicitSession`
+    uses them.
+    """
 
     @classmethod
     def at(cls, topic: TopicKey, position: Position) -> FetchedPartition:
@@ -79,8 +84,11 @@ class FetchedPartition:
         return self.topic, self.index
 
     def wake(self) -> None:
-        """A second report without a fetch ends the subscription, so that an abandoned session
-        costs nothing."""
+        """Mark the partition as changed, and wake the fetches that wait.
+
+        A second report without a fetch in between ends the subscription, so that an abandoned
+        session costs nothing.
+        """
         self.idle_offset = None
         if (session := self.session) is not None:
             if self in session.changed and not session.waiters:
@@ -111,7 +119,7 @@ class FetchSession:
         self.owner = owner
         self.by_topic_id = by_topic_id
         self.session_id = NO_SESSION
-        """For the response. That of a closed session reports that there is none."""
+        """The session id for the response. For a closed session it is NO_SESSION."""
         self.epoch = 1
         """The session epoch that the next request must have."""
         self.used_ms = 0
@@ -142,7 +150,10 @@ class FetchSession:
         return held
 
     def move(self, topic: TopicKey, position: Position) -> FetchedPartition | None:
-        """Like `put`, without a new object. None if the session lacks the partition."""
+        """Change a partition's position like `put`, without a new object.
+
+        Returns the partition, or None if the session lacks it.
+        """
         held = self.partitions.get((topic, position[0]))
         if held is None:
             return None
@@ -162,11 +173,11 @@ class FetchSession:
             self._release(held)
 
     def listed(self) -> list[FetchedPartition]:
-        """All partitions, in the order of a full response."""
+        """Return all partitions, in the order of a full response."""
         return [*self.partitions.values()]
 
     def to_read(self, reader: Hashable) -> list[FetchedPartition]:
-        """The changed partitions, in the order in which they are served."""
+        """Return the changed partitions, in the order in which they are served."""
         if reader != self.reader and len(self.changed) < len(self.partitions):
             self.changed = dict.fromkeys(self.partitions.values())
         self.reader = reader
@@ -178,9 +189,11 @@ class FetchSession:
     def note_read(
         self, partition: FetchedPartition, replica: Partition, idle_at: Offsets | None
     ) -> None:
-        """`idle_at` has the replica's offsets if there is nothing to send."""
+        """Record that a partition was read. `idle_at` has the replica's offsets if there is nothing
+        to send.
+        """
         if partition.session is not self:
-            return  # another request has removed it during a pause
+            return  # another request has removed the partition during a pause
         partition.subscribe(replica)
         if idle_at is not None:
             self.note_idle(partition, idle_at)
@@ -194,18 +207,25 @@ class FetchSession:
         partition.known = offsets
 
     def keep_changed(self, partitions: Iterable[FetchedPartition]) -> None:
-        """All changed partitions were just read, and only these are not idle."""
+        """Mark all partitions except these as idle. The caller has just read all changed
+        partitions.
+        """
         self.changed = dict.fromkeys(partitions)
 
     def response(self, codec: Codec, changed: Mapping[FetchedPartition, bytes]) -> bytes:
-        """`changed` has the encoded form of each partition that is not idle."""
+        """Encode the response.
+
+        `changed` has the encoded form of each partition that is not idle.
+        """
         topics: dict[TopicKey, list[bytes]] = {}
         for partition, data in changed.items():
             topics.setdefault(partition.topic, []).append(data)
         return codec.encode(self.session_id, topics.items())
 
     def note_records_sent(self, partition: FetchedPartition) -> None:
-        """Serve it last, so that all get their turn even if responses are full (KIP-227)."""
+        """Serve this partition last from now on, so that all get their turn even if responses are
+        full (KIP-227).
+        """
         partition.rank = next(self._ranks)
 
     def wake_all(self) -> None:

@@ -14,15 +14,22 @@ ENTRIES_MAX: Final = 50_000
 
 
 class FetchHistory:
-    """The history may place a fetch too late, but never too early. Times are monotonic."""
+    """Records when clients last fetched partitions.
+
+    A reported time may be too late, but is never too early. Times are monotonic.
+    """
 
     __slots__ = ("_complete_since_ms", "_fetched_ms")
 
     def __init__(self, now_ms: int) -> None:
         self._complete_since_ms = now_ms
-        """Any client may have fetched any partition until then."""
+        """The history is complete from this time on. Before it, any client may have fetched any
+        partition.
+        """
         self._fetched_ms: OrderedDict[int, int] = OrderedDict()
-        """By a hash, which bounds the memory: a client id can have any length."""
+        """The time of the last fetch, by a hash of client and partition. The hash bounds the
+        memory, since a client id can have any length.
+        """
 
     def note(self, fetcher: Hashable, partition: Hashable, fetched_ms: int) -> None:
         key, entries = hash((fetcher, partition)), self._fetched_ms

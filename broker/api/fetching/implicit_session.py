@@ -27,7 +27,10 @@ _RESPONSE_BYTES: Final = attrgetter("response_bytes")
 
 
 class ImplicitSession(FetchSession):
-    """It serves one request at a time, all with the same version and isolation level."""
+    """The session of a client that knows no sessions.
+
+    It serves one request at a time, all with the same version and isolation level.
+    """
 
     lists_all = True
 
@@ -40,7 +43,9 @@ class ImplicitSession(FetchSession):
         self._topics: list[tuple[TopicKey, list[FetchedPartition]]] = []
 
     def update(self, topics: list[Topic]) -> bool:
-        """Follow a request. False if it has too many changes, or names a partition twice."""
+        """Apply the partitions of a request. Returns False if it has too many changes, or names a
+        partition twice.
+        """
         self._topics = []
         changes_left = CHANGES_MAX
         named: list[FetchedPartition] = []

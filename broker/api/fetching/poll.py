@@ -31,7 +31,7 @@ class Fetch(Protocol):
         ...
 
     def is_satisfied(self, reads: list[Read]) -> bool:
-        """Whether the response can be sent without waiting for more records."""
+        """Return whether the response can be sent without waiting for more records."""
         ...
 
     def check(self, reads: list[Read]) -> bool:
@@ -68,8 +68,8 @@ class Poll:
         self._client = client
         self._fetch = fetch
         self._session = session
-        self._dirty: dict[FetchedPartition | None, None] = {}  # since the last check
-        self._sizes: dict[FetchedPartition, int] = {}  # towards `min_bytes`
+        self._dirty: dict[FetchedPartition | None, None] = {}  # changed since the last check
+        self._sizes: dict[FetchedPartition, int] = {}  # the bytes that count towards `min_bytes`
         self._size = 0
         self._full: set[FetchedPartition] = set()
         self._is_checking = True  # a check runs or is scheduled, and will see all changes
@@ -134,8 +134,11 @@ class Poll:
             self._leave()
 
     def _may_be_satisfied(self) -> bool:
-        """Read only the partitions that changed since the last check. Otherwise a poll would read
-        all that have records after every append, until it has enough."""
+        """Return whether the fetch may have enough records.
+
+        This reads only the partitions that changed since the last check. Otherwise a poll would
+        read all partitions with records after every append, until it has enough.
+        """
         fetch, count = self._fetch, len(self._session.partitions)
         if count <= 1 or fetch.min_bytes <= 1:
             return True

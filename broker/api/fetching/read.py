@@ -17,7 +17,10 @@ if TYPE_CHECKING:
 
 
 class Read:
-    """The records, or the reason why there are none. The fetch sets the attributes."""
+    """The result of reading one partition: its records, or the reason why there are none.
+
+    The fetch sets the attributes.
+    """
 
     __slots__ = (
         "aborted",
@@ -39,12 +42,14 @@ class Read:
         """High watermark, last stable offset and log start offset, at the moment of the read."""
         self.records: LogSlice | MessageSet | None = None
         self.backlog_bytes: int | None = None
-        """If the client may read more records than these: what they count for against `min_bytes`.
-        Waiting adds nothing to such a read."""
+        """The bytes that count towards `min_bytes` if the client may read more records than these,
+        or else None. Waiting adds nothing to such a read.
+        """
         self.aborted: list[AbortedTransaction] = []
         self.error: ProtocolError | None = None
-        """If `partition` is set too, a download or a repair is late. The fetch then still waits, so
-        that the client does not ask again at once."""
+        """The error of the read. If `partition` is set too, a download or a repair is late. The
+        fetch then still waits, so that the client does not ask again at once.
+        """
         self.out_of_range_in: tuple[Partition, int] | None = None
         """The replica and its leader epoch, if the fetch offset is beyond the log end."""
         self.preferred_replica: int | None = None
@@ -67,16 +72,16 @@ class Read:
 
     @property
     def counted_bytes(self) -> int:
-        """What the partition adds towards `min_bytes`."""
+        """The bytes that the partition adds towards `min_bytes`."""
         return self.size if self.backlog_bytes is None else self.backlog_bytes
 
 
 def diverging_epoch(
     partition: Partition, requested: FetchedPartition, *, may_follow: bool
 ) -> EpochEndOffset | None:
-    """The largest epoch at or below the client's, and its end offset (exclusive).
+    """Return the largest epoch at or below the client's, and its end offset (exclusive).
 
-    None if the log has the client's records, or if the client sent no epoch. Raises
+    Returns None if the log has the client's records, or if the client sent no epoch. Raises
     OFFSET_OUT_OF_RANGE if the log knows no such epoch, or if the fetch offset is below the log
     start. Also raises the errors of `ConsumerView.offset_for_leader_epoch`.
 

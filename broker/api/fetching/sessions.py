@@ -99,10 +99,12 @@ class FetchSessionCache:
         self._eviction_ms = eviction_ms
         self._sessions: dict[int, FetchSession] = {}
         self._open: OrderedDict[FetchSession, None] = OrderedDict()
-        """Implicit ones too. That which was used longest ago comes first."""
+        """The open sessions, including implicit sessions. The least recently used session comes
+        first.
+        """
         self._implicit: dict[Session, ImplicitSession] = {}  # by open connection
         self._all: WeakKeyDictionary[FetchSession, None] = WeakKeyDictionary()
-        """Includes closed sessions, whose last fetch may still wait."""
+        """All sessions, including closed sessions whose last fetch may still wait."""
 
     @property
     def partition_count(self) -> int:
@@ -146,7 +148,10 @@ class FetchSessionCache:
     def advance(
         self, session_id: int, session_epoch: int, by_topic_id: bool, now_ms: int
     ) -> FetchSession:
-        """Begin an incremental request. The errors of `context` change nothing."""
+        """Begin an incremental request.
+
+        Raises the errors of `context`, and then changes nothing.
+        """
         session = self._sessions.get(session_id)
         if session is None or session.by_topic_id != by_topic_id or session.epoch != session_epoch:
             raise ProtocolError(_mismatch(session, by_topic_id))
@@ -178,9 +183,10 @@ class FetchSessionCache:
     def implicit(
         self, client: Session, codec: Codec, committed_only: bool, topics: list[Topic], now_ms: int
     ) -> ImplicitSession | None:
-        """Apply a request without a session to that of its connection. None: that cannot serve it.
+        """Apply a request without a session to the implicit session of its connection.
 
-        Its partitions count against the limit of all sessions.
+        Returns None if that session cannot serve the request. Its partitions count against the
+        limit of all sessions.
         """
         session = self._implicit.get(client)
         if session is not None and session.waiters:
@@ -222,7 +228,7 @@ class FetchSessionCache:
         self._all[session] = None
 
     def by_fetcher(self) -> dict[Fetcher, list[FetchSession]]:
-        """The sessions of each client, for `silent_ms`."""
+        """Return the sessions of each client, for `silent_ms`."""
         found: dict[Fetcher, list[FetchSession]] = {}
         for session in paced([*self._all]):
             found.setdefault(session.fetcher, []).append(session)
@@ -235,7 +241,9 @@ class FetchSessionCache:
         keys: Sequence[PartitionKey],
         now_ms: int,
     ) -> int:
-        """How long a client with these sessions has fetched none of `keys`, at least."""
+        """Return a lower bound for how long a client with these sessions has fetched none of
+        `keys`.
+        """
         times_ms = [
             now_ms if session.waiters else session.used_ms
             for session in paced(sessions)
@@ -250,17 +258,17 @@ class FetchSessionCache:
             session.wake_all()
 
     def size(self, session_id: int) -> int:
-        """The number of partitions in a session. An unknown session has none."""
+        """Return the number of partitions in a session, or 0 if the session is unknown."""
         session = self._sessions.get(session_id)
         return 0 if session is None else len(session.partitions)
 
     def topics(self, session_id: int) -> set[TopicKey]:
-        """The topics that a session fetches. An unknown session has none."""
+        """Return the topics that a session fetches. An unknown session has no topics."""
         session = self._sessions.get(session_id)
         return set() if session is None else {topic for topic, _ in session.partitions}
 
     def close(self, session_id: int) -> None:
-        """An unknown id changes nothing."""
+        """Close a session. An unknown id changes nothing."""
         self._close(self._sessions.get(session_id))
 
     def _maybe_keep(self, session: FetchSession, now_ms: int) -> None:

@@ -35,7 +35,7 @@ _FIRST_FLEXIBLE: Final = 12
 _BY_TOPIC_ID: Final = 13
 _WITHOUT_REPLICA_ID: Final = 15
 _END_BYTES_MAX: Final = 4_096
-"""Of the forgotten topics and the rack."""
+"""The most bytes that the forgotten topics and the rack may have together."""
 
 _LIMITS: Final = Struct(">iiib")
 _INDEX: Final = Struct(">i")
@@ -43,7 +43,9 @@ _CLASSIC_PARTITION: Final = Struct(">iiq8xi")
 _FLEXIBLE_PARTITION: Final = Struct(">iiq12xix")
 _ANY: Final = re.compile(rb".*", re.DOTALL)
 _FLEXIBLE_PARTITIONS: Final = re.compile(rb"(?:.{16}\xff{4}.{12}\0)*\0", re.DOTALL)
-"""The last fetched epoch is -1, and neither the partitions nor their topic have tagged fields."""
+"""Matches partitions whose last fetched epoch is -1, if neither they nor their topic have tagged
+fields.
+"""
 _FLEXIBLE_INDEXES: Final = re.compile(rb".*\0", re.DOTALL)
 _RESPONSE_START: Final = Struct(">6xi")
 _OFFSETS: Final = Struct(">i2xqqq")
@@ -53,13 +55,15 @@ TopicKey: TypeAlias = str | Uuid
 """The topic's name in Fetch 0 to 12, and its id in later versions."""
 PartitionKey: TypeAlias = tuple[TopicKey, int]
 Topic: TypeAlias = tuple[TopicKey, bytes]
-"""With the bytes of its partitions. A request may name a topic several times."""
+"""A topic with the bytes of its partitions. A request may name a topic several times."""
 Position: TypeAlias = tuple[int, int, int, int]
 """A partition's index, current leader epoch, fetch offset and maximum of bytes."""
 
 
 class Options(NamedTuple):
-    """What a consumer repeats in each request. Equal bytes usually give the same object."""
+    """The options that a consumer repeats in each request. Equal bytes usually decode to the same
+    object.
+    """
 
     max_wait_ms: int
     min_bytes: int
@@ -100,7 +104,7 @@ class Codec:
         """The list of aborted transactions is empty for `read_committed`, and otherwise null."""
 
     def decode(self, body: bytes) -> Request | None:
-        """None if the request has another layout, or is malformed."""
+        """Decode a request. Returns None if the request has another layout, or is malformed."""
         try:
             limits, session_id, session_epoch = self._start.unpack_from(body)
             topics, at = self._topics(body, self._start.size, self.partition_size, self._partitions)
@@ -111,7 +115,10 @@ class Codec:
     def _topics(
         self, body: bytes, at: int, size: int, usual: re.Pattern[bytes]
     ) -> tuple[list[Topic], int]:
-        """An array of topics whose partitions have `size` bytes each, and the position after it."""
+        """Decode an array of topics whose partitions have `size` bytes each.
+
+        Returns the topics and the position after the array.
+        """
         topics: list[Topic] = []
         topic_count, at = self._fields.read_count(body, at)
         for _ in range(topic_count):
@@ -143,7 +150,7 @@ class Codec:
     def encode(
         self, session_id: int, topics: Collection[tuple[TopicKey, Sequence[bytes]]]
     ) -> bytes:
-        """A response with these encoded partitions."""
+        """Return a response with these encoded partitions."""
         count, no_tags = self._fields.count, self._fields.no_tags
         parts = [_RESPONSE_START.pack(session_id), count(len(topics))]
         for topic, partitions in topics:
@@ -152,4 +159,4 @@ class Codec:
 
 
 codec_of: Final = cache(Codec)
-"""For the versions in `VERSIONS`."""
+"""Returns the codec for a version in `VERSIONS`."""
