@@ -31,7 +31,7 @@ HANDSHAKE_SECONDS_MAX: Final = 10.0
 _PAUSE_SECONDS: Final = 1.0
 """The pause after a failed accept. Most often, the process has no file descriptors left."""
 _CLOSING_TURNS: Final = 3
-"""The turns of the loop until a connection that was ended has released its descriptor."""
+"""How many turns of the loop an ended connection needs to release its descriptor."""
 
 StartTask = Callable[[Coroutine[Any, Any, Any]], "asyncio.Future[Any] | None"]
 """Runs a coroutine as a task of the server. Returns None if the server starts no more tasks."""
@@ -51,15 +51,22 @@ class DescriptorLimit(Protocol):
     """The server's account of the descriptors of all its listeners."""
 
     def descriptor_refusal(self, handshakes: int) -> str | None:
-        """Why no descriptor is left beside so many handshakes, or None if one is."""
+        """Return why no descriptor is left while `handshakes` handshakes are open, or None if one
+        is left.
+        """
         ...
 
     def evict_for(self, address: str) -> bool:
-        """Close a connection for a new one from this address. False if none has to yield."""
+        """Close a connection to make space for a new one from this address.
+
+        Returns False if no connection may be closed.
+        """
         ...
 
     def note_handshake(self, handshake: Handshake, address: str | None) -> None:
-        """A handshake counts for this address. None: it has ended."""
+        """Count a handshake for an address. An `address` of None means that the handshake has
+        ended.
+        """
         ...
 
 
@@ -218,5 +225,7 @@ _FAULTS: Final = {
 
 
 def handshake_fault(error: Exception) -> str:
-    """Why the handshake failed, in words for the owner of the client, or else in OpenSSL's."""
+    """Return why the handshake failed, in words for the client's owner, or else in
+    OpenSSL's words.
+    """
     return _FAULTS.get(getattr(error, "reason", None) or "", str(error))

@@ -33,14 +33,17 @@ class AccessControl:
         self._audit = audit
 
     def is_permitted(self, route: Route, request: Message) -> bool:
-        """Whether the client has all rights that the handler declares for this request."""
+        """Return whether the client has all rights that the handler declares for this request."""
         authorizer, checks = self._services.authorizer, route.row.access_checks[route.version]
         return may_do_all(authorizer, route.session, checks, request, self._topic_name)
 
     def handle_forwarded(
         self, authorizer: Authorizer, exchange: Exchange, context: RequestContext
     ) -> Reply[Response]:
-        """Authorize by current metadata. A request that is refused whole needs no controller."""
+        """Authorize and handle a request once this broker's metadata is current.
+
+        A request that is refused as a whole needs no controller, and does not wait.
+        """
         access, version = exchange.route.row.spec.access, exchange.route.version
         left, _ = permitted(
             authorizer, context.session, access, exchange.request, version, self._topic_name
@@ -88,6 +91,9 @@ class AccessControl:
         return topic.name
 
     def _check_unknown(self, topic_ids: set[Uuid]) -> None:
-        """Nobody has checked the client's rights to an unknown topic (SAFETY.md, rule 26)."""
+        """Raise CloseConnection if a topic that was unknown during authorization exists now.
+
+        The client's rights to that topic have not been checked (SAFETY.md, rule 26).
+        """
         if not self._services.metadata.state.topics.keys().isdisjoint(topic_ids):
             raise CloseConnection("a topic was created while a request for it was served")

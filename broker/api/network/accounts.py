@@ -41,14 +41,16 @@ class NodeAccount:
             self.wake()
 
     def of(self, owner: str) -> OwnerAccount:
-        """The part of one user or address. It exists while somebody refers to it."""
+        """Return the account of one user or address. The account exists while something refers to
+        it.
+        """
         found = self._owners.get(owner)
         if found is None:
             found = self._owners[owner] = OwnerAccount(self)
         return found
 
     def has_capacity(self) -> bool:
-        """Whether a connection that already has waiting requests may serve one more."""
+        """Return whether a connection that already has waiting requests may serve one more."""
         return self.requests < self.requests_max and self.bytes < self.bytes_max
 
     def maybe_take_bytes(self, count: int) -> bool:
@@ -74,10 +76,11 @@ class NodeAccount:
 
 
 ASSURED_PART: Final = 128
-"""Each owner can use this fraction of the node's limits, whatever the others use. By default, that
-is 512 requests and 2 MiB."""
+"""Each owner can use the node's limits divided by this number, whatever the others use. By default,
+that is 512 requests and 2 MiB.
+"""
 OVERDRAFT_FACTOR: Final = 1.5
-"""The assured parts of all owners together end at this multiple of the limit of bytes."""
+"""The assured parts of all owners together may use at most this multiple of the limit of bytes."""
 
 
 class OwnerAccount:
@@ -145,7 +148,10 @@ class OwnerAccount:
         )
 
     def _exceeds_share(self, count: int) -> bool:
-        """An owner that has next to nothing in flight may send a frame of any size."""
+        """Return whether `count` more bytes would exceed this owner's share.
+
+        An owner that has almost nothing in flight may send a frame of any size.
+        """
         node = self._node
         free = node.bytes_max - node.bytes - count
         exceeds_assured_part = self._bytes > node.bytes_max // ASSURED_PART

@@ -21,7 +21,7 @@ REFRESH_SECONDS: Final = 60.0
 
 
 class AddressLimits:
-    """The setting's value, by address.
+    """The value of `max.connections.per.ip.overrides`, as a limit for each address.
 
     A host name stands for all its addresses, and each of them has the limit. Names are looked up
     again every minute, since containers change their addresses. If a look-up fails, the name keeps
@@ -32,7 +32,7 @@ class AddressLimits:
         self._by_address: dict[str, int] = {}
         self._by_name: dict[str, int] = {}
         self._addresses: dict[str, list[str]] = {}
-        """Of each name that was looked up."""
+        """The addresses of each name that was looked up."""
         self._changed = asyncio.Event()
         self.configure(text)
 
@@ -48,7 +48,7 @@ class AddressLimits:
         self._changed.set()
 
     def limit_of(self, peer: str) -> int | None:
-        """The most connections from this address, or None if it has no limit of its own."""
+        """Return the most connections from this address, or None if it has no limit of its own."""
         if not self._by_address and not self._by_name:
             return None
         address = _canonical(peer) or peer
@@ -91,7 +91,10 @@ class AddressLimits:
 
 
 def _canonical(host: str) -> str | None:
-    """One spelling for each address, also of IPv4 clients of an IPv6 socket. None for a name."""
+    """Return the canonical spelling of an address, or None if `host` is a name.
+
+    An IPv4 client of an IPv6 socket gets its IPv4 address.
+    """
     try:
         address = ipaddress.ip_address(host.partition("%")[0])
     except ValueError:

@@ -27,7 +27,7 @@ class BufferPool:
         self._free: list[memoryview] = []
         self._free_max = free_max
         self._taken = 0
-        """The buffers that readers have, and `spare`."""
+        """The number of buffers that readers have, including `spare`."""
         self._used_max = UNLIMITED
 
     @property
@@ -39,7 +39,9 @@ class BufferPool:
         return len(self._free) + (self.spare is not None)
 
     def limit(self, used_max: int) -> None:
-        """With so many buffers in use, the next ones have only SMALL_BUFFER_BYTES."""
+        """Limit the buffers in use. Beyond `used_max`, further buffers have only
+        SMALL_BUFFER_BYTES.
+        """
         self._used_max = used_max
         self._put_spare_away()
 
@@ -52,7 +54,7 @@ class BufferPool:
         return self.spare
 
     def give(self, buffer: memoryview, *, is_borrowed: bool = False) -> None:
-        """Return a buffer. `is_borrowed`: a slice of it is still in use."""
+        """Return a buffer to the pool. `is_borrowed` means that a slice of it is still in use."""
         self._put_spare_away()
         self._taken -= 1
         is_wanted = len(self._free) < self._free_max and len(buffer) == POOLED_BUFFER_BYTES
@@ -60,7 +62,9 @@ class BufferPool:
             self._free.append(buffer)
 
     def _put_spare_away(self) -> None:
-        """The next read then chooses the size of its buffer anew."""
+        """Return the spare buffer to the pool, so that the next read chooses the size of its buffer
+        again.
+        """
         spare, self.spare = self.spare, None
         if spare is not None:
             self.give(spare)

@@ -21,7 +21,7 @@ class ClientLog:
     A client that cannot connect retries, librdkafka twenty times per second. Without this limit,
     its lines would push all others out of the log.
 
-    All connections of a node share one.
+    All connections of a node share one instance.
     """
 
     def __init__(self, clock: Clock) -> None:

@@ -14,7 +14,8 @@ NAME_CHARACTERS_MAX: Final = 100
 
 
 class ClientTimes:
-    """Nanoseconds by principal and client id. A full table forgets its less busy half.
+    """Counts the event loop's nanoseconds by principal and client id. A full table forgets its less
+    busy half.
 
     A request only adds to `Session.used_ns`. That time is collected for a report, and before the
     session closes or changes its client id.
@@ -48,4 +49,4 @@ class ClientTimes:
 
 
 client_times: Final = ClientTimes()
-"""Of this process, which has one event loop."""
+"""The client times of this process, which has one event loop."""

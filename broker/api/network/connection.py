@@ -140,12 +140,15 @@ class Connection(asyncio.BufferedProtocol):
         self._is_admitted = False
         self._on_closed: Callable[[], None] | None = None
         self.quiet_since_ms: int | None = None
-        """The server's sweep sets this time, and every read resets it."""
+        """Since when the connection has been quiet. The server's sweep sets this time, and every
+        read resets it.
+        """
 
     # --- asyncio's callbacks ---
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        transport = cast(asyncio.Transport, transport)  # uvloop's has only the methods
+        # uvloop's transport has the methods, but is not a subclass
+        transport = cast(asyncio.Transport, transport)
         self._transport = transport
         self._session.uses_tls = transport.get_extra_info("sslcontext") is not None
         if not self._session.uses_tls:
@@ -420,7 +423,10 @@ class Connection(asyncio.BufferedProtocol):
         self._resume()
 
     def _has_capacity(self) -> bool:
-        """Whether one more request may be served. If not, `_resume` is called when it may."""
+        """Return whether one more request may be served.
+
+        If not, `_resume` is called when it may.
+        """
         if self._is_ending or self._mute.is_on or self._session.busy is not None:
             return False
         login, slots = self._login, self._responses.slots

@@ -18,7 +18,9 @@ from storage.process.memory import MIB, UNLIMITED, budget
 _PRODUCE: Final = API_KEY.pack(ApiKey.PRODUCE)
 _DECODED_TIMES: Final = 32
 _DECODED_BYTES_MAX: Final = 32 * MIB
-"""The objects of a request without records, and of its response, are larger than its frame."""
+"""The most memory that is reserved for decoded objects. The objects of a request without records,
+and of its response, are larger than its frame.
+"""
 
 
 class ConnectionAccount:

@@ -17,7 +17,10 @@ if TYPE_CHECKING:
 
 
 def enforce_cut_offs(server: Server, metadata: MetadataCache, effects: CutOffEffects) -> None:
-    """The connections are closed before the broker confirms the change to the controller."""
+    """Close the connections of users whenever the metadata cuts them off.
+
+    The connections are closed before the broker confirms the change to the controller.
+    """
 
     def on_change(delta: MetadataDelta) -> None:
         if delta.cut_off:
@@ -34,10 +37,11 @@ def enforce_cut_offs(server: Server, metadata: MetadataCache, effects: CutOffEff
 
 
 def reason_to_end(session: Session, delta: MetadataDelta) -> str | None:
-    """Why this change ends a connection. None if it does not.
+    """Return why this change ends a connection, or None if it does not.
 
     A user may know the secrets of other owners' tokens, which its cut-off removes. A session does
-    not name its token, so all that use a token of these owners end. Valid ones connect again.
+    not name its token, so all sessions that use a token of these owners end. Clients with valid
+    tokens connect again.
     """
     if session.principal in delta.cut_off:
         return f"an administrator has cut off {session.principal!r}"

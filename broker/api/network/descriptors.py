@@ -10,13 +10,16 @@ from typing import Final
 
 RESERVE_MIN: Final = 96
 CONNECTIONS_ASSURED: Final = 32
-"""So many connections of clients may use the reserve, so that tools can always reach the node."""
+"""This many connections of clients may use the reserve, so that tools can always reach the node."""
 _PER_LOG: Final = 2
 """An allowance for the files of older segments, which a log opens for readers and for syncs."""
 
 
 def reserve(limit: int, log_count: int) -> int:
-    """How many of `limit` descriptors connections leave free: at most half of what logs leave."""
+    """Return how many of `limit` descriptors connections must leave free.
+
+    Above RESERVE_MIN, the reserve is at most half of the descriptors that logs do not use.
+    """
     wanted = limit // 8 + _PER_LOG * log_count
     left_by_logs = limit - log_count
     return max(RESERVE_MIN, min(wanted, left_by_logs // 2))
@@ -35,7 +38,7 @@ class Descriptors:
         self._log_count = log_count
 
     def shortage(self, *, may_use_reserve: bool = False) -> str | None:
-        """Why no descriptor is left for another connection, or None if one is."""
+        """Return why no descriptor is left for another connection, or None if one is left."""
         limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
         try:
             lowest_free = os.open(os.devnull, os.O_RDONLY)

@@ -34,15 +34,15 @@ if TYPE_CHECKING:
     from broker.replication.partition import Partition
 
 _REQUEST_BYTES_MAX: Final = 384 * 1024
-"""About 12,000 partitions."""
+"""The largest request that is served directly. It fits about 12,000 partitions."""
 _INCREMENTAL_BYTES_MAX: Final = 8 * 1024
 _CHANGED_MAX: Final = 256
 _RECORD_BYTES_MAX: Final = 256 * 1024
-"""Of one response. More is cheaper with sendfile."""
+"""The most bytes of records in one direct response. Larger responses are cheaper with sendfile."""
 _TURN_NS: Final = TURN_MS * 1_000_000
 
 _News: TypeAlias = dict[FetchedPartition, tuple["Partition", "Offsets", bytes]]
-"""What the client does not know: offsets, and perhaps batches."""
+"""The offsets, and perhaps batches, that the client does not know yet, by partition."""
 
 
 class DirectRequests:
@@ -83,12 +83,14 @@ class DirectFetch(Exchange):
     """An exchange that waits in its fetch session, and in the node's deadlines."""
 
     _fetched = FetchSession(by_topic_id=False)
-    """An empty one until the request is applied to its own."""
+    """The fetch session. It is an empty session until the request is applied to its own session."""
     _sizes: dict[FetchedPartition, int] | None = None
-    """With a `min_bytes` above 1: what each partition had when it was last read."""
+    """The bytes that each partition had when it was last read. It is used only if `min_bytes` is
+    above 1.
+    """
 
     def serve(self, shared: DirectRequests, body: memoryview) -> bool:
-        """Serve the request with this body. False if the handler has to."""
+        """Serve the request with this body. Returns False if the handler has to serve it."""
         if len(body) > _REQUEST_BYTES_MAX:
             return False
         codec, services = wire.codec_of(self.route.version), shared.services
@@ -114,7 +116,9 @@ class DirectFetch(Exchange):
         return True
 
     def _apply(self, request: wire.Request, size: int, now_ms: int) -> FetchSession | None:
-        """Apply the request to its session. None if that needs the handler."""
+        """Apply the request to its session, and return the session. Returns None if the handler is
+        needed.
+        """
         options, session_id, session_epoch, topics = request
         sessions, codec = self._shared.services.fetch_sessions, self._codec
         if session_id == NO_SESSION and session_epoch == FINAL_EPOCH:
@@ -171,7 +175,9 @@ class DirectFetch(Exchange):
         self._fetched.leave(self)
 
     def _attempt(self) -> bool:
-        """False if the fetch goes on waiting here."""
+        """Try to respond, or pass the fetch to the handler. Returns False if the fetch keeps
+        waiting here.
+        """
         if self._reader.min_bytes > 1 and not self._is_due and self._lacks_bytes():
             return False
         news, size = self._read([*self._fetched.changed])
@@ -187,7 +193,11 @@ class DirectFetch(Exchange):
         return True
 
     def _lacks_bytes(self) -> bool:
-        """Read only what has changed since the last call, or each append would cost all of it."""
+        """Return whether fewer than `min_bytes` are available.
+
+        This reads only what has changed since the last call. Otherwise each append would cause a
+        read of all partitions.
+        """
         sizes = self._sizes = self._sizes or {}
         if len(self._fetched.changed) > _CHANGED_MAX:
             return False
@@ -200,7 +210,10 @@ class DirectFetch(Exchange):
         return sum(sizes.values()) < self._reader.min_bytes
 
     def _read(self, partitions: Iterable[FetchedPartition]) -> tuple[_News | None, int]:
-        """The news of these partitions, and the bytes of their records. None: ask the handler."""
+        """Return what is new in these partitions, and the size of their records.
+
+        The first value is None if the handler has to serve the fetch.
+        """
         fetched, reader = self._fetched, self._reader
         is_current = fetched.reader == reader.key and reader.generation == resolved.generation
         if not is_current or len(fetched.changed) > _CHANGED_MAX:
@@ -264,7 +277,9 @@ class DirectFetch(Exchange):
 
 
 def _resolve_replica(reader: Reader, one: FetchedPartition) -> Partition | None:
-    """The replica that may serve the partition to this reader. None: ask the handler."""
+    """Return the replica that may serve the partition to this reader, or None if the handler has to
+    decide.
+    """
     if one.reader != reader.key:
         if one.last_fetched_epoch >= 0:
             return None

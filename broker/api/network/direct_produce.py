@@ -38,7 +38,7 @@ _NO_ERRORS: Final = {
     8: CLASSIC.count(0) + CLASSIC.null_text,
     **dict.fromkeys(range(9, 14), FLEXIBLE.count(0) + FLEXIBLE.null_text),
 }
-"""By version: the record errors and the message of a partition."""
+"""The encoded empty record errors and error message of a partition, by version."""
 _CLASSIC_END: Final = bytes(4)
 _FLEXIBLE_END: Final = bytes(7)
 """The tagged fields of the last partition and topic, the throttle time, and the last tags."""
@@ -46,10 +46,14 @@ _FLEXIBLE_END: Final = bytes(7)
 
 class DirectProduce(Exchange):
     _produce: Produce | None = None
-    """Set while the exchange waits for it, and not for a future."""
+    """The produce that the exchange waits for. It is None while the exchange waits for a future
+    instead.
+    """
 
     def serve(self, shared: DirectRequests, body: memoryview) -> bool:
-        """Serve the request with this body. False if the handler has to, with nothing changed."""
+        """Serve the request with this body. Returns False, with nothing changed, if the handler has
+        to serve it.
+        """
         try:
             produce = self._decode(shared, body)
         except UNUSUAL:
@@ -67,7 +71,10 @@ class DirectProduce(Exchange):
         return True
 
     def _decode(self, shared: DirectRequests, body: memoryview) -> Produce | None:
-        """None if a part of the request is refused, or if the request has to pass gate.py."""
+        """Decode and authorize the request.
+
+        Returns None if a part of the request is refused, or if the request has to pass gate.py.
+        """
         services, session, version = shared.services, self.route.session, self.route.version
         fields = FLEXIBLE if version >= _FIRST_FLEXIBLE else CLASSIC
         transactional_id, at = None, len(fields.null_text)
@@ -130,7 +137,10 @@ class DirectProduce(Exchange):
 
 
 def _decode_batches(body: memoryview, at: int, version: int) -> tuple[list[Batch], list[bytes]]:
-    """The batches from position `at` on, and the bytes before each. Raises one of `UNUSUAL`."""
+    """Return the batches from position `at` on, and the bytes before each.
+
+    Raises one of `UNUSUAL`.
+    """
     fields = FLEXIBLE if version >= _FIRST_FLEXIBLE else CLASSIC
     read_topic = read_topic_id if version >= _BY_TOPIC_ID else fields.read_text
     batches: list[Batch] = []

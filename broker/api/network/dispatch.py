@@ -66,12 +66,15 @@ _SIZE: Final = Struct(">i")
 SMALL_BYTES_MAX: Final = 4096
 """A larger request is served in slices, unless it consists of a few batches of records."""
 ELEMENTS_MAX: Final = 250_000
-"""The elements of all arrays of a request, and its tagged fields. A client that names each of
-100,000 topics and its partition needs 200,000."""
+"""The most array elements and tagged fields in a request. A client that names each of 100,000
+topics and its partition needs 200,000.
+"""
 _LONG_TEXTS: Final = dict.fromkeys(
     (ApiKey.ALTER_CONFIGS, ApiKey.INCREMENTAL_ALTER_CONFIGS, ApiKey.CREATE_TOPICS), 16 << 20
 )
-"""Real clients send settings that are too long. They get INVALID_CONFIG up to this many bytes."""
+"""The longest text, in bytes, for the APIs that carry settings. Real clients send settings that are
+too long, and get INVALID_CONFIG up to this size.
+"""
 _SMALL_ELEMENTS_MAX: Final = 256
 """A response with more elements is encoded in slices."""
 _COPIED_BYTES_MAX: Final = 1 << 20
@@ -79,7 +82,10 @@ _COPIED_BYTES_MAX: Final = 1 << 20
 
 
 class Dispatcher:
-    """Takes a request from its frame to its encoded response. All connections share one."""
+    """Takes a request from its frame to its encoded response.
+
+    All connections share one dispatcher.
+    """
 
     def __init__(
         self,
@@ -88,7 +94,7 @@ class Dispatcher:
         quotas: ClientQuotas | None = None,
         audit: Audit | None = None,
     ) -> None:
-        """Without `audit`, nothing is written to the audit log."""
+        """Create the dispatcher. Without `audit`, nothing is written to the audit log."""
         self._services = services
         self._quotas = quotas
         self._audit = audit
@@ -122,8 +128,8 @@ class Dispatcher:
         """Serve the request in ``frame[start:end]``, which is borrowed until this returns, and
         while the session is busy.
 
-        With `direct`, the reply may be no message. The caller then waits for `on_done`, and encodes
-        the reply without reading it, as a connection does.
+        With `direct`, the reply may be something other than a message. The caller then waits for
+        `on_done`, and encodes the reply without reading it, as a connection does.
 
         Raises DecodeError or CloseConnection, with the reason, if the connection must be closed.
         """
@@ -240,7 +246,7 @@ class Dispatcher:
             exchange.throttle_ms = max(exchange.throttle_ms, throttle_ms)
 
     def failure(self, exchange: Exchange, error: BaseException) -> Message:
-        """The response to a request whose handler failed as a whole.
+        """Return the response to a request whose handler failed as a whole.
 
         Raises CloseConnection if the response has no place for such an error. A DecodeError is
         raised again, since the request holds bytes that the handler cannot read.
@@ -373,8 +379,11 @@ class _SlicedRequest:
         busy: asyncio.Future[None],
         own: asyncio.Future[None] | None,
     ) -> Response:
-        """`own` is what the handler has made the session busy with. After an error in decoding,
-        the session stays busy until the error closes its connection."""
+        """Finish the paused work, and return the response.
+
+        `own` is the future with which the handler has made the session busy. After an error in
+        decoding, the session stays busy until the error closes its connection.
+        """
         counted_seconds = work.used_seconds  # the connection has counted the first slice
         held = self._handled(work, await work)
         client_times.add(self._exchange.route.session, work.used_seconds - counted_seconds)
@@ -432,7 +441,9 @@ class _SlicedRequest:
         return await Work(partial(self._encode, held))
 
     def _encode(self, held: list[Any]) -> Response:
-        """The response in `held`, or that to the error in it. It is encoded if it is large."""
+        """Return the response in `held`, or the response to the error in `held`. A large response
+        is encoded.
+        """
         exchange, codec = self._exchange, self._codec
         response = held.pop()
         if isinstance(response, Exception):
@@ -508,7 +519,7 @@ def _report_throttle(response: Any, throttle_ms: int) -> None:
 
 
 def _refusal(spec: HandlerSpec, version: int, body: memoryview) -> EncodedResponse:
-    """The response to a version that is not supported."""
+    """Return the response to a version that is not supported."""
     if spec.refuse is None:
         raise DecodeError(
             f"{spec.api_key.name} version {version} is not supported "

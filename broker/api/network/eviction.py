@@ -9,7 +9,7 @@ from broker.ports.fair_share import Holders
 T = TypeVar("T")
 
 GUESTS_ASSURED: Final = 32
-"""So many clients can always authenticate, or a quarter of all connections if that is less."""
+"""This many clients can always authenticate, or a quarter of all connections if that is less."""
 _OWNED_PER_GUEST: Final = 3
 
 
@@ -19,9 +19,9 @@ class EvictionPolicy(Generic[T]):
     A *guest* has not finished its handshake or its login, and counts for its address. Every other
     connection counts for its user, or for its address if it has no user.
 
-    Nobody knows a newcomer's user yet. Newcomers therefore displace the owner with the most
-    connections only while there are few guests, and then each other. A stranger without a password
-    can thus evict at most GUESTS_ASSURED connections of users.
+    The user of a new connection is not known yet. New connections therefore displace the owner with
+    the most connections only while there are few guests, and then each other. A client without a
+    password can thus evict at most GUESTS_ASSURED connections of users.
     """
 
     def __init__(self) -> None:
@@ -40,7 +40,10 @@ class EvictionPolicy(Generic[T]):
         self._owned.discard(connection)
 
     def evict_for(self, address: str) -> T | None:
-        """Remove and return the connection to close for a new one. None: refuse the new one."""
+        """Remove and return the connection to close for a new one.
+
+        Returns None if the new connection must be refused.
+        """
         assured = min(GUESTS_ASSURED, len(self._owned) // _OWNED_PER_GUEST)
         has_few_guests = len(self._guests) < assured
         found = self._owned.displaced_by(address) if has_few_guests else None

@@ -36,12 +36,12 @@ class Row:
     request_type: Any
     response_type: Any
     flexible_request: tuple[bool, ...]
-    """By version: whether the request header ends with tagged fields."""
+    """Whether the request header ends with tagged fields, by version."""
     flexible_response: tuple[bool, ...]
     has_error_code: bool
     """Whether the response has an error code for the whole request."""
     access_checks: tuple[tuple[AccessCheck, ...], ...]
-    """By version: what the authorizer is asked about a request."""
+    """What the authorizer is asked about a request, by version."""
     requests: list[int]
     """How many requests were received, by version."""
     durations: Durations
@@ -91,10 +91,12 @@ class Route:
         """Whether the size or the time of a request counts against a quota."""
         self.is_logged = False
         self.reader: Reader | None = None
-        """Of the latest Fetch."""
+        """The reader of the latest Fetch."""
 
     def matches(self, frame: memoryview, start: int, end: int) -> bool:
-        """Whether this route is current, and the request in `frame[start:end]` has its header."""
+        """Return whether this route is current, and the request in `frame[start:end]` has its
+        header.
+        """
         found = frame[start + CLIENT_ID_LENGTH_AT : min(start + self.header_bytes, end)]
         return found == self._header_end and self._generation == resolved.generation
 
@@ -112,14 +114,16 @@ class Exchange:
     is_done = False
     """Whether `reply` is final. After a wait it can also be an exception."""
     on_done: Callable[[Exchange], object] | None = None
-    """May run in the middle of other work, as that of a DirectFuture."""
+    """Called when the exchange completes. Like the callback of a DirectFuture, it may run in the
+    middle of other work.
+    """
     is_counted = False
-    """Whether the metrics have counted its error."""
+    """Whether the metrics have counted the request's error."""
     throttle_ms = 0
     """How long the client has to pause because of its quotas."""
     account: OwnerAccount | None = None
     request_bytes = 0
-    """The connection may set these two if the response has to wait."""
+    """The connection may set `account` and `request_bytes` if the response has to wait."""
     _future: asyncio.Future[Any] | None = None
 
     def __init__(self, route: Route, correlation_id: int) -> None:
@@ -131,7 +135,9 @@ class Exchange:
         return self.route.context(self.correlation_id)
 
     def throttled_body(self) -> bytes:
-        """`reply` with `throttle_ms` in it. Only for an exchange that encodes its own response."""
+        """Return `reply` with `throttle_ms` in it. Only an exchange that encodes its own response
+        implements this.
+        """
         raise InvariantError("this exchange has no bytes as its reply")
 
     @property
@@ -145,7 +151,9 @@ class Exchange:
             self.on_done(self)
 
     def wait_for(self, future: asyncio.Future[Any]) -> None:
-        """Complete this exchange with the outcome of `future`, at the earliest after the return."""
+        """Complete this exchange with the outcome of `future`, but never before this method
+        returns.
+        """
         self.reply, self._future = None, future
         if isinstance(future, DirectFuture) and not future.done():
             future.on_done = self._on_future_done
@@ -177,7 +185,7 @@ class Exchange:
             self._future.cancel()
 
     def log_fields(self) -> dict[str, Any]:
-        """The fields of a log line about this request."""
+        """Return the fields of a log line about this request."""
         return request_fields(
             self.route.session.connection_id,
             self.correlation_id,

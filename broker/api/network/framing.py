@@ -30,7 +30,9 @@ API_KEY: Final = Struct(">h")
 TURN_BYTES: Final = 256 * 1024
 """After receiving this many bytes, a connection lets the others run."""
 PLAIN_READ_BYTES_MAX: Final = 4 * TURN_BYTES
-"""The bytes of a large frame count a quarter without TLS, since they are only copied."""
+"""The most bytes of one read without TLS. The bytes of a large frame then count only a quarter
+towards TURN_BYTES, since they are only copied.
+"""
 REQUEST_BYTES_MIN: Final = 8
 """Every request header starts with an API key, a version and a correlation id."""
 
@@ -58,26 +60,29 @@ class FrameBuffer:
         self.limit_name = "socket.request.max.bytes"
         """The setting that `request_bytes_max` comes from."""
         self._large = False
-        self._start = 0  # of the first frame that `next_frame` has not returned
-        self._end = 0  # of the received bytes
+        self._start = 0  # the start of the first frame that `next_frame` has not returned
+        self._end = 0  # the end of the received bytes
         self.view = _NOTHING
         """The buffer to which the positions of frames refer."""
 
     def writable(self) -> memoryview:
-        """Free space, from 1 to `read_bytes_max` bytes. Fill it and call `received` at once."""
+        """Return free space of 1 to `read_bytes_max` bytes. Fill it and call `received` at once."""
         if self.view is _NOTHING:
             return self._pool.spare or self._pool.new_spare()
         return self.view[self._end : self._end + self.read_bytes_max] if self._end else self.view
 
     def received(self, count: int) -> bool:
-        """Return whether `writable()` had space for more."""
+        """Record that `count` bytes were received, and return whether `writable()` had space for
+        more.
+        """
         if self.view is _NOTHING:
             self.view, self._pool.spare = self._pool.spare or _NOTHING, None
         self._end += count
         return count < self.read_bytes_max and self._end < len(self.view)
 
     def next_frame(self) -> tuple[int, int] | None:
-        """Start and end of the next complete frame's content in `view`, or None if there is none.
+        """Return the start and end of the next complete frame's content in `view`, or None if there
+        is none.
 
         Raises DecodeError if the length is out of bounds, even before the content has arrived.
         """
@@ -97,11 +102,16 @@ class FrameBuffer:
         return start, self._start
 
     def put_back(self, start: int) -> None:
-        """Let `next_frame` return its last frame again. `start` is that of the frame's content."""
+        """Let `next_frame` return its last frame again. `start` is the start of that frame's
+        content.
+        """
         self._start = start - SIZE_BYTES
 
     def release_if_served(self) -> bool:
-        """Make the buffer the pool's spare one if all of it is served. False: use `settle`."""
+        """Make the buffer the pool's spare buffer if all of it is served.
+
+        If this returns False, the caller must use `settle`.
+        """
         if not 0 < self._start == self._end or self._large or self._pool.spare is not None:
             return False
         self._pool.spare, self.view = self.view, _NOTHING
@@ -109,7 +119,9 @@ class FrameBuffer:
         return True
 
     def bytes_wanted(self) -> int:
-        """The size of the buffer that the frame in progress needs; 0 if it needs no larger one."""
+        """Return the size of the buffer that the frame in progress needs; 0 if it needs no larger
+        one.
+        """
         if self._large or self._end - self._start < SIZE_BYTES:
             return 0
         (size,) = _SIZE.unpack_from(self.view, self._start)
@@ -117,7 +129,9 @@ class FrameBuffer:
         return total if total > len(self.view) else 0
 
     def starts_with(self, content: bytes) -> bool:
-        """Whether the frame in progress begins with these bytes, as far as it has arrived."""
+        """Return whether the frame in progress begins with these bytes, as far as it has
+        arrived.
+        """
         start = self._start + SIZE_BYTES
         return content.startswith(self.view[start : min(start + len(content), self._end)])
 
@@ -148,7 +162,7 @@ class FrameBuffer:
     def release(self, *, is_borrowed: bool = False) -> int:
         """Discard all received bytes. Return the size of a released large buffer, else 0.
 
-        `is_borrowed`: a request still uses the buffer, so no other connection may get it.
+        `is_borrowed` means that a request still uses the buffer, so no other connection may get it.
         """
         if self.view is _NOTHING:
             return 0
@@ -169,7 +183,9 @@ class FrameBuffer:
 
 
 def _other_protocol(first: bytes) -> str | None:
-    """A message that names the client's protocol if it is not Kafka's; None if it is unknown."""
+    """Return a message that names the client's protocol if it is not Kafka's, or None if it is
+    unknown.
+    """
     if first[:2] == b"\x16\x03":
         return "the client speaks TLS, but this listener does not; correct its security.protocol"
     if first in (b"GET ", b"HEAD", b"POST", b"PUT ", b"OPTI"):

@@ -39,12 +39,14 @@ _ERRORS_BEFORE_CLOSING: Final = {
     ApiKey.FIND_COORDINATOR: ErrorCode.COORDINATOR_NOT_AVAILABLE,
     ApiKey.INIT_PRODUCER_ID: ErrorCode.COORDINATOR_LOAD_IN_PROGRESS,
 }
-"""Clients send these to any broker, often on a new connection. If that closes without a response,
-franz-go assumes a missing login, and reports an error to the application instead of retrying."""
+"""The retriable errors for requests that clients send to any broker, often on a new connection. If
+that connection closes without a response, franz-go assumes a missing login, and reports an error to
+the application instead of retrying.
+"""
 
 
 def must_wait(services: BrokerServices, context: RequestContext, request: Any) -> bool:
-    """Whether the request has to pass `admit`."""
+    """Return whether the request has to pass `admit`."""
     if (confirmation := services.confirmation) is None or confirmation.is_confirmed():
         return False
     need = _need(services, context, request)
@@ -131,7 +133,10 @@ def _need(services: BrokerServices, context: RequestContext, request: Any) -> Ne
 def _coordinating_partitions(
     services: BrokerServices, context: RequestContext, request: Any
 ) -> Iterator[PartitionMetadata | None]:
-    """None stands for the partition of an internal topic that this broker does not know."""
+    """Yield the partition that coordinates each group or transaction of the request.
+
+    Yields None for the partition of an internal topic that this broker does not know.
+    """
     named = entities(request, context.api_version)
     if EntityType.TRANSACTIONAL_ID in named and context.api_key is not ApiKey.TXN_OFFSET_COMMIT:
         for key in paced(named[EntityType.TRANSACTIONAL_ID]):
@@ -144,7 +149,9 @@ def _coordinating_partitions(
 def _sought_partitions(
     services: BrokerServices, context: RequestContext, request: Any
 ) -> Iterator[PartitionMetadata | None]:
-    """Yield the partition behind each key of a FindCoordinator request. None is unknown."""
+    """Yield the partition behind each key of a FindCoordinator request, or None if it is
+    unknown.
+    """
     for key in paced(request.coordinator_keys if context.api_version >= 4 else [request.key]):
         if request.key_type == _GROUP_KEY:
             yield services.groups.partition_of(key)
@@ -176,7 +183,7 @@ def _first_offsets(request: Any) -> set[tuple[str, int]]:
 class _ConfirmedReplicas:
     """A view of the ReplicaManager that finds only the partitions which a verdict covers.
 
-    The partitions in `starts` need no more than committed records do.
+    The partitions in `starts` need only the confirmation that committed records need.
     """
 
     def __init__(

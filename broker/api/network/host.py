@@ -50,5 +50,8 @@ class Host(Protocol):
         ...
 
     def start_task(self, reply: Coroutine[Any, Any, Any]) -> asyncio.Future[Any] | None:
-        """Run a handler's coroutine as a task of the server. None if the server is closing."""
+        """Run a handler's coroutine as a task of the server.
+
+        Returns None if the server is closing.
+        """
         ...

@@ -15,7 +15,7 @@ from ottla.core.errors import ConfigError
 from storage.process.setting_fields import run_time_setting, setting
 
 AUTOMATIC: Final = -1
-"""As the size of a socket buffer: the system grows the buffer as the connection needs."""
+"""The size of a socket buffer that lets the system grow the buffer as the connection needs."""
 _NODE_BYTES: Final = 256 * 1024 * 1024
 
 
@@ -29,7 +29,7 @@ class NetworkLimits:
         "The largest request. A connection that announces a larger one is closed.",
         minimum=1,
     )
-    """One frame without its length field."""
+    """The limit for one frame, without its length field."""
     node_bytes_max: int = setting(
         "queued.max.request.bytes",
         _NODE_BYTES,
@@ -37,7 +37,7 @@ class NetworkLimits:
         "With 0 or -1, the default applies: there is always a limit.",
         minimum=-1,
     )
-    """Of the large frames and the waiting requests of all connections."""
+    """The limit for the large frames and the waiting requests of all connections."""
     idle_ms_max: int = setting(
         "connections.max.idle.ms",
         600_000,
@@ -68,23 +68,31 @@ class NetworkLimits:
     partial_frame_ms_max: int = 60_000
     """The longest pause in the middle of a frame. A peer that pauses there occupies a buffer."""
     connection_requests_max: int = 256
-    """Waiting requests of one connection."""
+    """The most waiting requests of one connection."""
     connection_bytes_max: int = 3 * 1024 * 1024
-    """Bytes of the waiting requests of one connection, as received. With one more batch of 1 MiB,
-    they fit the tail of a partition. A producer that is further ahead of the followers makes the
-    leader read its batches back from the log. Kafka serves one request of a connection at a time.
+    """The most bytes of the waiting requests of one connection, as received. With one more batch of
+    1 MiB, they fit the tail of a partition. A producer that is further ahead of the followers makes
+    the leader read its batches back from the log. Kafka serves one request of a connection at a
+    time.
     """
     node_requests_max: int = 65_536
-    """Waiting requests of all connections. A connection that has none may always send one."""
+    """The most waiting requests of all connections. A connection without a waiting request may
+    always send one.
+    """
     unsent_bytes_max: int = 1024 * 1024
-    """Responses that a peer has not received. Above this limit, the node does not read from it."""
+    """The most bytes of responses that a peer has not received. Above this limit, the node does not
+    read from the peer.
+    """
     pooled_buffers_max: int = 32
-    """Free receive buffers that are kept. More are in use if many connections have half a frame."""
+    """The most free receive buffers that are kept. More are in use if many connections have half a
+    frame.
+    """
     backlog: int = 512
-    """Connections that the kernel has accepted and the node has not (listen(2))."""
+    """The most connections that the kernel has accepted and the node has not (listen(2))."""
     guest_bytes_max: int = 16 * 1024 * 1024
-    """Of the large frames of all clients that have not authenticated. `node_bytes_max` does not
-    include them, so that they cannot keep others from sending."""
+    """The limit for the large frames of all clients that have not authenticated. `node_bytes_max`
+    does not include these frames, so that such clients cannot keep others from sending.
+    """
     authentication_ms_max: int = 10_000
     """How long a client may take to authenticate on a SASL listener."""
     drain_ms_max: int = 5_000

@@ -51,9 +51,9 @@ _SWEEP_MS_MAX: Final = 5_000
 _SHORTAGE_MS: Final = 3_000
 """How long a refusal for lack of descriptors is reported as a problem."""
 CONNECTION_BYTES: Final = 80 * 1024
-"""An idle connection with TLS."""
+"""The memory that an idle connection with TLS uses."""
 _FEW_CONNECTIONS: Final = 256
-"""So many are accepted even while memory is short."""
+"""This many connections are accepted even while memory is short."""
 _SHED_BYTES_MIN: Final = 64 * 1024
 
 
@@ -65,12 +65,12 @@ class Listener:
     name: str
     host: str
     port: int
-    """With 0 the system chooses a port; see `Server.ports`."""
+    """The port to bind. With 0, the system chooses a port; see `Server.ports`."""
     ssl_context: Callable[[], ssl.SSLContext] | None = None
     principal_rules: PrincipalRules = KEEP_NAMES
     """How clients are named that show a certificate, on a listener without SASL."""
     sasl: SaslListener | None = None
-    """How clients authenticate by SASL; None: they do not."""
+    """How clients authenticate by SASL, or None if the listener does not use SASL."""
     proxies: tuple[Network, ...] = ()
     """The load balancers that send the PROXY protocol."""
     ipv6_loopback: bool = False
@@ -100,7 +100,7 @@ class Server:
         self.dispatcher = dispatcher
         self.pool = BufferPool(self.limits.pooled_buffers_max)
         self.account = NodeAccount(self.limits.node_requests_max, self.limits.node_bytes_max)
-        # Its threads start with the first cold read.
+        # The executor's threads start with the first read that misses the page cache.
         self.executor = ThreadPoolExecutor(_READ_AHEAD_THREADS, thread_name_prefix="read-ahead")
         self.guests = NodeAccount(self.limits.node_requests_max, self.limits.guest_bytes_max)
         self._listeners = tuple(listeners)
@@ -111,11 +111,12 @@ class Server:
         self._by_address: Counter[str] = Counter()
         self._eviction: EvictionPolicy[Connection | Handshake] = EvictionPolicy()
         self._open: EvictionPolicy[Connection] = EvictionPolicy()
-        """The same without handshakes, which `max.connections` does not count."""
+        """Like `_eviction`, but without handshakes, which `max.connections` does not count."""
         self._displaced: set[Connection] = set()
         """Evicted connections, until they are closed."""
         self.admits: Callable[[str], bool] = lambda principal: True
-        """Whether the owner of a certificate may connect. False after a cut-off."""
+        """Returns whether the owner of a certificate may connect, which it may not after a cut-off.
+        """
         self._accepted = 0
         self.refused = 0
         """How many connections were refused because of a limit or a quota."""
@@ -150,16 +151,19 @@ class Server:
         return len(self._connections)
 
     def waiting(self) -> tuple[int, int]:
-        """The number and the bytes of waiting requests. Large frames count among the bytes."""
+        """Return the number and the bytes of waiting requests.
+
+        Large frames count among the bytes.
+        """
         sizes = [size for one in self._connections if (size := one.responses.uncounted_bytes)]
         return self.account.requests + len(sizes), self.account.bytes + sum(sizes)
 
     def sessions(self) -> list[Session]:
-        """The sessions of all open connections."""
+        """Return the sessions of all open connections."""
         return [connection.session for connection in self._connections]
 
     def principals(self) -> list[str]:
-        """The principal of each connection."""
+        """Return the principal of each connection."""
         return [connection.session.principal for connection in self._connections]
 
     def end_waits(self) -> None:
@@ -168,21 +172,26 @@ class Server:
             connection.responses.end_waits()
 
     def disconnect(self, reason_of: Callable[[Session], str | None]) -> None:
-        """Close at once each connection with a reason. Its waiting requests get no response."""
+        """Close at once each connection for which `reason_of` returns a reason.
+
+        The waiting requests of such a connection get no response.
+        """
         for connection in tuple(self._connections):
             if (reason := reason_of(connection.session)) is not None:
                 connection.end(reason)
                 connection.abort()
 
     def authentications(self) -> Iterator[tuple[str, str, bool, int]]:
-        """(listener, mechanism, whether they succeeded, number) of SASL authentications."""
+        """Yield (listener, mechanism, whether they succeeded, number) for the SASL
+        authentications.
+        """
         for listener in self._listeners:
             if listener.sasl is not None:
                 for (mechanism, succeeded), count in listener.sasl.outcomes.items():
                     yield listener.name, mechanism, succeeded, count
 
     def problems(self) -> Iterator[Problem]:
-        """The bad states of the client listeners."""
+        """Yield the current problems of the client listeners."""
         if self._crowded_ms is not None and self.clock.now_ms() - self._crowded_ms < REPORTED_MS:
             yield Problem(
                 ProblemKind.MEMORY_SHORT,
@@ -220,7 +229,7 @@ class Server:
         )
 
     def fit_to_memory(self) -> None:
-        """Follow the node's memory limit, and what is free of it."""
+        """Adjust the buffers and accounts to the node's memory limit and its free memory."""
         self.pool.limit(budget.count_for(Use.RECEIVE_BUFFERS, POOLED_BUFFER_BYTES))
         self.account.resize(budget.within_free(self.limits.node_bytes_max))
         self.unsent.bytes_max = budget.within_free(budget.bytes_for(Use.RESPONSES))
@@ -328,7 +337,8 @@ class Server:
                 return f"{self.limits.connections_max} connections are open (max.connections)"
         elif count >= max(fitting, _FEW_CONNECTIONS):
             self._crowded_ms = self.clock.now_ms()
-            # Whatever its address: an operator may work on the machine that has most connections.
+            # Ignore the new connection's address, because an operator may work on the machine that
+            # has the most connections.
             if not self._displace(self._open.evict_for("")):
                 return "the broker has no memory for more connections"
         return None
@@ -358,7 +368,7 @@ class Server:
         return True
 
     def descriptor_refusal(self, handshakes: int) -> str | None:
-        """Why a connection that was just accepted may not keep its descriptor, or None."""
+        """Return why a connection that was just accepted may not keep its descriptor, or None."""
         if (shortage := self._shortage(handshakes)) is not None:
             self.refused += 1
             self._last_shortage = self.clock.now_ms(), shortage

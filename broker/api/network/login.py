@@ -104,7 +104,9 @@ class SaslLogin:
             self._session.end("the client did not authenticate in time")
 
     def is_complete(self) -> bool:
-        """Whether the client has authenticated, and `advance` has lifted the limits of a guest."""
+        """Return whether the client has authenticated, and `advance` has lifted the limits of a
+        guest.
+        """
         return self._sasl.state is State.AUTHENTICATED and not self.is_guest
 
     def advance(self, *, has_waiting_request: bool) -> bool:

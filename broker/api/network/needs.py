@@ -20,34 +20,45 @@ class Need(Enum):
     NOTHING = auto()
     """The request concerns only this process."""
     COMMITTED = auto()
-    """Nothing: replication proves the response. An unconfirmed partition sends its clients away."""
+    """Nothing needs confirming, because replication proves the response. An unconfirmed partition
+    sends its clients to another broker.
+    """
     COMMAND = auto()
-    """Nothing: the controller decides. A broker that is cut off would serve it in vain."""
+    """Nothing needs confirming, because the controller decides. A broker that is cut off would
+    serve the request in vain.
+    """
     LEADER_READ = auto()
     LEADER_WRITE = auto()
-    """That this broker leads the partitions of the request."""
+    """This broker must be confirmed as the leader of the request's partitions."""
     COORDINATOR_READ = auto()
     COORDINATOR_WRITE = auto()
-    """That this broker coordinates the groups or transactions of the request."""
+    """This broker must be confirmed as the coordinator of the request's groups or transactions."""
     SHARES = auto()
-    """That this broker leads the partitions of the share session. The handler knows which."""
+    """This broker must be confirmed as the leader of the share session's partitions. The handler
+    knows which partitions these are.
+    """
     MARKERS = auto()
-    """That this broker leads the partitions of the transaction markers."""
+    """This broker must be confirmed as the leader of the partitions of the transaction markers."""
     ALL_COORDINATORS = auto()
-    """That this broker leads its partitions of the internal topics, and no further ones."""
+    """This broker must be confirmed as the leader of exactly its partitions of the internal topics.
+    """
     COORDINATOR_ROUTES = auto()
-    """That the broker in the response coordinates the groups or transactions of the request."""
+    """The broker in the response must be confirmed as the coordinator of the request's groups or
+    transactions.
+    """
     METADATA = auto()
-    """That the metadata is current."""
+    """The metadata must be confirmed as current."""
     ROUTES = auto()
-    """Nothing: clients check the leaders of Metadata. An unconfirmed leader is withheld."""
+    """Nothing needs confirming, because clients check the leaders in a Metadata response. An
+    unconfirmed leader is withheld.
+    """
     ABSENCE = auto()
-    """Like ROUTES, and that a topic does not exist."""
+    """Like ROUTES, but the absence of a topic must be confirmed."""
 
 
 SERVED_IN_DOUBT: Final = frozenset({Need.COMMITTED, Need.COMMAND, Need.ROUTES})
 WRITES: Final = frozenset({Need.LEADER_WRITE, Need.COORDINATOR_WRITE, Need.SHARES, Need.MARKERS})
-"""A lone survivor serves all but these."""
+"""The needs of requests that write. A lone surviving broker serves all requests except these."""
 
 _APIS: Final = {
     Need.NOTHING: """
@@ -83,7 +94,7 @@ _APIS: Final = {
 NEEDS: Final[Mapping[ApiKey, Need]] = {
     ApiKey[name]: need for need, names in _APIS.items() for name in names.split()
 }
-"""`need_of` has the exceptions for single requests."""
+"""The need of each API. `need_of` has the exceptions for single requests."""
 
 
 def need_of(api_key: ApiKey, version: int, request: Any, state: ClusterState) -> Need:
@@ -102,7 +113,10 @@ def need_of(api_key: ApiKey, version: int, request: Any, state: ClusterState) ->
 
 
 def _may_deny_topic(version: int, request: Any, state: ClusterState) -> bool:
-    """A list of all topics denies those that it lacks."""
+    """Return whether the response may imply that a topic does not exist.
+
+    A list of all topics implies this for every topic that it lacks.
+    """
     if request.topics is None or (version == 0 and not request.topics):
         return True
     return not all(
@@ -126,7 +140,7 @@ def _need_of_call(name: str) -> Need:
 
 
 def is_call_without_controller(api_key: ApiKey, request: Any) -> bool:
-    """Whether this is one of Ottla's own calls that must work without a controller."""
+    """Return whether this is one of Ottla's own calls that must work without a controller."""
     if api_key is ApiKey.OTTLA_CALL:
         return _need_of_call(request.name) is not Need.COMMAND
     return (

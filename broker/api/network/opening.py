@@ -69,11 +69,11 @@ def open_listeners(
 
 
 Resolve = Callable[[str, int], object]
-"""Like `socket.getaddrinfo`: raises OSError if a name does not resolve."""
+"""A function like `socket.getaddrinfo`, which raises OSError if a name does not resolve."""
 
 
 def unresolved(settings: AddressSettings, resolve: Resolve) -> list[str]:
-    """One sentence for each advertised name that does not resolve on this machine."""
+    """Return one sentence for each advertised name that does not resolve on this machine."""
     internal = settings.advertised_internal()
     places = {("advertised.internal.listener", "other nodes", internal.host, internal.port)}
     for listener in settings.advertised():

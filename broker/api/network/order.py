@@ -16,9 +16,9 @@ from ottla.protocol.api import ApiKey
 
 OVERLAPS: Final = frozenset(
     {
-        # The earlier one has appended its batches, and waits for their replication. A transaction's
-        # first batch in a partition may still wait for its coordinator. Later batches of the same
-        # producer and partition then wait behind it.
+        # The earlier request has appended its batches, and waits for their replication. A
+        # transaction's first batch in a partition may still wait for its coordinator. Later batches
+        # of the same producer and partition then wait behind it.
         (ApiKey.PRODUCE, ApiKey.PRODUCE),
         # The coordinator decides a group's commits in order. Only their replication overlaps.
         (ApiKey.OFFSET_COMMIT, ApiKey.OFFSET_COMMIT),
@@ -37,12 +37,15 @@ request only with the one before it."""
 
 
 def may_overlap(earlier: int, later: int) -> bool:
-    """Whether a request with the API key `later` may begin while one with `earlier` waits."""
+    """Return whether a request with the API key `later` may begin while one with
+    `earlier` waits.
+    """
     return (earlier, later) in OVERLAPS
 
 
 def ends_wait(earlier: int, later: int) -> bool:
-    """Whether the earlier request stops waiting for records, so that the later one can begin.
+    """Return whether the earlier request stops waiting for records, so that the later one can
+    begin.
 
     A Fetch does not end another one's wait. Two consumers on one connection would wake each other
     without a pause.

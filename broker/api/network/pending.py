@@ -7,7 +7,10 @@ from typing import Any
 
 
 class Failed:
-    """An exception as a task's result. Raised, it would cancel the whole task group."""
+    """An exception as a task's result.
+
+    If the task raised it, it would cancel the whole task group.
+    """
 
     __slots__ = ("error",)
 
@@ -16,7 +19,7 @@ class Failed:
 
 
 async def contained(reply: Coroutine[Any, Any, Any]) -> Any:
-    """The result of a handler's coroutine, or Failed."""
+    """Return the result of a handler's coroutine, or its exception as a `Failed`."""
     try:
         return await reply
     except Exception as error:

@@ -42,9 +42,9 @@ _FIXED_BYTES: Final = 16
 _PORT_BYTES: Final = 2
 _LOCAL, _PROXY = 0x20, 0x21
 _ADDRESS_BYTES: Final = {0x11: 4, 0x21: 16}
-"""Of TCP over IPv4 and IPv6."""
+"""The size of an address for TCP over IPv4 and over IPv6, by the header's byte for the family."""
 _WITHOUT_CLIENT: Final = (0x00, 0x12, 0x22, 0x31, 0x32)
-"""Unspecified, UDP and UNIX sockets."""
+"""The families that name no client: unspecified, UDP and UNIX sockets."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,11 +67,14 @@ class ProxySettings:
     )
 
     def is_pooled(self, own: Mapping[str, Any]) -> bool:
-        """Whether a proxy pools the connections of the listener with the settings `own`."""
+        """Return whether a proxy pools the connections of the listener with the settings `own`."""
         return bool(own.get(POOLS_CONNECTIONS, self.pools_connections))
 
     def networks(self, own: Mapping[str, Any]) -> tuple[Network, ...]:
-        """Of the listener with the settings `own`. Raises ConfigError for a wrong entry."""
+        """Return the networks of the trusted proxies of the listener with the settings `own`.
+
+        Raises ConfigError for a wrong entry.
+        """
         try:
             return tuple(map(ipaddress.ip_network, own.get(TRUSTED_PROXIES, self.trusted)))
         except ValueError as error:
@@ -100,12 +103,12 @@ async def read_client(proxy: socket.socket) -> Address | None:
 
 
 def is_header(first: bytes) -> bool:
-    """Whether the first four bytes of a connection are those of a header."""
+    """Return whether the first four bytes of a connection are those of a header."""
     return first in (_TEXT[:4], _BINARY[:4])
 
 
 async def refuse_header(client: socket.socket) -> None:
-    """Wait for the first bytes, and leave them unread. DecodeError if they begin a header.
+    """Wait for the first bytes, and leave them unread. Raises DecodeError if they begin a header.
 
     OpenSSL would only report that they are not TLS.
     """
@@ -122,7 +125,9 @@ async def refuse_header(client: socket.socket) -> None:
 
 
 def missing_bytes(begun: bytes) -> int:
-    """How many bytes the header still has at least; 0 if it is complete. Raises DecodeError."""
+    """Return how many more bytes the header has at least, or 0 if it is complete. Raises
+    DecodeError.
+    """
     if _TEXT.startswith(begun[: len(_TEXT)]):
         if begun.endswith(b"\r\n"):
             return 0
@@ -139,7 +144,9 @@ def missing_bytes(begun: bytes) -> int:
 
 
 def client_of(header: bytes) -> Address | None:
-    """The client that a complete header names. None: it names none, as in a health check."""
+    """Return the client that a complete header names, or None if it names none, as in a health
+    check.
+    """
     try:
         return _from_text(header) if header.startswith(_TEXT) else _from_binary(header)
     except ValueError:
@@ -173,6 +180,8 @@ def _from_binary(header: bytes) -> Address | None:
 
 
 def _address(host: str | bytes) -> ipaddress.IPv4Address | ipaddress.IPv6Address:
-    """An IPv4 client of an IPv6 socket has its IPv4 address, so that rights and limits match."""
+    """Parse an address. An IPv4 client of an IPv6 socket gets its IPv4 address, so that rights and
+    limits match.
+    """
     address = ipaddress.ip_address(host)
     return getattr(address, "ipv4_mapped", None) or address

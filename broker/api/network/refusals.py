@@ -22,7 +22,7 @@ from ottla.protocol.message import Message
 def error_response(
     spec: HandlerSpec, request: Any, version: int, code: ErrorCode, message: str | None
 ) -> Message:
-    """The response that reports one error for all of `request`.
+    """Return the response that reports one error for all of `request`.
 
     Raises CloseConnection if the response has no place for such an error.
     """
@@ -38,7 +38,9 @@ def error_response(
 
 
 def with_refusals(reply: Reply[Response], refusals: Sequence[Message]) -> Reply[Response]:
-    """`reply`, or its result, with the entries of `refusals`, which are responses of its API."""
+    """Return `reply`, or its result, with the entries of `refusals`, which are responses of the
+    same API.
+    """
     if isinstance(reply, Coroutine):
         return _when_run(reply, refusals)
     if isinstance(reply, asyncio.Future):

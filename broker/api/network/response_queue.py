@@ -18,7 +18,9 @@ from broker.api.network.send_buffer import SendBuffer
 _SLOT_BYTES: Final = 2 * 1024
 """The estimated size of the objects of a waiting request."""
 _UNCOUNTED_BYTES_MAX: Final = 4 * 1024
-"""A request of this size that waits alone is in no account. The limit of connections bounds it."""
+"""A request of up to this size is not counted in any account while it waits alone. The limit of
+connections bounds the memory of such requests.
+"""
 
 
 class ResponseQueue:
@@ -69,7 +71,9 @@ class ResponseQueue:
         return self._counted_bytes + len(self.slots) * _SLOT_BYTES
 
     def may_add(self) -> bool:
-        """Whether the limits allow one more request beside those that wait. One must wait."""
+        """Return whether the limits allow one more request. At least one request must already be
+        waiting.
+        """
         if self.slots[0].account is None:  # the first request does not stay alone
             self._count(self.slots[0])
         limits, account = self._host.limits, self._account
@@ -84,7 +88,10 @@ class ResponseQueue:
         return True
 
     def may_begin(self, view: memoryview, start: int) -> bool:
-        """Whether the request at `start` may overlap those that wait. It may end their wait."""
+        """Return whether the request at `start` may overlap the waiting requests.
+
+        If it may not, this can end the wait of the last of them.
+        """
         waiting = self.slots[-1]
         earlier = waiting.route.row.spec.api_key
         (later,) = API_KEY.unpack_from(view, start)
@@ -109,7 +116,9 @@ class ResponseQueue:
         self.slots.append(exchange)
 
     def send_ready(self) -> None:
-        """Send the responses up to the first one that is not ready. Not for use inside a round."""
+        """Send the responses up to the first one that is not ready. Do not call this inside a
+        round.
+        """
         send_buffer, slots = self._send_buffer, self.slots
         transport = send_buffer.transport
         try:

@@ -54,7 +54,8 @@ CLIENT_ID_AT: Final = 10
 _TAGS_MAX: Final = 64
 _ROUTES_MAX: Final = 16
 _ROUTED_HEADER_BYTES_MAX: Final = 512
-"""A session keeps so many routes, and none for a longer header."""
+"""A session keeps at most _ROUTES_MAX routes, and no route for a header that is longer than this.
+"""
 
 
 class Router:
@@ -110,8 +111,9 @@ class Router:
                     yield row.spec.api_key, version, count
 
     def durations(self) -> Iterator[tuple[ApiKey, Durations]]:
-        """How long requests took, for each API that was requested. Requests without a response
-        (Produce with acks=0) are not included."""
+        """Yield how long requests took, for each API that was requested. Requests without a
+        response (Produce with acks=0) are not included.
+        """
         for row in self._rows.values():
             if row.durations.total_ns:
                 yield row.spec.api_key, row.durations

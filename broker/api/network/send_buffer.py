@@ -60,7 +60,9 @@ class SendBuffer:
         """Whether more than `unsent_bytes_max` wait for the peer."""
 
     def open(self, transport: asyncio.Transport, on_failure: Callable[[str], None]) -> None:
-        """`on_failure` receives the reason if the rest of a response cannot be sent."""
+        """Begin to send on a transport. `on_failure` receives the reason if the rest of a response
+        cannot be sent.
+        """
         self.transport = transport
         self.writer = ResponseWriter(
             asyncio.get_running_loop(),

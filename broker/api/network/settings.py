@@ -1,4 +1,4 @@
-"""The settings of client listeners: TLS, and what one of them has of its own."""
+"""The settings of client listeners: TLS, and the values that a single listener overrides."""
 
 from __future__ import annotations
 
@@ -125,10 +125,10 @@ class ClientTlsSettings:
     def renewed(
         self, purpose: str = "clients", hosts: Sequence[str] = ()
     ) -> Renewed[ssl.SSLContext]:
-        """The context of a listener, which follows its files. ConfigError if one is unusable.
+        """Return a listener's TLS context, which is renewed when its files change.
 
-        `purpose` says who sees the certificate, for the log and the metrics. Clients connect to
-        `hosts`.
+        Raises ConfigError if a file is unusable. `purpose` names who sees the certificate, for the
+        log and the metrics. Clients connect to `hosts`.
         """
         revocations = self._revocations(purpose)
         chain = self._chain()
@@ -147,8 +147,9 @@ class ClientTlsSettings:
         )
 
     def check(self, host: str) -> list[str]:
-        """Refuse what cannot be used (ConfigError), and return warnings. Clients connect to
-        `host`."""
+        """Raise ConfigError if the settings cannot be used, and return warnings. Clients connect to
+        `host`.
+        """
         revocations = self._revocations("clients")
         self.context()
         warnings = self._faults([host]) + self._chain().faults()
@@ -169,7 +170,7 @@ class ClientTlsSettings:
         return warnings
 
     def context(self, revocations: Revocations | None = None) -> ssl.SSLContext:
-        """The context of an SSL listener. Raises ConfigError if a file cannot be used."""
+        """Return the context of an SSL listener. Raises ConfigError if a file cannot be used."""
         return server_context(
             certificate=self.certificate and self._shown,
             key=self.key,
@@ -190,7 +191,7 @@ class ClientTlsSettings:
         return plain_context(self._shown, self.key, self.key_password)
 
     def _faults(self, hosts: Sequence[str]) -> list[str]:
-        """Why clients would refuse the certificate, whoever has signed it."""
+        """Return why clients would refuse the certificate, whoever has signed it."""
         faults: list[str] = []
         for host in dict.fromkeys(hosts):
             fault = refusal(self._plain(), self._shown, host)
@@ -208,7 +209,7 @@ class ClientTlsSettings:
         return Revocations(purpose, "ssl.crl.location", self.revocation_list, self._trusted)
 
     def principal_rules(self) -> PrincipalRules:
-        """The parsed rules. Raises ConfigError, which names the rule, if one is wrong."""
+        """Return the parsed rules. Raises ConfigError, which names the rule, if one is wrong."""
         try:
             return PrincipalRules(self.principal_mapping_rules)
         except ValueError as error:

@@ -51,7 +51,10 @@ class SocketBuffers:
         """When each other connection with large buffers last needed them, the earliest first."""
 
     def prepare(self, listening: socket.socket) -> None:
-        """Connections inherit the sizes, early enough for the window of TCP's handshake."""
+        """Set the buffer sizes of a listening socket.
+
+        Connections inherit the sizes, early enough for the window of TCP's handshake.
+        """
         for option, size in self._sizes.items():
             if size != AUTOMATIC:
                 with contextlib.suppress(OSError):  # `size_warnings` reports it
@@ -68,7 +71,9 @@ class SocketBuffers:
         self._needed_ms.pop(transport, None)
 
     def note_need(self, transport: asyncio.BaseTransport) -> None:
-        """The connection transfers a request or a response in several pieces."""
+        """Record that a connection needs large buffers, because it transfers a request or a
+        response in several pieces.
+        """
         if transport not in self._needed_ms and transport not in self._unused:
             if not self._find_memory():
                 return
@@ -77,7 +82,9 @@ class SocketBuffers:
         self._needed_ms[transport] = self._clock.now_ms()
 
     def _find_memory(self) -> bool:
-        """Whether one more connection may have large buffers. An idle one may lose its own."""
+        """Return whether one more connection may have large buffers. This may shrink those of an
+        idle connection.
+        """
         count_max = self._budget.count_for(Use.SOCKETS, self._large_bytes)
         while len(self._unused) + len(self._needed_ms) >= count_max:
             oldest = next(iter(self._unused or self._needed_ms))
@@ -106,7 +113,10 @@ class SocketBuffers:
 
 
 def size_warnings(limits: NetworkLimits) -> list[str]:
-    """Linux silently lowers a size to its own maximum, which is often 208 KiB."""
+    """Return a warning for each buffer size that the system does not grant.
+
+    Linux silently lowers a size to its own maximum, which is often 208 KiB.
+    """
     warnings = []
     for direction, option, size, maximum in (
         ("send", socket.SO_SNDBUF, limits.send_buffer_bytes, "net.core.wmem_max"),
@@ -127,12 +137,16 @@ def size_warnings(limits: NetworkLimits) -> list[str]:
 
 
 def discard_at_close(transport: asyncio.BaseTransport) -> None:
-    """Otherwise the kernel keeps unsent bytes for minutes after the close."""
+    """Make the kernel discard unsent bytes when the connection closes. Otherwise it keeps them for
+    minutes.
+    """
     _set(transport, socket.SO_LINGER, struct.pack("ii", 1, 0))
 
 
 def queued_bytes(transport: asyncio.BaseTransport) -> int:
-    """In both directions, as far as the system reports them."""
+    """Return the bytes in the kernel's send and receive buffers, as far as the system
+    reports them.
+    """
     total = 0
     if (found := _socket_of(transport)) is not None:
         with contextlib.suppress(OSError, ValueError):

@@ -27,7 +27,10 @@ class StorePath(TlsPath):
         return self
 
     def read(self) -> Store | None:
-        """None if the file is no store. ConfigError names the file and its settings."""
+        """Read the store, or return None if the file is not a store.
+
+        Raises a ConfigError that names the file and its settings if the store cannot be used.
+        """
         from ottla.client.settings import key_stores
 
         if not key_stores.is_store(self):

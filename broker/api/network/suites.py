@@ -12,13 +12,14 @@ from ottla.core.errors import ConfigError
 
 PROTOCOLS: Final = {"TLSv1.2": ssl.TLSVersion.TLSv1_2, "TLSv1.3": ssl.TLSVersion.TLSv1_3}
 OUTDATED_PROTOCOLS: Final = ("TLSv1", "TLSv1.1", "SSLv3", "SSLv2Hello")
-"""Older files of Kafka list them. They are never offered."""
+"""Protocols that older settings files of Kafka list. They are never offered."""
 EVERY_SUITE: Final = "ALL:!aNULL:!eNULL:!PSK:!SRP"
 _NO_SUITE: Final = "TLS_EMPTY_RENEGOTIATION_INFO_SCSV"
 
 
 def restrict(context: CheckedContext, protocols: Sequence[str], suites: Sequence[str]) -> None:
-    """Offer only these protocols and suites. No suites: Python's choice. Raises ConfigError.
+    """Offer only these protocols and suites. Without suites, Python's choice applies. Raises
+    ConfigError.
 
     As in Java, a protocol is off if none of the suites belongs to it.
     """
@@ -47,7 +48,7 @@ def restrict(context: CheckedContext, protocols: Sequence[str], suites: Sequence
 
 
 def _by_protocol(suites: Sequence[str]) -> dict[str, list[str]]:
-    """OpenSSL's names of the suites, in the given order."""
+    """Return OpenSSL's names of the suites by protocol, in the given order."""
     every = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     every.set_ciphers(EVERY_SUITE)
     known = {one["name"]: one["protocol"] for one in every.get_ciphers()}
@@ -64,7 +65,7 @@ def _by_protocol(suites: Sequence[str]) -> dict[str, list[str]]:
 
 
 def _openssl_name(name: str) -> str:
-    """OpenSSL's name for a standard name of TLS 1.2. Other names stay."""
+    """Return OpenSSL's name for a standard name of TLS 1.2. Other names are returned unchanged."""
     found = re.fullmatch(r"TLS_(\w+)_WITH_(\w+)", name)
     if found is None:
         return name
@@ -74,8 +75,11 @@ def _openssl_name(name: str) -> str:
 
 
 def _restrict_tls_1_3(context: CheckedContext, names: Sequence[str]) -> None:
-    """Python's ssl cannot choose these suites. The server picks its first one that the client has,
-    and closes the connection after the handshake if that suite is not among `names`."""
+    """Make the context refuse the suites of TLS 1.3 that are not among `names`.
+
+    Python's ssl cannot choose these suites. The server picks the first of its suites that the
+    client has, and closes the connection after the handshake if that suite is not among `names`.
+    """
     offered = [one["name"] for one in context.get_ciphers() if one["protocol"] == "TLSv1.3"]
     if offered[0] not in names:
         raise ConfigError(

@@ -31,7 +31,7 @@ def server_context(
     suites: Sequence[str] = (),
     revocations: Revocations | None = None,
 ) -> ssl.SSLContext:
-    """The context of an SSL listener.
+    """Return the context of an SSL listener.
 
     `certificate` is a file with the certificate chain, the node's own certificate first. `key` is
     the file with its private key; None means that `certificate` contains the key. `ca` is the file
@@ -53,7 +53,7 @@ def server_context(
     password = key_password or ""
     try:
         load_identity(context, certificate, key, password)
-    except OSError as error:  # ssl.SSLError is one
+    except OSError as error:  # includes ssl.SSLError
         names = ("ssl.certificate.location", "ssl.key.location")
         remedy = "ssl.key.password must fit" if password else "set ssl.key.password"
         raise ConfigError(
@@ -78,7 +78,7 @@ def _check_suites(
     protocols: Sequence[str],
     suites: Sequence[str],
 ) -> None:
-    """ConfigError if the certificate's key fits none of the suites."""
+    """Raise ConfigError if the certificate's key fits none of the suites."""
     serving = CheckedContext(ssl.PROTOCOL_TLS_SERVER)
     load_identity(serving, certificate, key, password)
     restrict(serving, protocols, suites)

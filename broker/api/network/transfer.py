@@ -118,7 +118,7 @@ class ResponseWriter:
         self._on_failure = on_failure
         self._queue: deque[bytes | bytearray | memoryview | _Sending] = deque()
         self._queued_bytes = 0
-        self._file_bytes = 0  # the part of them that is in slices
+        self._file_bytes = 0  # the part of the queued bytes that is in slices
         self._blocked = False  # the transport holds bytes that the socket has not accepted
         self._busy = False  # a slice waits for its socket, its read-ahead or its next turn
         self._watching = False
@@ -281,7 +281,9 @@ class ResponseWriter:
         return sent
 
     def _check_again(self, sending: _Sending) -> int:
-        """Check one piece, and queue its unsent bytes. Return what that counts for in this turn."""
+        """Check one piece, and queue its unsent bytes. Returns how many bytes that counts as in
+        this turn.
+        """
         sending.check = sending.check or SliceCheck(cast(LogSlice, sending.source))
         check = copy.copy(sending.check)
         if (batches := check.add_cached()) is not None:
@@ -293,7 +295,10 @@ class ResponseWriter:
         return self._chunk_bytes // 2
 
     async def _read_checked(self, check: SliceCheck) -> memoryview:
-        """During a long turn, the threads would otherwise read a batch for every connection."""
+        """Read and check a piece in a thread, with at most READS_MAX such reads at a time.
+
+        During a long turn, the threads would otherwise read a batch for every connection.
+        """
         async with _reads.setdefault(self._loop, asyncio.Semaphore(READS_MAX)):
             return await self._loop.run_in_executor(self._executor, check.add_read)
 
@@ -310,7 +315,10 @@ class ResponseWriter:
         self._continue()
 
     def _queue_checked(self, sending: _Sending, check: SliceCheck, batches: memoryview) -> None:
-        """While memory is short, a large batch is checked once for each of up to eight parts."""
+        """Queue the unsent bytes of checked batches.
+
+        While memory is short, a large batch is checked once for each of up to eight parts.
+        """
         size_max = max(budget.response_bytes_max, len(batches) // 8 + 1)
         piece_start = check.checked_bytes - len(batches)
         unsent = batches[sending.sent - piece_start :]
@@ -364,7 +372,9 @@ class ResponseWriter:
 
 
 def read_cached(source: FileSlice) -> bytes | None:
-    """The bytes of a slice of up to INLINE_BYTES if they are in the page cache, else None."""
+    """Return the bytes of a slice of up to INLINE_BYTES if they are in the page cache,
+    else None.
+    """
     size = source.size
     if size > INLINE_BYTES or budget.response_bytes_max <= INLINE_BYTES or needs_check(source):
         return None

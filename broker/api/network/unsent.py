@@ -19,17 +19,21 @@ class Sender(Protocol):
 
 
 class UnsentResponses:
-    """Above `bytes_max`, the connections whose clients have received nothing for longest close."""
+    """Tracks the unsent responses of all connections.
+
+    Above `bytes_max`, it closes the connections whose clients have received nothing for the longest
+    time.
+    """
 
     def __init__(self, budget: MemoryBudget) -> None:
         self._budget = budget
         self._held: dict[Sender, int] = {}
-        """In the order of their last progress."""
+        """The counted bytes of each connection, in the order of their last progress."""
         self.bytes = 0
         self.bytes_max = UNLIMITED
 
     def note(self, sender: Sender, held_bytes: int, *, has_sent: bool = False) -> None:
-        """`sender` has this many bytes in memory. A response of any size may be the only one."""
+        """Record that `sender` has `held_bytes` in memory. A single response may have any size."""
         held = self._held
         count = max(held_bytes - UNCOUNTED_BYTES, 0)
         self.bytes += count - held.get(sender, 0)
