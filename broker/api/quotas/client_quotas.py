@@ -16,7 +16,7 @@ RATES_MAX: Final = 10_000
 THROTTLE_MS_MAX: Final = 30_000
 """The longest pause that one response asks for. The next response asks for the rest."""
 CLIENT_ID_CHARACTERS_MAX: Final = 255
-"""Only these first characters of a client id count. The names in quotas are no longer than this."""
+"""Only these first characters of a client id count. The names in quotas are at most this long."""
 
 _Key: TypeAlias = tuple[QuotaKind, tuple[str | None, str | None]]
 
@@ -57,7 +57,9 @@ class ClientQuotas:
         cache.subscribe(self._on_delta)
 
     def limits(self, kind: QuotaKind, client: Client) -> bool:
-        """Whether the client has a quota of this kind. It holds until `resolved.invalidate`."""
+        """Return whether the client has a quota of this kind. The result is valid until
+        `resolved.invalidate`.
+        """
         return kind in self.kinds and self._table.find(kind, client) is not None
 
     def charge(self, kind: QuotaKind, client: Client, amount: float) -> int:
@@ -95,12 +97,16 @@ class ClientQuotas:
         return 0
 
     def burst(self, kind: QuotaKind, client: Client) -> float | None:
-        """Return the most that the client may use at once without a pause; None: no limit."""
+        """Return the most that the client may use at once without a pause, or None if it has no
+        limit.
+        """
         quota = self._table.find(kind, client)
         return None if quota is None else self._rate(kind, quota).burst(quota.limit)
 
     def mutation_throttle_ms(self, client: Client) -> int:
-        """Return how long the client must wait to create or delete partitions; 0: no time."""
+        """Return how long the client must wait to create or delete partitions, or 0 if it need not
+        wait.
+        """
         bucket = self._bucket(client)
         return 0 if bucket is None else bucket.throttle_ms(self._clock.now_ms())
 
@@ -184,7 +190,10 @@ class MutationQuota:
         self._has_refused = False
 
     def take(self, topic: object, partitions: int) -> None:
-        """Charge the partitions to create or delete in a topic; THROTTLING_QUOTA_EXCEEDED."""
+        """Charge the partitions to create or delete in a topic.
+
+        Raises THROTTLING_QUOTA_EXCEEDED if the quota is used up and the request is strict.
+        """
         if self._quotas is None or partitions <= 0:
             return
         throttle_ms = self._quotas.mutation_throttle_ms(self._client)

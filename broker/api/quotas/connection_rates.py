@@ -44,7 +44,9 @@ class ConnectionRates:
         self._windows = windows
         self._window_ms = window_ms
         self._limits: dict[Address | None, float] = {}
-        """Connections per second by address. None: each address that has no quota of its own."""
+        """The connections per second, by address. The key None applies to each address without its
+        own quota.
+        """
         self._rates: OrderedDict[Address, WindowedRate] = OrderedDict()
         cache.subscribe(self._on_delta)
 
@@ -85,7 +87,10 @@ class ConnectionRates:
 def limits_by_address(
     quotas: Mapping[QuotaEntity, Mapping[str, float]],
 ) -> dict[Address | None, float]:
-    """If quotas name one address in two spellings, the lower limit applies."""
+    """Return the connection rate limit of each address.
+
+    If quotas name one address in two spellings, the lower limit applies.
+    """
     limits: dict[Address | None, float] = {}
     for entity, values in quotas.items():
         kind, name = entity[0]

@@ -36,7 +36,7 @@ class WindowedRate:
     def throttle_ms(self, limit: float, now_ms: int, amount: float = 0.0) -> int:
         """Return how long to pause until the rate, with `amount` added, is `limit` per second.
 
-        0 if the rate is within the limit.
+        Returns 0 if the rate is within the limit.
         """
         samples = self._samples
         while samples and now_ms - samples[0][0] >= self._windows * self._window_ms:

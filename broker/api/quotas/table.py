@@ -49,7 +49,7 @@ class Quota:
 
     limit: float
     shared_by: tuple[str | None, str | None]
-    """(user, client id); None: any."""
+    """The (user, client id) of the clients that share the quota. None matches any value."""
 
 
 class QuotaTable:
