@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import atexit
+import os
 import sys
 import threading
 import weakref
@@ -182,7 +183,7 @@ class Sender:
             self._wake = threading.Event() if green_threads() else None
             self._thread = threading.Thread(
                 target=self._report,
-                args=(self._producer, self._wake),
+                args=(self._producer, self._wake, os.getpid()),
                 name="ottla-send",
                 daemon=True,
             )
@@ -209,7 +210,7 @@ class Sender:
             finally:
                 self._lock.release()
 
-    def _report(self, producer: Producer, wake: threading.Event | None) -> None:
+    def _report(self, producer: Producer, wake: threading.Event | None, process_id: int) -> None:
         while self._producer is producer:
             try:
                 if wake is None:
@@ -221,5 +222,10 @@ class Sender:
                 self._retire_if_unused(producer)
             except Exception:  # a fatal error of the producer, or of a callback in `config`
                 self._retire(producer)
+        while wake is not None and os.getpid() != process_id:
+            # A green thread survives a fork. It must leave the parent's producer alone, and it
+            # cannot end either: `threading` has forgotten the thread, and would raise KeyError.
+            wake.clear()
+            wake.wait()
         producer.purge()
         producer.flush(1.0)
