@@ -6,18 +6,24 @@ the methods that pass work on. Outside a transaction, a wrapper only calls the o
 
 The stage follows the job, not the worker: a pool outlives the call that happens to start its
 workers. A stage cannot leave its process, so a job that is pickled refuses to send.
+
+A signal handler or finalizer that interrupts a transaction passes no stage on, not even to a task.
 """
 
 from __future__ import annotations
 
+import asyncio
 import functools
+import importlib
+import sys
 import threading
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 
 from ottla.app.environment import check_can_import
-from ottla.app.staging import OTHER_PROCESS, Stage, current_stage
+from ottla.app.interruptions import watch_collections
+from ottla.app.staging import OTHER_PROCESS, Stage, current_stage, stage_at
 
 
 class _Job:
@@ -70,14 +76,28 @@ def install() -> None:
         _wrap(Pool, name, _passing(func=0))
     for name in ("apply_async", "map_async", "starmap_async"):
         _wrap(Pool, name, _passing(func=0, callback=3, error_callback=4))
+    # These methods copy the context themselves, so only an interruption needs the wrapper.
+    for name in ("__enter__", "run"):
+        _wrap(asyncio.Runner, name)
+    loops: list[type] = [asyncio.BaseEventLoop]
+    with suppress(ImportError):
+        loops.append(importlib.import_module("uvloop").Loop)
+    for loop in loops:
+        _wrap(loop, "create_task")
+        _wrap(loop, "call_soon_threadsafe")
+    watch_collections()
 
 
-def _wrap(owner: type, name: str, inside_stage: Callable[..., Any]) -> None:
+def _wrap(owner: type, name: str, inside_stage: Callable[..., Any] | None = None) -> None:
     original = getattr(owner, name)
 
     @functools.wraps(original)
     def method(self: object, /, *arguments: Any, **options: Any) -> Any:
-        if (stage := current_stage.get()) is None:
+        if current_stage.get() is None:
+            return original(self, *arguments, **options)
+        if (stage := stage_at(sys._getframe().f_back)) is None:
+            return _Job(original, None)(self, *arguments, **options)
+        if inside_stage is None:
             return original(self, *arguments, **options)
         return inside_stage(stage, functools.partial(original, self), self, arguments, options)
 

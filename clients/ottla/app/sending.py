@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import sys
 import threading
 import time
 from collections.abc import Iterator, Mapping
@@ -20,7 +21,7 @@ from ottla.app.observer import Observer, Tracer
 from ottla.app.outputs import ANY_PARTITION, TimedHeaders
 from ottla.app.records import Headers, Key, Sent, header_list, key_bytes
 from ottla.app.sender import Sender
-from ottla.app.staging import Send, stage_of
+from ottla.app.staging import Send, Stage, stage_at, stage_of
 from ottla.app.telemetry import configured_tracer
 from ottla.app.transactions import Committer, Transaction
 from ottla.client.settings import redirects
@@ -73,7 +74,8 @@ class Template:
         while isinstance(data := self._encode(value, topic, format, began_at), SchemaPending):
             running_loop()
             await data.wait()
-        with self._sending(topic, data, key, headers, partition, timestamp_ms) as record:
+        stage = stage_at(None)
+        with self._sending(topic, data, key, headers, partition, timestamp_ms, stage) as record:
             if record is None:
                 return Sent(topic, None, None)
             running_loop()
@@ -102,7 +104,8 @@ class Template:
         began_at = time.monotonic()
         while isinstance(data := self._encode(value, topic, format, began_at), SchemaPending):
             data.wait_sync()
-        with self._sending(topic, data, key, headers, partition, timestamp_ms) as record:
+        stage = stage_at(sys._getframe().f_back)
+        with self._sending(topic, data, key, headers, partition, timestamp_ms, stage) as record:
             if record is None:
                 return Sent(topic, None, None)
             sender = self._linked()[1]
@@ -119,7 +122,8 @@ class Template:
 
         If the block raises, nothing is sent. Inside another block, or a handler with
         `exactly_once=True`, the sends join that transaction. If the commit raises SendError,
-        nothing is committed, unless the error is a CommitUnknown.
+        nothing is committed, unless the error is a CommitUnknown. A signal handler or a finalizer
+        that interrupts the block is not part of the transaction.
         """
         return Transaction(self)
 
@@ -188,6 +192,7 @@ class Template:
         headers: Headers | None,
         partition: int | None,
         timestamp_ms: int | None,
+        stage: Stage | None,
     ) -> Iterator[Send | None]:
         """Surround a send, and yield the record to write, or None if it joined a transaction."""
         if partition is not None and not (type(partition) is int and 0 <= partition < 2**31):
@@ -203,7 +208,7 @@ class Template:
         self.tracer = self.tracer or configured_tracer(self.name)
         with nullcontext() if self.tracer is None else self.tracer.sending(topic, pairs):
             record = topic, value, raw_key, pairs, ANY_PARTITION if partition is None else partition
-            if (stage := stage_of(self, self.listeners)) is not None:
+            if (stage := stage_of(stage, self, self.listeners)) is not None:
                 stage.add([record])
                 yield None
                 return

@@ -6,9 +6,11 @@ import threading
 from collections.abc import Sequence
 from contextvars import ContextVar
 from dataclasses import dataclass, field
+from types import FrameType
 from typing import Final
 
 from ottla.app.errors import SendError
+from ottla.app.interruptions import Origin, is_interruption
 from ottla.app.listener import Listener
 from ottla.app.outputs import Output, Source
 from ottla.app.records import HeaderList
@@ -69,6 +71,7 @@ class Block(Stage):
         super().__init__(None, [])
         self.app = app
         self.outer = outer
+        self.origin: Origin | None = Origin()
         self._bytes = 0
 
     def add(self, sends: Sequence[Send]) -> None:
@@ -85,6 +88,11 @@ class Block(Stage):
             super().add(sends)
             self._bytes += size
 
+    def end(self) -> list[Output]:
+        outputs = super().end()
+        self.origin = None  # its frames keep their variables alive
+        return outputs
+
     def _refusal(self) -> str:
         return (
             "is too late for app.transaction(); await it before the block ends, or start a "
@@ -99,9 +107,20 @@ current_stage: ContextVar[Stage | None] = ContextVar("ottla_stage", default=None
 _lock = threading.RLock()  # a signal handler may send
 
 
-def stage_of(app: object, listeners: Sequence[Listener]) -> Stage | None:
-    """Return the caller's innermost stage that belongs to this app, or None."""
+def stage_at(caller: FrameType | None) -> Stage | None:
+    """Return the current stage, or None if `caller` runs in an interruption of that stage.
+
+    A coroutine passes None, because its task has received the right stage.
+    """
     stage = current_stage.get()
+    if stage is None or stage is OTHER_PROCESS:
+        return stage
+    origin = stage.origin if isinstance(stage, Block) else None
+    return None if is_interruption(caller, origin) else stage
+
+
+def stage_of(stage: Stage | None, app: object, listeners: Sequence[Listener]) -> Stage | None:
+    """Return the innermost stage that belongs to this app, from `stage` outwards, or None."""
     while isinstance(stage, Block):
         if stage.app is app:
             return stage

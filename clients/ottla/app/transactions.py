@@ -7,6 +7,7 @@ reader, and a few producers serve any number of blocks.
 from __future__ import annotations
 
 import os
+import sys
 import threading
 import time
 import uuid
@@ -27,7 +28,7 @@ from ottla.app.listener import Listener
 from ottla.app.observer import Observer
 from ottla.app.outputs import Output
 from ottla.app.sender import delivery_seconds
-from ottla.app.staging import Block, current_stage, stage_of
+from ottla.app.staging import Block, current_stage, stage_at, stage_of
 from ottla.core.errors import OttlaError
 
 _PRODUCERS_MAX: Final = 4
@@ -62,10 +63,11 @@ class Transaction:
         if self._block is not None:
             raise OttlaError("this transaction was used before; call app.transaction() again")
         propagation.install()
-        outer = stage_of(self._app, self._app.listeners)
+        stage = stage_at(sys._getframe())
+        outer = stage_of(stage, self._app, self._app.listeners)
         # A task that outlives a block may have transactions of its own.
         self._outer = None if isinstance(outer, Block) and outer.source is None else outer
-        self._block = Block(self._app, current_stage.get())
+        self._block = Block(self._app, stage)
         self._token = current_stage.set(self._block)
         self._process_id = os.getpid()
 

@@ -84,12 +84,7 @@ def test_a_send_can_interrupt_another_at_any_step(cluster, outer):
     assert REGISTRY.get_sample_value("ottla_app_sent_records_total", labels) == len(expected)
 
 
-JOINS_THE_TRANSACTION = pytest.mark.xfail(
-    strict=True, raises=AssertionError, reason="a handler inherits the context that it interrupts"
-)
-
-
-@pytest.mark.parametrize("context", [pytest.param("inherited", marks=JOINS_THE_TRANSACTION), "new"])
+@pytest.mark.parametrize("context", ["inherited", "new"])
 def test_the_record_of_a_signal_handler_survives_the_transaction_that_it_interrupts(
     cluster, context
 ):
@@ -117,8 +112,5 @@ def test_the_record_of_a_signal_handler_survives_the_transaction_that_it_interru
 
 @pytest.mark.skipif(sys.platform != "linux", reason="forking threads is safe only on Linux")
 @pytest.mark.parametrize("name", SLOW_SURROUNDINGS)
-def test_sends_work_or_are_refused_in_unusual_processes(cluster, name, request):
-    if name == "gevent_forks":
-        reason = "the parent's green thread survives the fork, and ends with a traceback"
-        request.applymarker(pytest.mark.xfail(strict=True, raises=AssertionError, reason=reason))
+def test_sends_work_or_are_refused_in_unusual_processes(cluster, name):
     check_surroundings(cluster, name)

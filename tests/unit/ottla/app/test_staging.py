@@ -5,8 +5,13 @@ import contextlib
 import contextvars
 import copy
 import enum
+import functools
+import gc
+import inspect
+import signal
 import threading
 import uuid
+import weakref
 from concurrent.futures import Future, ThreadPoolExecutor
 from multiprocessing.pool import ThreadPool
 
@@ -227,3 +232,191 @@ def test_a_send_ends_even_if_the_producer_never_reports(app, monkeypatch):
         app.send_sync("t", "x")
     with pytest.raises(SendError, match="no result"):
         asyncio.run(app.send("t", "x"))
+
+
+def raise_signal(handler):
+    previous = signal.signal(signal.SIGTERM, handler)
+    try:
+        signal.raise_signal(signal.SIGTERM)
+    finally:
+        signal.signal(signal.SIGTERM, previous)
+
+
+def in_signal_handler(function):
+    raise_signal(lambda *_: function())
+
+
+def in_handler_that_resets_itself(function):
+    def handler(reason, number, frame):
+        signal.signal(number, signal.SIG_DFL)
+        function()
+
+    raise_signal(functools.partial(handler, "shutdown"))
+
+
+def in_handler_that_deletes_its_arguments(function):
+    class Service:
+        def on_signal(self, number, frame):
+            del number, frame
+            function()
+
+    raise_signal(Service().on_signal)
+
+
+def in_destructor(function):
+    class Resource:
+        def __del__(self):
+            function()
+
+    Resource()
+
+
+def in_weakref_finalizer(function):
+    weakref.finalize(Wire(), function)
+
+
+def in_collected_generator(function):
+    """As in Delgan/loguru#712, the collector runs the clean-up of an unrelated cycle."""
+
+    def generator():
+        try:
+            yield
+        finally:
+            function()
+
+    cycle = [generator()]
+    next(cycle[0])
+    cycle.append(cycle)
+    del cycle
+    gc.collect()
+
+
+interruptions = pytest.mark.parametrize(
+    "interrupt",
+    [
+        in_signal_handler,
+        in_handler_that_resets_itself,
+        in_handler_that_deletes_its_arguments,
+        in_destructor,
+        in_weakref_finalizer,
+        in_collected_generator,
+    ],
+)
+
+
+@interruptions
+@pytest.mark.parametrize("way", ["directly", "thread", "new loop"])
+def test_an_interruption_sends_outside_the_transaction(app, wire, interrupt, way):
+    ways = {
+        "directly": lambda: app.send_sync("t", "outside"),
+        "thread": lambda: in_thread(ways["directly"]),
+        "new loop": lambda: asyncio.run(app.send("t", "outside")),
+    }
+    with app.transaction():
+        app.send_sync("t", "before")
+        interrupt(ways[way])
+        app.send_sync("t", "after")
+    assert (wire.plain, wire.commits) == (["outside"], [["before", "after"]])
+
+
+@interruptions
+def test_an_interruption_has_transactions_of_its_own(app, wire, interrupt):
+    def commit():
+        with app.transaction():
+            app.send_sync("t", "own")
+            in_destructor(lambda: app.send_sync("t", "outside"))
+            with app.transaction():
+                in_thread(lambda: app.send_sync("t", "nested"))
+
+    with contextlib.suppress(LookupError), app.transaction():
+        app.send_sync("t", "aborted")
+        interrupt(commit)
+        raise LookupError
+    assert (wire.plain, wire.commits) == (["outside"], [["own", "nested"]])
+
+
+@interruptions
+@pytest.mark.parametrize("library", ["asyncio", "uvloop"])
+def test_the_tasks_of_an_interruption_send_outside_the_transaction(app, wire, interrupt, library):
+    """As in python/cpython#140947, the loop copies the context of whichever task happens to run."""
+
+    async def main():
+        loop, started = asyncio.get_running_loop(), []
+
+        def start():
+            started.append(loop.create_task(app.send("t", "task")))
+            future = asyncio.run_coroutine_threadsafe(app.send("t", "threadsafe"), loop)
+            started.append(asyncio.wrap_future(future))
+
+        async with app.transaction():
+            interrupt(start)
+            await asyncio.gather(*started, app.send("t", "inside"))
+
+    with asyncio.Runner(loop_factory=pytest.importorskip(library).new_event_loop) as runner:
+        runner.run(main())
+    assert (sorted(wire.plain), wire.commits) == (["task", "threadsafe"], [["inside"]])
+
+
+@interruptions
+def test_an_interruption_stays_outside_the_call_of_a_listener(app, wire, interrupt):
+    app.listener("orders", exactly_once=True)(lambda value: None)
+    propagation.install()
+    stage = staging.Stage(app.listeners[0], [])
+
+    def call():
+        staging.current_stage.set(stage)
+        interrupt(lambda: app.send_sync("t", "outside"))
+        app.send_sync("t", "inside")
+
+    contextvars.copy_context().run(call)
+    assert (wire.plain, [output[2] for output in stage.end()]) == (["outside"], [b"inside"])
+
+
+def test_ordinary_calls_that_resemble_an_interruption_join_the_transaction(app, wire):
+    def shut_down(number=None, frame=None):
+        app.send_sync("t", "inside")
+
+    previous = signal.signal(signal.SIGTERM, shut_down)
+    try:
+        with app.transaction():
+            shut_down(signal.SIGTERM, None)
+            shut_down("a label", inspect.currentframe())
+            weakref.finalize(wire, shut_down)()
+    finally:
+        signal.signal(signal.SIGTERM, previous)
+    assert (wire.plain, wire.commits) == ([], [["inside"] * 3])
+
+
+def test_a_collection_on_another_thread_does_not_affect_a_transaction(app, wire):
+    collecting, sent = threading.Event(), threading.Event()
+    collector = threading.Thread(
+        target=in_collected_generator, args=(lambda: (collecting.set(), sent.wait(30)),)
+    )
+    with app.transaction():
+        gc.collect()
+        collector.start()
+        assert collecting.wait(30)
+        app.send_sync("t", "inside")
+        sent.set()
+        collector.join()
+    assert (wire.plain, wire.commits) == ([], [["inside"]])
+
+
+def test_a_send_does_not_change_the_locals_of_its_caller(app, wire):
+    def send_arguments(first, second):
+        for name in locals():
+            app.send_sync("t", name)
+
+    with app.transaction(), app.transaction():
+        send_arguments(1, 2)
+    assert sorted(*wire.commits) == ["app", "first", "second"]
+
+
+def test_a_signal_can_interrupt_the_frame_that_opened_the_transaction(app, wire):
+    previous = signal.signal(signal.SIGTERM, lambda number, frame: app.send_sync("t", "outside"))
+    try:
+        with app.transaction(), app.transaction():
+            signal.raise_signal(signal.SIGTERM)
+    finally:
+        signal.signal(signal.SIGTERM, previous)
+    assert (wire.plain, wire.commits) == (["outside"], [])
