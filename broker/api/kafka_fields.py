@@ -53,7 +53,7 @@ def _read_classic_text(body: Bytes, at: int) -> tuple[str, int]:
 
 
 def _read_compact_count(body: Bytes, at: int) -> tuple[int, int]:
-    """Up to three bytes, which is 2 MiB."""
+    """Read a count of up to three bytes, which allows values up to 2 MiB."""
     if 0 < body[at] < 128:
         return body[at] - 1, at + 1
     low, middle = body[at], body[at + 1]

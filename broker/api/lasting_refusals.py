@@ -1,6 +1,6 @@
 """Finds the partitions and coordinators whose requests this broker keeps refusing.
 
-Clients retry a retriable error in silence, so nobody else would report it. Only errors arrive here.
+Clients retry a retriable error silently, so nobody else would report it. Only errors arrive here.
 A successful request costs nothing, and therefore ends no refusal: a pause without errors does.
 """
 
@@ -24,7 +24,7 @@ LASTING_MS: Final = 60_000
 PAUSE_MS_MAX: Final = 20_000
 """A refusal has ended after this time without an error. Clients retry far more often."""
 REFUSALS_MAX: Final = 2_000
-"""Further refusals are followed once others have ended."""
+"""The most refusals that are tracked. Further refusals are tracked once others have ended."""
 _CODES: Final = frozenset(
     {
         ErrorCode.NOT_LEADER_OR_FOLLOWER,
@@ -60,15 +60,15 @@ class _Refusal:
 
 
 class LastingRefusals:
-    """Follows the errors of the partitions that this broker leads, the coordinators' included.
+    """Tracks the errors of the partitions that this broker leads, including those of coordinators.
 
-    An error for any other partition is no refusal, since it sends the client to the leader.
+    An error for any other partition is not a refusal, since it sends the client to the leader.
     """
 
     def __init__(self, services: BrokerServices) -> None:
         self._services = services
         self._refusals: dict[tuple[ApiKey, int, bytes, int], _Refusal] = {}
-        """By API, error code, topic id and partition index."""
+        """The current refusals, by API, error code, topic id and partition index."""
 
     def note(self, api_key: ApiKey, code: int, subject: Subject) -> None:
         """Note that a request about `subject` has received this error."""

@@ -9,7 +9,9 @@ missing call.
 from __future__ import annotations
 
 generation = 0
-"""Of this process. State of an earlier generation is computed anew before its next use."""
+"""The current generation of this process. State of an earlier generation is computed again before
+its next use.
+"""
 
 
 def invalidate() -> None:
