@@ -38,7 +38,8 @@ def decode_request(data: bytes) -> tuple[int, list[Operation], int | None]:
         request = pb.StateRequest.FromString(data)
         if len(request.operations) > OPERATIONS_MAX:
             raise ValueError(f"more than {OPERATIONS_MAX} operations")
-        if sum(len(one.batches) for one in request.operations) > 4 * BATCHES_MAX:
+        number_count = sum(len(operation.batches) for operation in request.operations)
+        if number_count > len(StateBatch._fields) * BATCHES_MAX:  # one number for each field
             raise ValueError(f"more than {BATCHES_MAX} batches")
         operations = [
             Operation(
