@@ -3,30 +3,66 @@
 The response names no leader for the partitions that this broker may have lost. An error alone moves
 no client, since each asks the same broker again. The handler therefore also closes the connection,
 because librdkafka prefers an open one. A broker that serves no partition lists only the others.
+
+Brokers that have missed the same election confirm each other's old metadata. A client would then
+alternate between them for ever, although it may reach the new leader, which they do not. A broker
+therefore also closes the connection of a client that keeps asking about such a partition.
 """
 
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final
 
+from broker.confirmation.verdict import possible_successors
 from ottla.core.errors import ErrorCode
 from storage.process.slicing import paced
 
 if TYPE_CHECKING:
     from broker.api.security.session import Session
     from broker.confirmation.verdict import Verdict
-    from controller.metadata.state import ClusterState
+    from controller.metadata.state import ClusterState, TopicMetadata
     from ottla.protocol.messages.metadata_response import MetadataResponse
 
 _ABSENT: Final = (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.UNKNOWN_TOPIC_ID)
 CLOSE_DELAY_MS: Final = 250
 """kafka-python discards a response if it reads the end of the connection together with it."""
+REPEATS_MAX: Final = 5
+REPEAT_MS: Final = 2_000
+"""A request repeats the previous one within this time. Clients back off for at most a second."""
 
 
 def close_after_response(session: Session, reason: str) -> None:
     """Close the connection once the client has had time to read the current response."""
     asyncio.get_running_loop().call_later(CLOSE_DELAY_MS / 1000, session.end, reason)
+
+
+def move_stuck_client(
+    session: Session,
+    topics: Iterable[TopicMetadata],
+    state: ClusterState,
+    verdict: Verdict,
+    now_ms: int,
+) -> None:
+    """Count a Metadata request, and close the connection if a silent broker may lead instead.
+
+    A client that is served asks rarely, so it keeps its connection.
+    """
+    if not any(
+        partition.leader_id not in verdict.silent
+        and not verdict.silent.isdisjoint(possible_successors(state, partition))
+        for topic in topics
+        for partition in paced(topic.partitions)
+    ):
+        return
+    is_repeat = now_ms - session.metadata_asked_ms <= REPEAT_MS
+    session.metadata_repeats = session.metadata_repeats + 1 if is_repeat else 1
+    session.metadata_asked_ms = now_ms
+    if session.metadata_repeats == REPEATS_MAX:
+        close_after_response(
+            session, "the client keeps asking for metadata, and a silent broker may know more"
+        )
 
 
 def refer_to_others(

@@ -24,7 +24,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, cast
 
 from broker.api.discovery.endpoints import controller_for_clients, last_endpoint, live_endpoint
-from broker.api.discovery.referral import close_after_response, refer_to_others
+from broker.api.discovery.referral import close_after_response, move_stuck_client, refer_to_others
 from broker.api.handlers.spec import (
     CloseConnection,
     EncodedResponse,
@@ -104,6 +104,10 @@ def handle(
         needs_names=context.session.client_software.startswith("apache-kafka-java/"),
     )
     verdict, confirmation = context.verdict, services.confirmation
+    if requested.topics and confirmation and (standing := confirmation.standing):
+        state = services.metadata.state
+        topics = filter(None, (_find(state, wanted) for wanted in paced(requested.topics)))
+        move_stuck_client(context.session, topics, state, standing, services.clock.now_ms())
     if verdict and confirmation and (confirmation.is_refusing or not verdict.is_metadata_current):
         return _referral(services, context, requested, verdict, confirmation.survey)
     if requested.topics is not None:

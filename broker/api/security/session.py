@@ -94,6 +94,8 @@ class Session:
         "is_pooled",
         "listener_name",
         "mechanism",
+        "metadata_asked_ms",
+        "metadata_repeats",
         "number",
         "on_close",
         "port",
@@ -149,6 +151,9 @@ class Session:
         """Name and version from ApiVersions, ``name/version``; empty: the client sent none."""
         self.client_id: str | None = None
         """Of the latest request."""
+        self.metadata_repeats = 0
+        self.metadata_asked_ms = 0
+        """These two count the Metadata requests that suggest a stuck client (referral.py)."""
         self.routes: dict[int, Any] = {}
         """What dispatch has resolved for the principal and the client id, by API and version."""
         self.used_ns = 0

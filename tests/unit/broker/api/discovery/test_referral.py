@@ -2,7 +2,9 @@
 
 import pytest
 
-from broker.api.discovery.referral import refer_to_others
+from broker.api.discovery import referral
+from broker.api.discovery.referral import REPEAT_MS, move_stuck_client, refer_to_others
+from broker.api.security.session import Session
 from broker.confirmation.verdict import Report, Verdict
 from ottla.protocol.messages.metadata_response import (
     MetadataResponse,
@@ -56,3 +58,25 @@ def test_only_the_leader_that_no_other_replica_confirms_is_withheld():
     replicas = {"pair": (1, 2), "full": (1, 2, 3)}
     assert refer(WITH_THIRD, ["full"], **replicas) == ([1, 2, 3], [1], False)
     assert refer(WITH_THIRD, ["full", "pair"], **replicas) == ([1, 2, 3], [1, -1], True)
+
+
+@pytest.mark.parametrize(
+    ("replicas", "pause_ms", "closed_at"),
+    [
+        ((3, 1, 2), 1_000, [5]),
+        ((3, 1, 2), REPEAT_MS + 1, []),
+        ((3, 1), 1_000, []),
+        ((2, 1, 3), 1_000, []),
+    ],
+    ids=["stuck", "rare requests", "no silent replica", "silent leader"],
+)
+def test_a_client_is_moved_only_if_it_keeps_asking_about_a_possibly_replaced_leader(
+    replicas, pause_ms, closed_at, monkeypatch
+):
+    cluster = Cluster(3)
+    cluster.topic("events", replicas)
+    state, session, closed = cluster.state, Session("1", "PLAINTEXT"), []
+    monkeypatch.setattr(referral, "close_after_response", lambda *_: closed.append(number))
+    for number in range(1, 10):
+        move_stuck_client(session, state.topics.values(), state, WITH_THIRD, number * pause_ms)
+    assert closed == closed_at
