@@ -14,6 +14,7 @@ from broker.control.metadata_cache import MetadataCache, MetadataDelta
 from broker.replication.follower.follower_stream import FollowerStreams
 from broker.replication.health.missing_logs import MissingLogs
 from broker.replication.interfaces import IsrController, view_of
+from broker.replication.leader.lost_offsets import skip_lost_offsets
 from broker.replication.logs.log_removal import LogRemoval
 from broker.replication.logs.replica_logs import PartitionKey, ReplicaLogs
 from broker.replication.opening_progress import OpeningProgress
@@ -125,6 +126,8 @@ class AssignedPartitions:
         state = self._metadata.state
         if rules_of(state) >= Level.MANIFESTS:
             self._logs.use_manifests(with_blocks=rules_of(state) >= Level.BLOCK_CHECKSUMS)
+        if rules_of(state) >= Level.USED_LOGS:
+            self._logs.track_used_logs()
         self._is_noting = True
         self.opening.note_busy()
         if delta.configs or delta.snapshot:
@@ -238,6 +241,8 @@ class AssignedPartitions:
         partition.apply(view_of(info))
         if partition.machine.is_suspended and not must_wait:
             partition.resume()
+        if resume_offset := self.replica_logs.resume_offsets.get((info.topic_id, info.index)):
+            skip_lost_offsets(partition, resume_offset)
         missed = self._metadata.state.missed_markers.get(info.topic_id)
         if missed is not None and partition.is_leader:
             partition.missed_markers.waiting = tuple(missed.get(info.index, {}).values())
@@ -321,6 +326,9 @@ class AssignedPartitions:
 
     def report_failed(self) -> None:
         self._replicas_changed.set()
+
+    def allows_unclean_election(self, topic: TopicMetadata) -> bool:
+        return self._metadata.state.unclean_election_allowed(topic.name)
 
     def must_be_seeded(self, topic: TopicMetadata) -> bool:
         restore = self._metadata.state.restores.get(topic.topic_id)

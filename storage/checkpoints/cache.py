@@ -29,6 +29,7 @@ Keys, big endian; a log is directory id (16) + topic id (16) + partition (4):
     "c" log                      clean offset int64: compaction has seen everything below
     "m" log                      the copy of the manifest (manifest/manifest.py)
     "u" log                      one byte: the log was not opened since an unclean stop
+    "f" log                      resume offset int64, from level 31 on (manager/absent_logs.py)
     "p" log, offset uint64       crc32c uint32 | producer snapshot (see `producers`)
 """
 
@@ -51,7 +52,7 @@ from storage.errors import DISK_FULL
 FORMAT_VERSION = 1
 VERSION_KEY = b"v"
 _IDENTITY_KEY = b"i"
-_KINDS = (b"l", b"h", b"c", b"m", b"u")
+_KINDS = (b"l", b"h", b"c", b"m", b"u", b"f")
 """The kinds of entries that have one key for each log."""
 
 _PARTITION = Struct(">I")
@@ -276,11 +277,29 @@ class Checkpoints:
         if is_unclean != self.is_unclean(key):
             self._note(b"u" + key.encode(), b"\1" if is_unclean else None)
 
+    def resume_offset(self, key: LogKey) -> int:
+        return self._read_int64(b"f" + key.encode()) or 0
+
+    def note_resume_offset(self, key: LogKey, offset: int) -> None:
+        self._note(b"f" + key.encode(), _INT64.pack(offset))
+
+    def is_forgetting(self, key: LogKey) -> bool:
+        """Whether the log's checkpoints are dropped, but that is not committed yet."""
+        names = [kind + key.encoded for kind in _KINDS]
+        with self._lock:
+            return any(
+                noted.get(name, b"") is None
+                for noted in (self._noted, self._committing)
+                if noted
+                for name in names
+            )
+
     def forget(self, key: LogKey) -> None:
         """Drop all checkpoints of a deleted log."""
         log = key.encode()
         for name in (*(kind + log for kind in _KINDS), *self._read_snapshots(key)):
-            self._note(name, None)
+            if self._read(name) is not None:
+                self._note(name, None)
 
     # Producer snapshots
 

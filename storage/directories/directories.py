@@ -55,6 +55,8 @@ class Directories:
         self._store = store
         self._owner = owner  # cluster id, node id
         self._running_marks: dict[LogDirectory, bytes] = {}
+        self.tracks_used_logs = False
+        """Whether the cluster has finalized the level of `used-logs` and of resume offsets."""
         self.wants_manifests = self.wants_blocks = False
         """Whether the cluster has finalized the levels at which logs have manifests and block
         checksums.
@@ -188,6 +190,13 @@ class Directories:
                     directory.fail(error)
             else:
                 directory.has_manifests, directory.has_blocks = True, meta.has_blocks
+
+    def track_used_logs(self) -> None:
+        """Let each log that receives its first batch get an entry in `used-logs`."""
+        self.tracks_used_logs = True
+        for directory in self.all:
+            if directory.used_logs is not None:
+                directory.used_logs.is_enabled = True
 
     def is_upgraded(self, directory: LogDirectory) -> bool:
         """Whether the directory uses all formats that the cluster has finalized."""

@@ -11,8 +11,10 @@ from weakref import WeakKeyDictionary
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 from storage.directories.free_space import FreeSpace
+from storage.directories.used_logs import UsedLogs
 from storage.directories.writer import DirectoryWriter
 from storage.errors import DiskFull
+from storage.failing_work import FailingWork
 from storage.segments.open_segments import OpenSegments
 
 _log = logging.getLogger(__name__)
@@ -52,6 +54,7 @@ class LogDirectory:
         "damage_count",
         "delay_ms",
         "directory_id",
+        "failing_work",
         "failure",
         "free_space",
         "has_blocks",
@@ -65,6 +68,7 @@ class LogDirectory:
         "path",
         "stop_state",
         "suspect",
+        "used_logs",
         "writer",
     )
 
@@ -102,8 +106,10 @@ class LogDirectory:
         self.checkpoints_older = False
         self.has_manifests = False  # whether meta.properties says that the logs use manifests
         self.has_blocks = False  # whether it says that they use block checksums
+        self.used_logs: UsedLogs | None = None  # None if the start could not read the directory
         self._running = False
         self.failure: str | None = None
+        self.failing_work = FailingWork()
         self.open_segments = OpenSegments()
         self.cut_paths: dict[str, None] = {}  # the `*.cut` files of logs; the scrubber prunes it
         self.damage_count = 0  # damaged ranges and files that this process has found here
@@ -141,6 +147,11 @@ class LogDirectory:
         if is_stuck != self._is_stuck:
             self._is_stuck = is_stuck
             self._resolve_health()
+
+    def forget_used(self, key: tuple[Uuid, int], *, is_durable: bool = False) -> None:
+        """Erase a removed log from `used_logs`, if the directory is online. Blocks."""
+        if self.used_logs is not None and not self.offline:
+            self.used_logs.forget(key, is_durable=is_durable)
 
     def use_free_space(self, free_space: FreeSpace) -> None:
         self.free_space = free_space

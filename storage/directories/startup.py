@@ -20,6 +20,7 @@ from storage.directories import marks
 from storage.directories.directory import LogDirectory, StopState
 from storage.directories.free_space import FreeSpace
 from storage.directories.preloading import preload_logs
+from storage.directories.used_logs import UsedLogs
 from storage.vfs import Vfs, VfsLock
 
 
@@ -139,6 +140,8 @@ def _take(vfs: Vfs, path: str, cluster_id: str, node_id: int) -> LogDirectory:
     directory.has_manifests, directory.has_blocks = meta.has_manifests, meta.has_blocks
     # The checkpoints of a directory that has been used are stored under its former identity.
     directory.checkpoints_lost = is_new and broker_epoch is not None
+    directory.used_logs = UsedLogs(vfs, path, meta.directory_id)
+    directory.used_logs.load(keeps_unsynced=state is not StopState.UNCLEAN)
     return directory
 
 

@@ -76,7 +76,7 @@ def leftovers_of_directory(found: Collection[str]) -> Iterator[Leftover]:
     """Find leftovers among the names in a log directory."""
     known = (names.META_PROPERTIES, names.STOP_MARK, names.LOCK, names.CHECKPOINTS, STATE_NAME)
     for name in sorted(found):
-        if name in (*known, names.BALLAST) or names.parse_folder(name) is not None:
+        if name in (*known, names.BALLAST, names.USED_LOGS) or names.parse_folder(name) is not None:
             continue
         if name.endswith(names.DELETE_ENDING):
             yield Severity.INFO, name, "a deleted log; removed at the next start at the latest"

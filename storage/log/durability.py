@@ -198,3 +198,5 @@ class Durability:
                 self.names_dirty = True
                 raise
         self._identity_dirty = False
+        if (used := self._log.directory.used_logs) is not None:
+            used.note_synced((self._log.key.topic_id, self._log.key.partition))

@@ -538,7 +538,15 @@ class Log:
             self.roll(timestamp_ms)
         if not self.segment_list.active.size:
             self.segment_list.active.created_ms = timestamp_ms
+            if self.log_start_offset >= self.log_end_offset:
+                self._queue_first_use(header.last_offset)
         return self.segment_list.active
+
+    def _queue_first_use(self, offset: int) -> None:
+        """Have the directory record that this log has records, before the batch is written."""
+        if (used := self.directory.used_logs) is not None and used.is_enabled:
+            note = partial(used.note_first_batch, (self.topic_id, self.partition), offset)
+            self.writes.add(note, may_repeat=True)
 
     def write_checked(
         self,

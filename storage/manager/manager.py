@@ -39,6 +39,7 @@ from storage.directories.marks import MarkState
 from storage.directories.writer import Worker, WorkerThread
 from storage.log.log import Log
 from storage.log.retention import Hold
+from storage.manager.absent_logs import AbsentLogs
 from storage.manager.ageing import (
     PRODUCER_CHECK_INTERVAL_MS,
     PRODUCER_EXPIRATION_MS,
@@ -118,6 +119,7 @@ class LogManager:
             clock=clock,
             vfs=vfs,
         )
+        self.absent = AbsentLogs(directories, self.checkpoints)
         self.opener = LogOpener(
             directories,
             folders=self._folders,
@@ -126,6 +128,7 @@ class LogManager:
             retired=self._retired,
             unused=self.unused,
             moving=self.moving,
+            absent=self.absent,
             rename_away=self._rename,
             clock=clock,
             vfs=vfs,
@@ -189,6 +192,10 @@ class LogManager:
         self._directories.wants_manifests = True
         self._directories.wants_blocks |= with_blocks
 
+    def track_used_logs(self) -> None:
+        """Record which logs have records, because the cluster has finalized level 31."""
+        self._directories.track_used_logs()
+
     async def run_writers(self, workers: Callable[[str], Worker] = WorkerThread) -> None:
         """Change the files of the logs in threads, until cancelled."""
         async with asyncio.TaskGroup() as group:
@@ -228,6 +235,8 @@ class LogManager:
         """Yield the problems of the log directories."""
         yield from self.unused.problems()
         yield from self.diverged.problems()
+        for directory in self.directories:
+            yield from directory.failing_work.problems(self._clock.now_ms())
 
     def scrub_files(self, directory: LogDirectory) -> list[str]:
         """Repair a directory's own files, and return the paths of the damaged files. See
@@ -251,6 +260,8 @@ class LogManager:
         may_exist: bool = False,
         may_create: bool = True,
         is_replicated: bool = False,
+        is_new: bool = False,
+        accepts_loss: bool = False,
         copy: NewCopy | None = None,
     ) -> Log:
         """Return the log of a partition, after opening or creating it if necessary. Blocks while it
@@ -261,9 +272,13 @@ class LogManager:
         that other brokers have replicas (recovery/verdict.py). `copy` helps to choose the directory
         of a new log.
 
-        Raises LogDamaged if records below the recovery point are missing, and DiskFull if the disk
-        is full. Raises NoFolder if the log would be new and `may_create` is false, and
-        KAFKA_STORAGE_ERROR if the disk fails.
+        Two arguments concern a log without a folder (absent_logs.py). `is_new` means that nobody
+        expects this replica to have records. `accepts_loss` means that the topic allows unclean
+        elections.
+
+        Raises LogDamaged if records below the recovery point are missing, or the folder of a log
+        with records. Raises DiskFull if the disk is full, NoFolder if the log would be new and
+        `may_create` is false, and KAFKA_STORAGE_ERROR if the disk fails.
         """
         key = (topic_id, partition)
         if (log := self._logs.get(key)) is not None:
@@ -279,6 +294,8 @@ class LogManager:
                 may_exist=may_exist,
                 may_create=may_create,
                 is_replicated=is_replicated,
+                is_new=is_new,
+                accepts_loss=accepts_loss,
                 copy=copy,
             )
             self._logs.put(key, log)
@@ -355,13 +372,20 @@ class LogManager:
             self.unused.delete(log, why)
 
     def put_aside(
-        self, topic: str, partition: int, topic_id: Uuid, ending: str = names.DAMAGED_ENDING
+        self,
+        topic: str,
+        partition: int,
+        topic_id: Uuid,
+        ending: str = names.DAMAGED_ENDING,
+        *,
+        accepts_loss: bool = False,
     ) -> str | None:
         """Take a damaged or diverged log out of use: add `ending` to its folder, and drop its
         checkpoints.
 
-        Returns the new path, or None if there is no such folder. Blocks. Raises OSError if the disk
-        fails. Nothing is changed then.
+        With `accepts_loss`, the next log gets a resume offset (absent_logs.py). Returns the new
+        path, or None if there is no such folder. Blocks. Raises OSError if the disk fails. Nothing
+        is changed then.
 
         The folder is renamed first. Without its checkpoints, a damaged log would look like a log
         that only lost its tail.
@@ -370,16 +394,19 @@ class LogManager:
         self.drop_copy(topic_id, partition)
         directory = self._folders.find(self.directories, topic, partition, topic_id)
         if directory is None:
+            if log is None:
+                self.absent.forget(topic_id, partition, accepts_loss=accepts_loss)
             return None
         if log is not None:
             if ending == names.DIVERGED_ENDING:
                 close_log(log)  # it may be the only copy of its records, so it must be on the disk
             log.abandon("it is set aside")
             log.writes.run()  # waits for a step that is under way
+            if accepts_loss:  # the checkpoints lag behind an open log
+                self.checkpoints.note_high_watermark(log.key, log.log_end_offset)
         path = self._rename(directory, topic, partition, ending)
         self._logs.remove((topic_id, partition))
-        for one in self.directories:  # older checkpoints may know the log from before a move
-            self.checkpoints.forget(LogKey(one.directory_id, topic_id, partition))
+        self.absent.forget(topic_id, partition, accepts_loss=accepts_loss)
         self.housekeeping.checkpoint_writer.commit()
         return path
 

@@ -154,7 +154,10 @@ class MovingLogs:
         file.fsync()
         self._vfs.fsync_dir(folder)
         self._folders.write_identity_again(directory, log.topic, log.partition, log.topic_id)
-        self._checkpoints.forget(LogKey(directory.directory_id, log.topic_id, log.partition))
+        key = LogKey(directory.directory_id, log.topic_id, log.partition)
+        self._checkpoints.forget(key)
+        if self._checkpoints.is_forgetting(key):  # the log has been in this directory before
+            self._checkpoints.try_commit()
         return Log(
             topic=log.topic,
             topic_id=log.topic_id,
@@ -206,6 +209,7 @@ class MovingLogs:
             before.fail(error)
             return
         copy.durability.sync_also = None
+        before.forget_used((copy.topic_id, copy.partition))
         try:
             self._end(copy.folder)
         except OSError as error:

@@ -19,6 +19,7 @@ from storage.directories.directory import LogDirectory
 from storage.directories.folders import Folders
 from storage.errors import DISK_FULL, DiskFull, NewerFormat, NoFolder, OutOfDescriptors, is_shortage
 from storage.log.log import Log
+from storage.manager.absent_logs import AbsentLogs
 from storage.manager.moving import MovingLogs
 from storage.manager.open_logs import OpenLogs, RetiredFolders
 from storage.manager.placement import NewCopy
@@ -48,6 +49,7 @@ class LogOpener:
         retired: RetiredFolders,
         unused: UnusedFolders,
         moving: MovingLogs,
+        absent: AbsentLogs,
         rename_away: Callable[[LogDirectory, str, int, str], str],
         clock: Clock,
         vfs: Vfs,
@@ -60,6 +62,7 @@ class LogOpener:
         self._retired = retired
         self._unused = unused
         self._moving = moving
+        self._absent = absent
         self._rename_away = rename_away
         self._clock = clock
         self._vfs = vfs
@@ -77,6 +80,8 @@ class LogOpener:
         may_exist: bool,
         may_create: bool,
         is_replicated: bool,
+        is_new: bool,
+        accepts_loss: bool,
         copy: NewCopy | None,
     ) -> Log:
         """Load a log that is not open. Blocks. See `LogManager.open_log`, its only caller."""
@@ -107,7 +112,14 @@ class LogOpener:
                         self._directories.check_all_online(f"{topic}-{partition}")
                     if not may_create:
                         raise NoFolder(f"{topic}-{partition} has no folder")
-                    last = self._last_directory(topic_id, partition)
+                    last = self._settle_absent(
+                        topic,
+                        partition,
+                        topic_id,
+                        is_new=is_new,
+                        is_replicated=is_replicated,
+                        accepts_loss=accepts_loss,
+                    )
                     directory = last or self.directory_for_new(topic, partition, copy)
                     directory.check_not_hanging()
                     self._folders.create(directory, topic, partition, topic_id)
@@ -141,17 +153,34 @@ class LogOpener:
                 ErrorCode.KAFKA_STORAGE_ERROR, f"{topic}-{partition}: {error}"
             ) from error
 
-    def _last_directory(self, topic_id: Uuid, partition: int) -> LogDirectory | None:
-        """Return the directory in which a log without a folder had records.
+    def _settle_absent(
+        self,
+        topic: str,
+        partition: int,
+        topic_id: Uuid,
+        *,
+        is_new: bool,
+        is_replicated: bool,
+        accepts_loss: bool,
+    ) -> LogDirectory | None:
+        """Decide whether a log without a folder may be created. Raises LogDamaged if not.
 
-        Only in that directory can recovery notice that the records are missing.
+        Returns the directory whose checkpoints the log continues, or None if any directory will do.
         """
-        for directory in self._directories.all:
-            if not directory.offline:
-                found = self._checkpoints.log(LogKey(directory.directory_id, topic_id, partition))
-                if found is not None and found.recovery_point:
-                    return directory
-        return None
+        absent = self._absent
+        if is_new:
+            absent.forget(topic_id, partition)
+        elif (directory := absent.lost_from(topic_id, partition)) is not None:
+            name = names.folder_name(topic, partition)
+            if accepts_loss and not is_replicated:
+                _log.error("%s has lost its folder, and unclean elections are enabled", name)
+                absent.forget(topic_id, partition, accepts_loss=True)
+            # With other replicas, recovery reports synced records as missing.
+            elif not (is_replicated and (accepts_loss or absent.synced_in(topic_id, partition))):
+                key = LogKey(directory.directory_id, topic_id, partition)
+                raise absent.refusal(directory, name, key)
+        absent.save_forgetting(topic_id, partition)
+        return absent.synced_in(topic_id, partition)
 
     def _load(
         self,
@@ -195,6 +224,7 @@ class LogOpener:
         shorter.abandon("another directory has a longer log")
         path = self._rename_away(shorter.directory, one.topic, one.partition, ending)
         self._checkpoints.forget(shorter.key)
+        shorter.directory.forget_used((shorter.topic_id, shorter.partition))
         if ending == names.DELETE_ENDING:
             self._retired.add(self._clock.now_ms(), path)
         _log.warning(

@@ -145,6 +145,7 @@ class UnusedFolders:
     def _rename_deleted(self, log: Log, why: str) -> None:
         path = self._folders.rename(log.folder, log.topic, log.partition, names.DELETE_ENDING)
         self._checkpoints.forget(log.key)
+        log.directory.forget_used((log.topic_id, log.partition))
         self._retired.add(self._clock.now_ms() + log.config.file_delete_delay_ms, path)
         logger.info(
             "%s is removed with %d bytes, from offset %d to %d: %s",
@@ -246,6 +247,7 @@ class UnusedFolders:
             return True
         for directory in self._directories:  # old checkpoints would make a new log look damaged
             self._checkpoints.forget(LogKey(directory.directory_id, *key))
+            directory.forget_used(key)
         return True
 
     def has_records(self, folder: UnusedFolder) -> bool:
@@ -351,6 +353,7 @@ class UnusedFolders:
     def _forget(self, folder: UnusedFolder) -> None:
         self.note_used(folder.key)
         self._checkpoints.forget(LogKey(folder.directory.directory_id, *folder.key))
+        folder.directory.forget_used(folder.key)
 
     @staticmethod
     def _guarded(directory: LogDirectory, work: Callable[[T], None], argument: T) -> None:

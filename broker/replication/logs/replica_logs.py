@@ -6,6 +6,7 @@ import asyncio
 import logging
 import threading
 from collections.abc import Callable, Iterator
+from functools import partial
 from itertools import islice
 from typing import TYPE_CHECKING, Final, Protocol, TypeAlias
 
@@ -52,6 +53,10 @@ class ReplicaHost(Protocol):
 
         If so, a replica without a folder must wait for its download, instead of starting empty.
         """
+        ...
+
+    def allows_unclean_election(self, topic: TopicMetadata) -> bool:
+        """Whether the topic's settings accept a loss of records in advance."""
         ...
 
     def report_failed(self) -> None:
@@ -110,6 +115,8 @@ class ReplicaLogs:
         """Replicas without a usable log, and why."""
         self.without_descriptors: dict[PartitionKey, str] = {}
         """The error message for each log that failed to open because file descriptors ran out."""
+        self.resume_offsets: dict[PartitionKey, int] = {}
+        """The offsets that leaders skip to after an accepted loss (leader/lost_offsets.py)."""
         self.unseeded: dict[PartitionKey, None] = {}
         self.on_unseeded: Callable[[PartitionKey], object] | None = None
         """Called when a replica starts or stops waiting to be restored from the archive. None if
@@ -191,6 +198,7 @@ class ReplicaLogs:
         self.failed.pop(key, None)
         self.without_descriptors.pop(key, None)
         self._states.pop(key, None)
+        self.resume_offsets.pop(key, None)
         if key in self.unseeded:
             del self.unseeded[key]
             if self.on_unseeded is not None:
@@ -207,6 +215,8 @@ class ReplicaLogs:
         is_first = copy is not None and copy.is_first
         may_exist = is_known and state is not LogState.RENAMED and not is_first
         may_create = state is LogState.NO_SEED or not self._host.must_be_seeded(topic)
+        is_new = state is LogState.NO_SEED or _is_joining(self._node_id, topic.partitions[index])
+        accepts_loss = self._host.allows_unclean_election(topic)
         open_log = self._logs.open_log
 
         def opened() -> Log | Exception:
@@ -219,6 +229,8 @@ class ReplicaLogs:
                     may_exist=may_exist,
                     may_create=may_create,
                     is_replicated=len(topic.partitions[index].replicas) > 1,
+                    is_new=is_new,
+                    accepts_loss=accepts_loss,
                     copy=copy,
                 )
             except (OSError, ProtocolError) as error:
@@ -241,6 +253,8 @@ class ReplicaLogs:
                 self._states[key] = LogState.UNREADABLE
             return None
         self.failed.pop(key, None)
+        if (resume_offset := self._logs.absent.resume_offset(*key)) > outcome.log_end_offset:
+            self.resume_offsets[key] = resume_offset
         before = self._states.pop(key, None)
         if before is LogState.RENAMED:
             # A new log has nothing to prove, and is not replaced again.
@@ -374,26 +388,30 @@ class ReplicaLogs:
         if action is not Action.REPLACE:
             return action is Action.REOPEN
         ending = state.ending(is_unmatched=self._node_id in partition.unmatched_replicas)
+        put_aside = partial(self._logs.put_aside, accepts_loss=state is LogState.GIVEN_UP)
         try:
-            path = await asyncio.to_thread(
-                self._logs.put_aside, topic.name, key[1], topic.topic_id, ending
-            )
+            path = await asyncio.to_thread(put_aside, topic.name, key[1], topic.topic_id, ending)
         except OSError as error:
             logger.error("cannot put the log of %s-%d aside: %s", topic.name, key[1], error)
             if state is LogState.GIVEN_UP:
                 self._note_damaged(key, LogState.UNREADABLE)
             return False
         logger.warning(
-            "the log of %s-%d %s: it was renamed to %s, and the replica is made again from "
-            "broker %s, which leads",
+            "the log of %s-%d %s: %s, and the replica is made again from broker %s, which leads",
             topic.name,
             key[1],
             "has diverged" if state is LogState.DIVERGED else "is damaged",
-            path,
+            "its folder is missing" if path is None else f"it was renamed to {path}",
             partition.leader_id,
         )
         self._states[key] = LogState.RENAMED
         return True
+
+
+def _is_joining(node_id: int, partition: PartitionMetadata) -> bool:
+    """Whether a reassignment adds the replica, and no committed record depends on it yet."""
+    holders = (*partition.isr, *partition.elr, *partition.last_known_elr)
+    return node_id in partition.adding_replicas and node_id not in holders
 
 
 def _open_some(

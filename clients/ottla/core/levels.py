@@ -115,6 +115,10 @@ class Level:
     SUCCESSORS: Final = 31
     """An active controller that brokers cannot reach hands over. A leader can resign in favour of
     an eligible leader replica. The first response on a connection between nodes is padded."""
+    USED_LOGS: Final = 31
+    """A log directory lists its logs with records. A lost log's offsets are not used again."""
+    MIRROR_NOTES: Final = 31
+    """A mirror link stores its findings, and what it has declined to copy."""
 
     LATEST: Final = 31
     """The highest level that this release supports."""

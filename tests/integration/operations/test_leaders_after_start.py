@@ -59,7 +59,6 @@ def test_up_warns_of_a_partition_that_has_lost_its_only_replica(user):
     assert "no broker leads partition orders-0; run 'ottla doctor'" in started.error
 
 
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="only synced records are missed")
 def test_the_doctor_reports_an_only_replica_that_was_removed_after_a_kill(user):
     with Cluster(brokers=1, directory=user.folder / ".ottla") as cluster:
         cluster.send("orders", "first")

@@ -128,6 +128,9 @@ class Broker:
     def wanted(self, key: PartitionKey) -> TopicMetadata | None:
         return self.metadata.state.topics.get(key[0])
 
+    def allows_unclean_election(self, topic: TopicMetadata) -> bool:
+        return False
+
     def must_be_seeded(self, topic: TopicMetadata) -> bool:
         return not self.metadata.state.restores[topic.topic_id].is_finished
 

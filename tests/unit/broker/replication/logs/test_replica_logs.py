@@ -61,6 +61,9 @@ class FakeReplicaHost:
         name = "__consumer_offsets" if internal else "t"
         return TopicMetadata(name, key[0], (self.info,) * (key[1] + 1), internal)
 
+    def allows_unclean_election(self, topic: TopicMetadata) -> bool:
+        return False
+
     def must_be_seeded(self, topic: TopicMetadata) -> bool:
         return False
 
@@ -216,6 +219,22 @@ def test_a_log_that_is_not_sound_leaves_the_isr_once_and_keeps_its_records(
         await wait_idle(host, 2)
         assert (host.taken, host.replicas.failed, host.asides()) == ([None, log], {}, [])
         assert log.facts.standing is standing
+
+    play(host, story)
+
+
+@pytest.mark.parametrize("is_in_sync", [False, True])
+def test_a_missing_folder_is_no_damage_for_a_replica_that_is_joining(is_in_sync: bool) -> None:
+    host = FakeReplicaHost()
+    host.damage()
+    host.vfs.rmtree("/logs/t-0")
+    isr = (1, 2) if is_in_sync else (2,)
+    host.info = PartitionMetadata(TOPIC_ID, 0, (1, 2), isr, 2, 3, 7, adding_replicas=(1,))
+
+    async def story() -> None:
+        host.replicas.queue(KEY)
+        await wait_idle(host, 1)
+        assert host.replicas.failed == ({KEY: ReplicaState.DAMAGED} if is_in_sync else {})
 
     play(host, story)
 

@@ -1,0 +1,49 @@
+"""Keeps a leader from assigning the offsets of lost records again (SAFETY rule 62).
+
+After an accepted loss, a group may have committed any offset up to the lost log's end. The leader
+fills those offsets with empty batches, as `ottla scrub give-up` does. A consumer at any of them
+then continues with the first new record. A raised log start offset would not do: the consumer
+would follow its `auto.offset.reset`, and `latest` skips records.
+"""
+
+from __future__ import annotations
+
+import logging
+from typing import TYPE_CHECKING, Final
+
+from broker.replication.leader.copied_batches import append_copied
+from ottla.core.errors import ProtocolError
+from storage.segments.placeholders import given_up
+
+if TYPE_CHECKING:
+    from broker.replication.partition import Partition
+
+logger = logging.getLogger(__name__)
+
+BATCH_OFFSETS_MAX: Final = 1 << 30
+"""The offsets of a batch must fit a signed 32-bit delta."""
+
+
+def skip_lost_offsets(partition: Partition, resume_offset: int) -> None:
+    """Extend the log of a serving leader to `resume_offset`. Other replicas are left alone.
+
+    So are internal topics, which no group reads, and mirrors, whose offsets are the source's. A
+    leader that continues from the archive serves only afterwards, so only the rest is skipped.
+    """
+    log = partition.log
+    if log is None or not partition.is_leader or partition.machine.is_suspended:
+        return
+    if partition.internal or log.config.is_mirrored or log.log_end_offset >= resume_offset:
+        return
+    batches = bytearray()
+    for base_offset in range(log.log_end_offset, resume_offset, BATCH_OFFSETS_MAX):
+        end_offset = min(base_offset + BATCH_OFFSETS_MAX, resume_offset)
+        batches += given_up(base_offset, end_offset, partition.leader_epoch)
+    try:
+        append_copied(partition, batches, record_count=0)
+    except ProtocolError as error:
+        logger.error("%s cannot skip the offsets of its lost records: %s", log.name, error)
+    else:
+        logger.warning(
+            "%s has lost its records, and continues at offset %d", log.name, resume_offset
+        )

@@ -1,0 +1,149 @@
+"""The file `used-logs`: which logs of a directory have received records (SAFETY.md, rule 62).
+
+A folder cannot report its own absence, and the checkpoints learn of a record only seconds later.
+A log therefore gets an entry in this file before its first batch is written. That costs one write
+without a sync, which survives a crash of the process.
+
+A power cut may remove a folder that was never synced, which is an ordinary lost tail. So an entry
+counts after a power cut only if it is marked as synced. It gets that mark after its folder's sync.
+
+The file exists from `metadata.version` 31 on. It is an array of slots, big endian:
+
+    topic id (16) | partition uint32 | offset int64 | is synced uint8 | padding (3) | crc32c uint32
+
+The CRC also covers the directory's id. A slot with a wrong CRC is free, so a damaged or foreign
+file claims nothing.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+import threading
+from contextlib import closing
+from struct import Struct
+from typing import Final, NamedTuple, TypeAlias
+
+from crc32c import crc32c
+
+from ottla.core.identifiers import Uuid
+from storage import names
+from storage.vfs import OpenMode, Vfs
+
+logger = logging.getLogger(__name__)
+
+_FIELDS: Final = Struct(">16sIq?3x")
+_SLOT_BYTES: Final = _FIELDS.size + 4
+_FREE_SLOT: Final = bytes(_SLOT_BYTES)
+
+_Key: TypeAlias = tuple[Uuid, int]
+
+
+class _Entry(NamedTuple):
+    position: int
+    offset: int
+    is_synced: bool
+
+
+class UsedLogs:
+    """The entries of one directory, by (topic id, partition).
+
+    Any thread may call the methods, and all but `first_offset` block. A failed write is only
+    logged: the checkpoints soon know the log too, and a full disk must not stop a deletion.
+    """
+
+    def __init__(self, vfs: Vfs, directory_path: str, directory_id: Uuid) -> None:
+        self._vfs = vfs
+        self._directory_path = directory_path
+        self._path = os.path.join(directory_path, names.USED_LOGS)
+        self._seed = crc32c(directory_id)
+        self._entries: dict[_Key, _Entry] = {}
+        self._free_positions: list[int] = []
+        self._end_position = 0
+        self._is_name_synced = False
+        self._has_warned = False
+        self._lock = threading.Lock()
+        self.is_enabled = False
+        """Whether logs get new entries, because the cluster has finalized the level."""
+
+    def load(self, *, keeps_unsynced: bool) -> None:
+        """Read the file. Raises OSError if the disk fails.
+
+        Without `keeps_unsynced`, this erases the entries whose folders a power cut may have
+        removed. The next start might not know of that power cut.
+        """
+        if not self._vfs.exists(self._path):
+            return
+        with closing(self._vfs.open(self._path, OpenMode.READ)) as file:
+            data = file.pread(file.size(), 0)
+        self._end_position = len(data) - len(data) % _SLOT_BYTES
+        for position in range(0, self._end_position, _SLOT_BYTES):
+            slot = data[position : position + _SLOT_BYTES]
+            topic_id, partition, offset, is_synced = _FIELDS.unpack_from(slot)
+            key, entry = (topic_id, partition), _Entry(position, offset, is_synced)
+            if slot != self._encode(key, entry):
+                self._free_positions.append(position)
+            elif (is_synced or keeps_unsynced) and key not in self._entries:
+                self._entries[key] = entry
+            else:
+                self._free(position, is_durable=False)
+
+    def first_offset(self, key: _Key) -> int | None:
+        """Return an offset of the last batch that the log has received while it was empty.
+
+        Returns None if the log has no entry.
+        """
+        entry = self._entries.get(key)
+        return None if entry is None else entry.offset
+
+    def note_first_batch(self, key: _Key, offset: int) -> None:
+        """Record that an empty log is about to receive a batch that contains `offset`."""
+        with self._lock:
+            if (entry := self._entries.get(key)) is None:
+                entry = _Entry(self._allocate(), offset, is_synced=False)
+            self._store(key, entry._replace(offset=offset), is_durable=False)
+
+    def note_synced(self, key: _Key) -> None:
+        """Record that no power cut can explain the absence of the log's folder."""
+        with self._lock:
+            if (entry := self._entries.get(key)) is not None and not entry.is_synced:
+                self._store(key, entry._replace(is_synced=True), is_durable=True)
+
+    def forget(self, key: _Key, *, is_durable: bool = False) -> None:
+        """Erase the entry of a log that was removed on purpose, if it has one."""
+        if key in self._entries:
+            with self._lock:
+                if (entry := self._entries.pop(key, None)) is not None:
+                    self._free(entry.position, is_durable=is_durable)
+
+    def _allocate(self) -> int:
+        if self._free_positions:
+            return self._free_positions.pop()
+        self._end_position += _SLOT_BYTES
+        return self._end_position - _SLOT_BYTES
+
+    def _free(self, position: int, *, is_durable: bool) -> None:
+        self._free_positions.append(position)
+        self._write(_FREE_SLOT, position, is_durable=is_durable)
+
+    def _store(self, key: _Key, entry: _Entry, *, is_durable: bool) -> None:
+        self._entries[key] = entry
+        self._write(self._encode(key, entry), entry.position, is_durable=is_durable)
+
+    def _encode(self, key: _Key, entry: _Entry) -> bytes:
+        fields = _FIELDS.pack(*key, entry.offset, entry.is_synced)
+        return fields + crc32c(fields, self._seed).to_bytes(4)
+
+    def _write(self, slot: bytes, position: int, *, is_durable: bool) -> None:
+        try:
+            with closing(self._vfs.open(self._path, OpenMode.CREATE)) as file:
+                file.pwrite(slot, position)
+                if is_durable:
+                    file.fsync()
+            if is_durable and not self._is_name_synced:
+                self._vfs.fsync_dir(self._directory_path)
+                self._is_name_synced = True
+        except OSError as error:
+            if not self._has_warned:
+                self._has_warned = True
+                logger.warning("%s was not written: %s", self._path, error)

@@ -1,0 +1,125 @@
+"""What a broker remembers of a log outside its folder, and what that means if the folder is absent.
+
+    the log                                      the broker (SAFETY.md, rule 62)
+    was removed on purpose, and returns          forgets the old log, and creates a new one
+    had no records                               creates a new one
+    had only an unsynced folder at a power cut   creates a new one
+    had records                                  creates none until the loss is accepted
+
+After an accepted loss, the new log has a *resume offset*, which lies above all lost records. Groups
+may have committed any lower offset, so the leader assigns none of those again.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from ottla.core.identifiers import Uuid
+from storage.checkpoints.cache import Checkpoints, LogKey
+from storage.directories.directories import Directories
+from storage.directories.directory import LogDirectory
+from storage.errors import LogDamaged
+
+UNRECORDED_OFFSETS_MAX: Final = 100_000_000
+"""The most offsets that a log is assumed to have received between its last checkpoint and a crash.
+
+That is 20 million records a second, since checkpoints are written every 5 s.
+"""
+
+
+class AbsentLogs:
+    """Judges and forgets logs without a folder. Its methods run in the threads that open logs."""
+
+    def __init__(self, directories: Directories, checkpoints: Checkpoints) -> None:
+        self._directories = directories
+        self._checkpoints = checkpoints
+
+    def synced_in(self, topic_id: Uuid, partition: int) -> LogDirectory | None:
+        """Return the online directory in which the log had synced records, if there is one."""
+        for directory, key in self._keys(topic_id, partition):
+            checkpoint = self._checkpoints.log(key)
+            if not directory.offline and checkpoint is not None and checkpoint.recovery_point:
+                return directory
+        return None
+
+    def lost_from(self, topic_id: Uuid, partition: int) -> LogDirectory | None:
+        """Return the online directory that should have a folder with records, if there is one."""
+        for directory, key in self._keys(topic_id, partition):
+            if not directory.offline and self._had_records(directory, key):
+                return directory
+        return None
+
+    def refusal(self, directory: LogDirectory, name: str, key: LogKey) -> LogDamaged:
+        """Return the error for the lost log `name`, and remember the loss for later starts."""
+        if directory.used_logs is not None:  # a power cut must not excuse the absence
+            directory.used_logs.note_synced((key.topic_id, key.partition))
+        if not directory.knows_log_ends:  # a later start may follow a clean stop
+            self._checkpoints.note_unclean(key, True)
+        return LogDamaged(
+            f"the folder {name} is missing from {directory.path}, although the log had records. "
+            "Nothing was changed"
+        )
+
+    def forget(self, topic_id: Uuid, partition: int, *, accepts_loss: bool = False) -> None:
+        """Forget a log in all directories. With `accepts_loss`, its successor gets a resume offset.
+
+        Only an accepted loss is committed at once. Blocks.
+        """
+        keys = self._keys(topic_id, partition)
+        for directory, key in keys:
+            resume_offset = self._end_offset_max(directory, key) if accepts_loss else 0
+            self._checkpoints.forget(key)
+            if resume_offset and self._directories.tracks_used_logs:
+                self._checkpoints.note_resume_offset(key, resume_offset)
+        if accepts_loss:
+            self._checkpoints.try_commit()  # the entries below may be the only other evidence
+        for directory, _ in keys:
+            directory.forget_used((topic_id, partition), is_durable=True)
+
+    def save_forgetting(self, topic_id: Uuid, partition: int) -> None:
+        """Commit the checkpoints if the disk still has those of a forgotten log. Blocks.
+
+        Call this before a new log is created. After a crash, recovery would otherwise compare the
+        new log with the old checkpoints.
+        """
+        keys = self._keys(topic_id, partition)
+        if any(self._checkpoints.is_forgetting(key) for _, key in keys):
+            self._checkpoints.try_commit()
+
+    def resume_offset(self, topic_id: Uuid, partition: int) -> int:
+        """Return the lowest offset that a new record may get. It is 0 unless a log was lost."""
+        keys = self._keys(topic_id, partition)
+        return max(self._checkpoints.resume_offset(key) for _, key in keys)
+
+    def _keys(self, topic_id: Uuid, partition: int) -> list[tuple[LogDirectory, LogKey]]:
+        return [
+            (directory, LogKey(directory.directory_id, topic_id, partition))
+            for directory in self._directories.all
+        ]
+
+    def _had_records(self, directory: LogDirectory, key: LogKey) -> bool:
+        checkpoint = self._checkpoints.log(key)
+        # A high watermark also counts unsynced records, but a manifest proves a synced folder.
+        has_synced_folder = self._checkpoints.manifest(key) is not None
+        end_offset = self._known_end_offset(directory, key, with_high_watermark=has_synced_folder)
+        return end_offset > (checkpoint.log_start_offset if checkpoint else 0)
+
+    def _known_end_offset(
+        self, directory: LogDirectory, key: LogKey, *, with_high_watermark: bool = True
+    ) -> int:
+        """Return an offset that the log's end has certainly reached."""
+        checkpoint, used = self._checkpoints.log(key), directory.used_logs
+        first_offset = None if used is None else used.first_offset((key.topic_id, key.partition))
+        return max(
+            checkpoint.recovery_point if checkpoint else 0,
+            (self._checkpoints.high_watermark(key) or 0) if with_high_watermark else 0,
+            0 if first_offset is None else first_offset + 1,
+        )
+
+    def _end_offset_max(self, directory: LogDirectory, key: LogKey) -> int:
+        """Return an offset that the log's end has not passed, or 0 if nothing is known of it."""
+        end_offset = self._known_end_offset(directory, key)
+        is_exact = directory.knows_log_ends and not self._checkpoints.is_unclean(key)
+        if end_offset and not is_exact:
+            end_offset += UNRECORDED_OFFSETS_MAX
+        return max(end_offset, self._checkpoints.resume_offset(key))
