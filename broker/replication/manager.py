@@ -36,6 +36,7 @@ from broker.replication.partition import Partition
 from broker.replication.settings import ReplicationSettings
 from broker.replication.state.disk_delay import DiskDelay
 from broker.replication.state.isr import IsrChange
+from broker.replication.stream.last_batch import dispute_problems
 from broker.replication.stream.transport import Dial, call_dial
 from broker.replication.throttle import Throttle
 from broker.replication.traffic import TopicTraffic
@@ -250,6 +251,10 @@ class ReplicaManager:
             positions.append(LogPosition(*key, epoch, log.log_end_offset, log.directory_id))
         return positions
 
+    def unreachable_brokers(self) -> frozenset[int]:
+        """Return the brokers that do not respond when this broker tries to follow them."""
+        return self._peers.unreachable()
+
     def problems(self) -> Iterator[Problem]:
         yield from disk_problems(
             self._logs,
@@ -259,6 +264,7 @@ class ReplicaManager:
         )
         yield from self._disks.problems()
         yield from self._peers.problems()
+        yield from dispute_problems(self._partitions.values())
         waiting = ((one.topic, one.compaction) for one in self._checks.deadlines)
         yield from self.compaction.problems(waiting)
         yield from self._no_tier.problems() if self._no_tier else ()

@@ -16,6 +16,7 @@ from broker.replication.leader.cold_reads import CheckedRun
 from broker.replication.partition import Partition
 from broker.replication.state.disk_delay import SLOW_MS, DiskDelay
 from broker.replication.stream.frames import Subscribe
+from broker.replication.stream.last_batch import check_may_overrule
 from broker.replication.stream.truncation import (
     SET_ASIDE,
     Diverging,
@@ -161,7 +162,8 @@ class Subscription:
         Raises:
         - INVALID_UPDATE_VERSION if a newer request from the follower has already arrived.
         - NOT_LEADER_OR_FOLLOWER if the leader does not yet know the follower as a replica, or is
-          still verifying its own log after a crash (probation.py). The follower retries.
+          still verifying its own log after a crash (probation.py, last_batch.py). The follower
+          retries.
         - FENCED_LEADER_EPOCH or UNKNOWN_LEADER_EPOCH if the leader epochs differ.
         """
         partition = self.partition
@@ -187,6 +189,7 @@ class Subscription:
         if isinstance(verdict, ResetTo) and self.has_lost_records(ask):
             return Diverging(SET_ASIDE, log.deleted_below)
         if isinstance(verdict, Matched) and has_other_batch:
+            check_may_overrule(partition, self.follower_id, ask.log_end_offset - 1)
             return Diverging(SET_ASIDE, ask.log_end_offset - 1)
         return verdict
 

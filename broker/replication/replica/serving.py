@@ -26,7 +26,16 @@ class ServingState:
     an offline replica has an error code. The checks combine these with the state machine's role.
     """
 
-    __slots__ = ("_clock", "_machine", "has_unchecked_tail", "log", "offline_code", "probation")
+    __slots__ = (
+        "_clock",
+        "_machine",
+        "disputing",
+        "has_unchecked_tail",
+        "log",
+        "offline_code",
+        "opened_end_offset",
+        "probation",
+    )
 
     def __init__(self, machine: PartitionMachine, log: Log | None, clock: Clock) -> None:
         self._machine = machine
@@ -38,6 +47,10 @@ class ServingState:
         its log is checked for lost records (state/probation.py)."""
         self.has_unchecked_tail = log is not None and _has_unlisted_tail(log)
         """True after a crash, until a leader has accepted the log (stream/last_batch.py)."""
+        self.opened_end_offset = 0 if log is None else log.log_end_offset
+        """The log end offset when the log was opened. The unchecked tail lies below it."""
+        self.disputing: tuple[int, int] | None = None
+        """(leader epoch, broker id) of a follower that waits because its last batch differs."""
         self.offline_code = ErrorCode.KAFKA_STORAGE_ERROR
         """The error code with which requests fail while the partition is offline."""
 

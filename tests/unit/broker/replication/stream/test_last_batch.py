@@ -8,6 +8,7 @@ from broker.replication.follower import followed_partition
 from broker.replication.leader import leader_session as leader_module
 from broker.replication.state.partition_machine import Role
 from broker.replication.state.progress import PartitionView
+from broker.replication.stream.last_batch import dispute_problems
 from controller.metadata.rules import RULES_FEATURE
 from storage.lookups import LOADS_MAX
 from storage.segments.placeholders import given_up
@@ -132,6 +133,43 @@ def test_the_follower_reads_its_batch_in_a_thread_before_it_subscribes(monkeypat
     assert pair.partition.machine.role is Role.OFFLINE
 
 
-@pytest.mark.xfail(strict=True, reason="of two unchecked tails, the elected one counts as right")
+def after_both_crashed(leaders: list, followers: list) -> Pair:
+    pair = after_crash(leaders, followers)
+    host, configs = pair.leader_host, {"cleanup.policy": "compact,delete"}
+    host.vfs.process_crash()
+    host.logs = make_logs(1, host.vfs, host.clock)
+    pair.leader = host.partition(leader_epoch=5, isr=(1,), configs=configs)
+    pair.connect()
+    return pair
+
+
+def ask_again(pair: Pair) -> Role:
+    pair.session.on_tick(pair.host.clock.now_ms() + 60_000)
+    pair.talk()
+    return pair.partition.machine.role
+
+
 def test_a_leader_with_a_foreign_tail_does_not_replace_an_intact_log() -> None:
-    assert outcome(after_crash([at(0, b"foreign")], [at(0)])) != "set aside"
+    pair = after_both_crashed([at(0, b"foreign")], [at(0)])
+    assert (outcome(pair), ask_again(pair)) == ("waits", Role.FOLLOWER)
+    assert not pair.leader_host.proposals
+    pair.leader.serving.check_leader(-1)  # it keeps serving
+    (problem,) = dispute_problems([pair.leader])
+    assert "topic-0 (broker 2)" in str(problem)
+
+
+def test_a_third_replica_in_sync_decides_for_the_leader() -> None:
+    pair = after_both_crashed([at(0)], [at(0, b"foreign")])
+    assert outcome(pair) == "waits"
+    pair.leader.apply(PartitionView(1, 5, 6, (1, 2, 3), (1, 3)))
+    assert (ask_again(pair), [*dispute_problems([pair.leader])]) == (Role.OFFLINE, [])
+
+
+def test_a_batch_that_the_leader_has_written_since_its_crash_counts_as_right() -> None:
+    pair = after_both_crashed([at(0)], [at(0), at(1, b"foreign", leader_epoch=5)])
+    pair.leader.append(memoryview(bytearray(keyed((b"k", b"v")))), acks=1)
+    assert outcome(pair) == "set aside"
+
+
+def test_two_crashed_replicas_with_the_same_tail_do_not_wait() -> None:
+    assert outcome(after_both_crashed([at(0), at(1)], [at(0)])) == "follows"
