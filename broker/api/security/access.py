@@ -20,17 +20,19 @@ class Access:
     operation: Operation
     resource: ResourceType
     or_cluster: Operation | None = None
-    """A client that may do this to the cluster needs no more."""
+    """An operation on the cluster that also grants the access."""
     or_any_topic: Operation | None = None
-    """A client that may do this to some topic, whether it exists or not, needs no more. Only
-    `Permission` obeys it."""
+    """An operation that also grants the access if the client may apply it to some topic, whether
+    that topic exists or not. Only `Permission` honours it.
+    """
     by_handler: bool = False
-    """The handler checks it, since the request alone does not name the resources: it lists all of
-    them, continues a session, or has their type among its data."""
+    """Whether the handler checks the access, because the request alone does not name the resources.
+    Such a request lists all resources, continues a session, or has their type among its data.
+    """
     hides: bool = False
-    """Without this right, the response has no error. It omits what the client may not see."""
+    """Whether the response omits what the client may not see, instead of reporting an error."""
     note: str = ""
-    """For what a client needs it, if not for every request, and what differs without it."""
+    """What a client needs the access for, if not for every request, and what differs without it."""
 
 
 SEE_CLUSTER_OPERATIONS: Final = Access(
@@ -40,4 +42,4 @@ SEE_CLUSTER_OPERATIONS: Final = Access(
     hides=True,
     note="What the client may do to the cluster.",
 )
-"""`authorized_operations` checks it."""
+"""The access to see the client's operations on the cluster. `authorized_operations` checks it."""

@@ -1,8 +1,8 @@
-"""The authorizer: one object that says what a client may do, for all APIs.
+"""The authorizer: one object that decides what a client may do, for all APIs.
 
 Dispatch asks it about everything that a request names (permissions.py). Handlers ask it about what
 a request does not name: a list of all topics shows only those that the client may describe. A
-broker without access control has `AllowAll`, and then nobody asks for a request.
+broker without access control has `AllowAll`, and then no request is checked.
 
 `AclAuthorizer` decides by the access control entries of the cluster. The rules are in
 ottla/core/security/authorization.py. A client's groups are those that its token names, and those
@@ -47,17 +47,21 @@ class Authorizer(Protocol):
     def allows(
         self, session: Session, operation: Operation, resource: ResourceType, name: str
     ) -> bool:
-        """Whether the client may do this to the resource."""
+        """Return whether the client may do this to the resource."""
         ...
 
     def allows_any(self, session: Session, operation: Operation, resource: ResourceType) -> bool:
-        """Whether the client may do this to at least one resource, whether it exists or not."""
+        """Return whether the client may do this to at least one resource, whether it
+        exists or not.
+        """
         ...
 
     def decide(
         self, session: Session, operation: Operation, resource: ResourceType, name: str
     ) -> Decision:
-        """The same as `allows`, with the entry or the rule that decides. It is slower."""
+        """Decide like `allows`, and return the entry or the rule that decides. This is slower than
+        `allows`.
+        """
         ...
 
 
@@ -94,7 +98,9 @@ class AclAuthorizer:
         allow_if_no_acl: bool = False,
         on_change: Callable[[], object] = lambda: None,
     ) -> None:
-        """`on_change` is called after entries or assigned groups have changed."""
+        """Create the authorizer. `on_change` is called after entries or assigned groups have
+        changed.
+        """
         self._on_change = on_change
         self._rules = AccessRules(
             cache.state.acls, super_users=frozenset(super_users), allow_if_no_acl=allow_if_no_acl
@@ -111,10 +117,13 @@ class AclAuthorizer:
         self._rights: WeakValueDictionary[tuple[str, str, frozenset[str]], Rights] = (
             WeakValueDictionary()
         )
-        """By principal, address and groups, as long as there is a connection."""
+        """The remembered rights by principal, address and groups, for as long as a connection uses
+        them.
+        """
         self._decisions = 0
-        """At least as many as are remembered: those of closed connections count until all are
-        forgotten."""
+        """An upper bound for the number of remembered decisions. Decisions of closed connections
+        count until all are forgotten.
+        """
         cache.subscribe(self._on_delta)
 
     def _on_delta(self, delta: MetadataDelta) -> Steps[None]:
@@ -202,11 +211,11 @@ class AclAuthorizer:
 def authorized_operations(
     authorizer: Authorizer, session: Session, resource: ResourceType, name: str
 ) -> int:
-    """The operations that the client may carry out on a resource, as responses report them.
+    """Return the operations that the client may carry out on a resource, as responses report them.
 
-    A bit field (KIP-430): bit n is set if the operation with code n is allowed. A response whose
-    request did not ask for it keeps the default of its field, -2147483648. A client that may not
-    describe the cluster learns of no operation on it.
+    The result is a bit field (KIP-430): bit n is set if the operation with code n is allowed. A
+    response whose request did not ask for it keeps the default of its field, -2147483648. A client
+    that may not describe the cluster learns of no operation on it.
     """
     if resource is ResourceType.CLUSTER and not authorizer.allows(
         session, Operation.DESCRIBE, resource, name
@@ -220,5 +229,5 @@ def authorized_operations(
 
 
 def no_authorizer(message: str = "No Authorizer is configured.") -> ProtocolError:
-    """The error of every request that reads or changes ACLs."""
+    """Return the error of every request that reads or changes ACLs."""
     return ProtocolError(ErrorCode.SECURITY_DISABLED, message)

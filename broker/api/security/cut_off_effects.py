@@ -1,4 +1,6 @@
-"""What the latest cut-offs ended on this broker, so that one that hit nobody can be reported."""
+"""Records what the latest cut-offs ended on this broker, so that a cut-off without effect can be
+reported.
+"""
 
 from __future__ import annotations
 
@@ -16,15 +18,19 @@ AT_ONCE_MAX: Final = 10
 class CutOffEffects:
     def __init__(self) -> None:
         self.end_sessions: Callable[[], Iterable[str]] = tuple
-        """Ends the console sessions that are cut off. Returns the principal of each that was open
-        before, of any user."""
+        """Ends the console sessions that are cut off. Returns the principal of each session that
+        was open before, of any user.
+        """
         self.by_principal: dict[str, CutOffEffect] = {}
 
     def on_cut_off(
         self, principals: Collection[str], connected: Collection[str], key: Callable[[str], str]
     ) -> None:
-        """`connected` has the principal of each connection before the cut-off. `key` is
-        `ClusterState.cut_off_key`."""
+        """End the console sessions of these principals, and record the effects of their cut-offs.
+
+        `connected` has the principal of each connection before the cut-off. `key` is
+        `ClusterState.cut_off_key`.
+        """
         in_console = [*self.end_sessions()]
         connections = Counter(map(key, connected))
         sessions = Counter(map(key, in_console))

@@ -16,7 +16,9 @@ from ottla.core.clock import Clock
 from ottla.core.security.scram import ScramCredential, ScramMechanism, new_salt
 
 ITERATIONS: Final = 4096
-"""The fewest that clients accept. More would not help: nobody can guess an HMAC."""
+"""The SCRAM iterations of a token, which are the fewest that clients accept. More would not help,
+because nobody can guess an HMAC.
+"""
 
 
 class DelegationTokens:
@@ -40,7 +42,7 @@ class DelegationTokens:
         """Token ids by HMAC."""
         self._derivations = Derivations()
         self._credentials: dict[tuple[str, ScramMechanism], asyncio.Task[ScramCredential]] = {}
-        """Of tokens that clients have used."""
+        """The SCRAM credentials of the tokens that clients have used."""
         self._read(cache.state.delegation_tokens)
         cache.subscribe(self._on_delta)
 
@@ -48,12 +50,15 @@ class DelegationTokens:
         return hmac.digest(self._secret_key, token_id.encode(), "sha512")
 
     def with_hmac(self, value: bytes) -> DelegationToken | None:
-        """The token whose HMAC is `value`. None if there is none."""
+        """Return the token whose HMAC is `value`, or None if there is none."""
         return self._cache.state.delegation_tokens.get(self._ids.get(value, ""))
 
     async def find(self, token_id: str, mechanism: ScramMechanism) -> TokenCredential | None:
-        """What a client with this token has to prove. None if the token does not exist or has
-        expired. Raises CannotCheck if too many passwords wait."""
+        """Return the credential that a client with this token has to prove.
+
+        Returns None if the token does not exist or has expired. Raises CannotCheck if too many
+        passwords wait.
+        """
         token = self._cache.state.delegation_tokens.get(token_id)
         if token is None or token.expired(self._clock.timestamp_ms()):
             return None
@@ -87,7 +92,7 @@ class DelegationTokens:
             self._read(delta.tokens)
 
     def _read(self, token_ids: Iterable[str]) -> None:
-        """Follow the changes of these tokens."""
+        """Update the index and the credentials after these tokens have changed."""
         for token_id in token_ids:
             if token_id in self._cache.state.delegation_tokens:
                 self._ids[self.hmac_of(token_id)] = token_id

@@ -56,7 +56,8 @@ class _Element(NamedTuple):
 
 
 def subject_name(certificate: bytes) -> str:
-    """The name of the subject of `certificate`, which is in DER. It is empty if the subject is.
+    """Return the name of the subject of `certificate`, which is in DER. It is empty if the subject
+    is.
 
     Raises ValueError if `certificate` is not in DER.
     """
@@ -92,7 +93,9 @@ def _escaped(value: str) -> str:
 
 
 def _dotted(content: bytes) -> str:
-    """An OBJECT IDENTIFIER as text. Its first number stands for two (X.690, 8.19)."""
+    """Return an OBJECT IDENTIFIER as text. Its first encoded number combines two numbers (X.690,
+    8.19).
+    """
     numbers, number = [], 0
     for byte in content:
         number = number << 7 | byte & 0x7F
@@ -106,7 +109,7 @@ def _dotted(content: bytes) -> str:
 
 
 def _elements(encoded: bytes) -> Iterator[_Element]:
-    """The elements that follow each other in `encoded`. DER has no elements of unknown length."""
+    """Yield the consecutive elements in `encoded`. DER has no elements of unknown length."""
     start = 0
     while start < len(encoded):
         length, content = encoded[start + 1], start + 2

@@ -38,13 +38,17 @@ FORWARDED: Final = frozenset(
         ApiKey.UPDATE_FEATURES,
     }
 )
-"""The controller itself decides who may renew or expire a delegation token."""
+"""The APIs whose changes the controller makes. Renewing and expiring a delegation token are not
+among them, because the controller itself decides who may do that.
+"""
 CATCH_UP_MS: Final = 30_000
-"""For requests without a time-out of their own."""
+"""How long a request without its own time-out waits for current metadata."""
 ON_DEMAND_CATCH_UP_MS: Final = 2_000
-"""Before topics are created on demand. The client retries."""
+"""How long a request waits for current metadata before it creates topics on demand. The client
+retries.
+"""
 
 
 def catch_up_ms(request: Any) -> int:
-    """How long a forwarded request waits for current metadata."""
+    """Return how long a forwarded request waits for current metadata."""
     return bounded_timeout(getattr(request, "timeout_ms", CATCH_UP_MS))

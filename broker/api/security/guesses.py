@@ -1,7 +1,7 @@
 """Slows down clients that guess passwords, and never refuses a right password.
 
 The delay comes before the verdict, and is the same for a right and a wrong password. If only
-failures waited, a guesser would take each silence for a failure and go on.
+failures waited, a guesser would treat each silence as a failure and continue.
 
 | failures are counted by | free | slows down |
 |---|---|---|
@@ -20,12 +20,12 @@ from collections import OrderedDict
 from typing import Final, TypeVar
 
 DELAY_MS_MAX: Final = 3_000
-"""Well below the time after which clients give up a new connection."""
+"""The longest delay. It is well below the time after which clients give up a new connection."""
 FORGET_MS: Final = 10_000
 """Each count falls by one in this time."""
 DOUBLINGS_MAX: Final = 8
 KEYS_MAX: Final = 10_000
-"""Of each table. The key that was unused for the longest time is forgotten."""
+"""The most keys in each table. The key that was unused for the longest time is forgotten."""
 
 Value = TypeVar("Value")
 
@@ -87,7 +87,9 @@ class Guesses:
 
 
 def _network(host: str) -> str:
-    """One client often has a whole /64 of IPv6."""
+    """Return the key by which an address is counted. For IPv6 it is the /64, which one client often
+    has entirely.
+    """
     try:
         address = ipaddress.IPv6Address(host)
     except ValueError:

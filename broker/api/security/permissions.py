@@ -35,7 +35,7 @@ class AccessCheck(NamedTuple):
     get: Callable[[Any], Any]
     """Returns the field of a request: a name or an id, a list of them, or a list of holders."""
     get_name: Callable[[Any], Any] | None
-    """Returns the name or the id of a holder. None: the field has no holders."""
+    """Returns the name or the id of a holder. It is None if the field has no holders."""
     has_ids: bool
     or_cluster: Operation | None
 
@@ -43,7 +43,7 @@ class AccessCheck(NamedTuple):
 def access_checks(
     access: Sequence[Access], request_type: type[Any], version: int
 ) -> Iterator[AccessCheck]:
-    """What to look up for a request that needs `access`."""
+    """Yield the checks for a request that needs `access`."""
     for one in access:
         kind = (one.operation, one.resource)
         if one.by_handler:
@@ -80,7 +80,7 @@ def may_do_all(
     request: Any,
     topic_name: TopicName,
 ) -> bool:
-    """Whether nothing of `request` is refused. `topic_name` resolves topic ids."""
+    """Return whether nothing of `request` is refused. `topic_name` resolves topic ids."""
     rights = session.rights
     for check in checks:
         kind, get, get_name, has_ids, _ = check
@@ -150,10 +150,11 @@ def permitted(
     version: int,
     topic_name: Callable[[Uuid], str | None],
 ) -> tuple[Any | None, list[Refused]]:
-    """`request` without what the client may not do, None if nothing is left; and the refused parts.
+    """Return `request` without what the client may not do, and the refused parts.
 
-    `topic_name` resolves topic ids. An unknown id stays in the request. Its handler must find that
-    this broker's metadata lacks the id before it waits for anything, and report that.
+    The request is None if nothing is left. `topic_name` resolves topic ids. An unknown id stays in
+    the request. Before its handler waits for anything, it must find that this broker's metadata
+    lacks the id, and report that.
     """
     refused: list[Refused] = []
     for one in access:
@@ -181,7 +182,7 @@ def permitted(
 
 
 class Permission:
-    """To which resources a client has `access`."""
+    """Decides to which resources a client has `access`."""
 
     __slots__ = ("_access", "_authorizer", "_session", "has_all")
 
@@ -202,16 +203,19 @@ class Permission:
                 and authorizer.allows_any(session, access.or_any_topic, ResourceType.TOPIC)
             )
         )
-        """The client has it to every resource of the type."""
+        """Whether the client has the access to every resource of the type."""
 
     def covers(self, name: str) -> bool:
-        """Whether the client has it to this resource."""
+        """Return whether the client has the access to this resource."""
         access = self._access
         return self.has_all or self._authorizer.allows(
             self._session, access.operation, access.resource, name
         )
 
     def check(self, name: str) -> None:
-        """TOPIC_AUTHORIZATION_FAILED and the like, by the type of the resource."""
+        """Raise an error if the client lacks the access to this resource.
+
+        The code depends on the type of the resource, for example TOPIC_AUTHORIZATION_FAILED.
+        """
         if not self.covers(name):
             raise ProtocolError(REFUSAL_CODES[self._access.resource])

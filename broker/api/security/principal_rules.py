@@ -25,7 +25,7 @@ _REPLACEMENT_PART: Final = re.compile(
 class _Rule:
     pattern: Any
     replacement: tuple[str | int, ...]
-    """Text, and the numbers of groups."""
+    """The parts of the replacement: literal text, and the numbers of groups."""
     case: str
 
     def apply(self, name: str) -> str | None:
@@ -68,7 +68,7 @@ class PrincipalRules:
         self._rules = _parsed(text)
 
     def principal(self, certificate: bytes) -> str:
-        """The principal of a client with this certificate, which is in DER and verified.
+        """Return the principal of a client with this certificate, which is in DER and verified.
 
         Raises ValueError, which says why, if the client must be refused.
         """
@@ -81,7 +81,9 @@ class PrincipalRules:
         return f"User:{user}"
 
     def user(self, name: str) -> str | None:
-        """The user whose certificate has this distinguished name; None if no rule matches it."""
+        """Return the user whose certificate has this distinguished name, or None if no rule matches
+        it.
+        """
         for rule in self._rules:
             user = name if rule is None else rule.apply(name)
             if user is not None:
@@ -103,7 +105,7 @@ def _check_without_subject(certificate: bytes) -> None:
 
 
 def _parsed(text: str) -> tuple[_Rule | None, ...]:
-    """The rules in their order; None stands for DEFAULT."""
+    """Parse the rules, and return them in their order. DEFAULT is returned as None."""
     rules: list[_Rule | None] = []
     position = _end(_SEPARATORS.match(text))
     while position < len(text):
@@ -126,7 +128,7 @@ def _parsed(text: str) -> tuple[_Rule | None, ...]:
 
 
 def _end(match: re.Match[str] | None) -> int:
-    assert match is not None  # the expression also matches nothing
+    assert match is not None  # the expression also matches the empty string
     return match.end()
 
 
@@ -144,7 +146,7 @@ def _rule(pattern: str, replacement: str, case: str) -> _Rule:
 
 
 def _group(digits: str, groups: int) -> tuple[int, str]:
-    """The group that `digits` name, and the digits that follow it as text.
+    """Return the group that `digits` name, and the digits that follow it as text.
 
     As in Java, ``$12`` is the first group and a 2 if there are fewer than 12 groups.
     """

@@ -15,7 +15,7 @@ STANDARD_AUTHORIZER: Final = "org.apache.kafka.metadata.authorizer.StandardAutho
 
 @dataclass(frozen=True, slots=True)
 class AccessSettings:
-    """The authorizer. The entries themselves are part of the cluster's metadata."""
+    """The settings of the authorizer. The ACL entries are part of the cluster's metadata."""
 
     authorizer: str = setting(
         "authorizer.class.name",
@@ -42,7 +42,7 @@ class AccessSettings:
         return bool(self.authorizer)
 
     def super_principals(self) -> frozenset[str]:
-        """The principals of super.users. ConfigError if one has no type."""
+        """Return the principals of super.users. Raises ConfigError if a principal has no type."""
         found = frozenset(one.strip() for one in self.super_users.split(";") if one.strip())
         for principal in found:
             if not all(principal.partition(":")):
@@ -53,7 +53,7 @@ class AccessSettings:
         return found
 
     def warnings(self) -> list[str]:
-        """The principals of super.users that no client has."""
+        """Return a warning for each principal of super.users that probably matches no client."""
         return [
             f"super.users: '{principal}' probably matches nobody; write User:name or Group:name "
             "with a capital letter and without a wildcard, and separate principals by semicolons"
@@ -64,7 +64,7 @@ class AccessSettings:
 
 
 KEY_CHARACTERS: Final = 16
-"""A shorter key causes a warning."""
+"""The recommended minimum length of the secret key. A shorter key causes a warning."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,7 +80,7 @@ class DelegationTokenSettings:
     )
 
     def warnings(self) -> list[str]:
-        """What is dangerous about the settings."""
+        """Return warnings about dangerous settings."""
         if self.secret_key and len(self.secret_key) < KEY_CHARACTERS:
             return [
                 f"delegation.token.secret.key has fewer than {KEY_CHARACTERS} characters: a client "

@@ -14,9 +14,16 @@ from broker.api.security.session import Session
 HIDDEN: Final = "<hidden>"
 DESCRIBABLE: Final = Access(Operation.DESCRIBE, ResourceType.TOPIC)
 _ACCESS: Final = Access(Operation.DESCRIBE, ResourceType.TOPIC, or_cluster=Operation.ALTER)
-"""A user with Alter on the cluster can grant any right, and must see its own restores."""
+"""The right to see a topic's name.
+
+Alter on the cluster is enough, because such a user can grant any right, and must see its own
+restores.
+"""
 _LIST: Final = re.compile(r"((topic|partition)s? \()([^()]*)")
-"""As `ottla.core.health.problems.named` writes it. It may name topics that only the archive has."""
+"""Matches a list of topics or partitions as `ottla.core.health.problems.named` writes it.
+
+The list may name topics that only the archive has.
+"""
 _NAME: Final = re.compile(r"[\w.-]+")
 _PARTITION: Final = re.compile(r"(?<![\w.-])[\w.-]+(?=-\d+\b)")
 
@@ -36,7 +43,7 @@ class VisibleTopics:
         return topic if self.covers(topic) else HIDDEN
 
     def text(self, sentence: str) -> str:
-        """The sentence without hidden topics in its lists and its names of partitions."""
+        """Return the sentence with the hidden topics masked in its lists and partition names."""
 
         def in_list(found: re.Match[str]) -> str:
             opening, noun, names = found.groups()

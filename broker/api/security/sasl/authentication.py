@@ -45,7 +45,7 @@ class SaslListener:
         self.name = name
         self.security_protocol = security_protocol
         self.mechanisms = mechanisms
-        """Those that clients may use, in the order in which they are offered."""
+        """The mechanisms that clients may use, in the order in which they are offered."""
         self.reauth_ms_max = settings.reauth_ms_max
         self.failure_delay_ms = settings.failure_delay_ms
         self.receive_bytes_max = settings.receive_bytes_max
@@ -109,7 +109,7 @@ class Authentication:
         self.listener = listener
         self.state = State.NEW
         self.proof: Proof | None = None
-        """Of the last successful authentication."""
+        """The proof of the last successful authentication."""
         self.fault = ""
         """Why the authentication failed, for the log."""
         self.has_bare_tokens = False
@@ -121,7 +121,9 @@ class Authentication:
         self._begun_ms = 0
 
     def refusal(self, api_key: int, now_ms: int) -> str | None:
-        """Why the connection must be closed instead of serving this request. None: serve it."""
+        """Return why the connection must be closed instead of serving this request, or None to
+        serve it.
+        """
         if self.state is State.AUTHENTICATED:
             expires_ms = self._session.expires_ms
             if expires_ms is None or now_ms < expires_ms or api_key == ApiKey.SASL_HANDSHAKE:
@@ -145,11 +147,13 @@ class Authentication:
 
     @property
     def expects_bare_token(self) -> bool:
-        """Whether the next frame is a token and no request."""
+        """Whether the next frame is a token instead of a request."""
         return self.has_bare_tokens and self.state in (State.CHOSEN, State.CHOSEN_AGAIN)
 
     def on_handshake(self, mechanism: str, version: int, now_ms: int) -> ErrorCode:
-        """The client wants to use `mechanism`; `version` is that of its request."""
+        """Handle a SaslHandshake for `mechanism`, and return its error code. `version` is the
+        request's version.
+        """
         if self.state is State.AUTHENTICATED:
             # As in Kafka, a client that has no reason to authenticate again keeps its connection.
             if self._session.expires_ms is None or now_ms - self._begun_ms < REPEAT_MS_MIN:
@@ -175,7 +179,9 @@ class Authentication:
         return ErrorCode.NONE
 
     def exchange(self) -> Exchange | None:
-        """The exchange that gets the next token. None if the client has not chosen a mechanism."""
+        """Return the exchange that receives the next token, or None if the client has not chosen a
+        mechanism.
+        """
         if self.state in (State.CHOSEN, State.CHOSEN_AGAIN):
             return self._exchange
         if self.state is not State.AUTHENTICATED:
@@ -183,7 +189,8 @@ class Authentication:
         return None
 
     def on_proof(self, proof: Proof, now_ms: int, timestamp_ms: int) -> int:
-        """The mechanism is done. Return the lifetime of the session in ms; 0: it has no end.
+        """Accept the mechanism's proof, and return the session's lifetime in ms, or 0 if it is
+        unlimited.
 
         Raises AuthenticationFailed if the client may not use this proof to authenticate again.
         """
@@ -219,7 +226,7 @@ class Authentication:
         return min(lifetime_ms or 0, LIFETIME_MS_MAX)
 
     def on_failure(self, error: AuthenticationFailed) -> None:
-        """The mechanism refused the client."""
+        """Record that the mechanism has refused the client."""
         self._fail(f"authentication by {self._mechanism} failed: {error.cause}")
 
     def _fail(self, fault: str) -> None:

@@ -15,30 +15,37 @@ from broker.api.security.sasl.exchange import AuthenticationFailed, Proof
 from broker.api.security.sasl.settings import SCOPE_CLAIM, OAuthSettings
 
 GROUPS_MAX: Final = 1_000
-"""For one claim. Entra ID sends at most 200, and Okta 100."""
+"""The most groups in one claim. Entra ID sends at most 200, and Okta 100."""
 _TIME_MAX: Final = 253_402_300_799
 """The end of the year 9999, so that the lifetime of a session fits into its field."""
 _REFUSED: Final = "Authentication failed: the token is not valid for this broker"
 _EMAIL_FLAGS: Final = ("email_verified", "xms_edov")
-"""The first is from OpenID Connect Core, 5.1. Entra ID sends only the second."""
+"""The claims that report a verified email address. The first is from OpenID Connect Core, 5.1.
+Entra ID sends only the second.
+"""
 _GOOGLE_ISSUERS: Final = ("https://accounts.google.com", "accounts.google.com")
 _GOOGLE_ENDINGS: Final = ("@gmail.com", "@googlemail.com", ".gserviceaccount.com")
 
 
 def refused(cause: str) -> AuthenticationFailed:
-    """Clients learn no cause: it could help to forge a token."""
+    """Return the error for a refused token. Clients do not learn the cause, because it could help
+    to forge a token.
+    """
     return AuthenticationFailed(_REFUSED, cause)
 
 
 def shown(value: object) -> str:
-    """A value of a token for a line of the log: short, and without control characters."""
+    """Return a value of a token for a line of the log: short, and without control characters."""
     short = reprlib.Repr()
     short.maxstring, short.maxlevel = 200, 1
     return short.repr(value)[:300]
 
 
 def proof_of(claims: Mapping[str, Any], settings: OAuthSettings) -> Proof:
-    """The user and the groups of a token, with their prefixes. Raises AuthenticationFailed."""
+    """Return the user and the groups of a token, with their prefixes.
+
+    Raises AuthenticationFailed.
+    """
     name = _claim(claims, settings.name_claim)
     if name is not None and not isinstance(name, str):
         raise refused(f"the claim {settings.name_claim} is {shown(name)}, which is not a string")
@@ -62,7 +69,9 @@ def proof_of(claims: Mapping[str, Any], settings: OAuthSettings) -> Proof:
 
 
 def lacks_verification(claims: Mapping[str, Any], name_claim: str) -> bool:
-    """Whether a provider can verify this kind of name, and these claims do not report on it."""
+    """Return whether a provider can verify this kind of name, and these claims do not
+    report on it.
+    """
     is_verifiable = _is_email_claim(name_claim) or name_claim == "phone_number"
     return (is_verifiable or _is_own_email(claims, name_claim)) and not _flags(claims, name_claim)
 
@@ -70,7 +79,10 @@ def lacks_verification(claims: Mapping[str, Any], name_claim: str) -> bool:
 def with_user_info(
     claims: Mapping[str, Any], user_info: Mapping[str, Any], name_claim: str
 ) -> dict[str, Any]:
-    """The claims of an ID token, completed from UserInfo. "Not verified" counts from both."""
+    """Return the claims of an ID token, completed from UserInfo.
+
+    A name counts as not verified if either source reports that.
+    """
     merged = {**user_info, **claims}
     name = str(_claim(merged, name_claim)).lower()
     is_same_name = str(_claim(user_info, name_claim) or name).lower() == name
@@ -104,7 +116,7 @@ def _check_verified(claims: Mapping[str, Any], name: str, settings: OAuthSetting
 
 
 def _flags(claims: Mapping[str, Any], name_claim: str) -> dict[str, Any]:
-    """The claims that report whether the user's name is verified."""
+    """Return the claims that report whether the user's name is verified."""
     paths = [f"{name_claim}_verified"]
     if _is_own_email(claims, name_claim) or (_is_email_claim(name_claim) and "email" not in claims):
         paths += _EMAIL_FLAGS
@@ -112,23 +124,30 @@ def _flags(claims: Mapping[str, Any], name_claim: str) -> dict[str, Any]:
 
 
 def _is_email_claim(name_claim: str) -> bool:
-    """Also with a namespace, as in ``https://example.com/email``."""
+    """Return whether the claim is `email`, also with a namespace as in
+    ``https://example.com/email``.
+    """
     return re.split("[./:]", name_claim)[-1] == "email"
 
 
 def _is_own_email(claims: Mapping[str, Any], name_claim: str) -> bool:
-    """Whether the name equals the claim email. The provider itself assigns sub."""
+    """Return whether the user's name equals the claim email.
+
+    This never applies to sub, which the provider itself assigns.
+    """
     email, name = claims.get("email"), _claim(claims, name_claim)
     return name_claim != "sub" and isinstance(email, str) and email.lower() == str(name).lower()
 
 
 def _is_true(value: object) -> bool:
-    """Some providers send a string or a number in place of a boolean."""
+    """Return whether a claim is true. Some providers send a string or a number in place of a
+    boolean.
+    """
     return value in (True, "true", "True", "TRUE", "1")
 
 
 def check_scopes(claims: Mapping[str, Any], settings: OAuthSettings) -> None:
-    """Raises AuthenticationFailed unless the token has every required scope.
+    """Raise AuthenticationFailed unless the token has every required scope.
 
     Scopes are one string with spaces (RFC 9068), or a list. Entra ID and Okta call the claim scp.
     """
@@ -142,7 +161,7 @@ def check_scopes(claims: Mapping[str, Any], settings: OAuthSettings) -> None:
 
 
 def _claim(claims: Mapping[str, Any], path: str) -> Any:
-    """The value at `path`, in which dots lead into objects. None if there is none.
+    """Return the value at `path`, in which dots lead into objects, or None if there is none.
 
     Names have dots too, as in ``https://example.com/roles``. The longest name that exists wins.
     """
@@ -177,7 +196,9 @@ def _groups(claims: Mapping[str, Any], path: str, delimiter: str | None) -> Iter
 
 
 def _is_incomplete(claims: Mapping[str, Any], path: str) -> bool:
-    """Whether the token only says where the claim is (OpenID Connect Core, 5.6.2)."""
+    """Return whether the token only refers to another source of the claim (OpenID Connect Core,
+    5.6.2).
+    """
     elsewhere = claims.get("_claim_names")
     if isinstance(elsewhere, dict) and any(f"{path}.".startswith(f"{one}.") for one in elsewhere):
         return True
@@ -185,5 +206,8 @@ def _is_incomplete(claims: Mapping[str, Any], path: str) -> bool:
 
 
 def _is_text(value: object) -> bool:
-    """JSON can hold half of a surrogate pair, which no record or message can."""
+    """Return whether the value is a valid string.
+
+    JSON can contain half of a surrogate pair, which no record or message can store.
+    """
     return isinstance(value, str) and value.encode(errors="replace").decode() == value

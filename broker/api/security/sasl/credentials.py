@@ -17,7 +17,7 @@ from broker.ports.fair_share import Budget
 from ottla.core.security.scram import ScramCredential, ScramMechanism, salted_password
 
 MODELS_MAX: Final = 16
-"""How many of the oldest credentials decoys resemble."""
+"""The number of the oldest credentials that serve as models for decoy credentials."""
 _DIGITS: Final = b"0123456789abcdefghijklmnopqrstuvwxyz"
 _NO_USER: Final = (ScramMechanism.SCRAM_SHA_512, ScramCredential(bytes(16), b"", b"", 4096))
 
@@ -27,7 +27,7 @@ class TokenCredential:
     """A delegation token (KIP-48), as SCRAM needs it."""
 
     credential: ScramCredential
-    """Proves the token's HMAC, which is the password."""
+    """The SCRAM credential of the token's HMAC, which serves as the password."""
     owner: str
     """The principal as whom the client acts, ``type:name``."""
     expires_timestamp_ms: int
@@ -39,7 +39,7 @@ class TokenCredentials(Protocol):
     """The delegation tokens of the cluster."""
 
     async def find(self, token_id: str, mechanism: ScramMechanism) -> TokenCredential | None:
-        """The token with this id. None if there is none, or if it has expired."""
+        """Return the token with this id, or None if it does not exist or has expired."""
         ...
 
 
@@ -70,7 +70,7 @@ class Credentials:
         return None if self._tokens is None else await self._tokens.find(token_id, mechanism)
 
     def for_password(self, user: str) -> tuple[ScramMechanism, ScramCredential | None]:
-        """The credential of a user who sends a password: the strongest that exists."""
+        """Return the user's strongest credential, against which a plain password is checked."""
         for mechanism in sorted(ScramMechanism, reverse=True):
             credential = self.of_user(user, mechanism)
             if credential is not None:
@@ -78,7 +78,7 @@ class Credentials:
         return self._model(self._seed(user))[0], None
 
     def decoy(self, user: str, mechanism: ScramMechanism) -> ScramCredential:
-        """The credential of a user who does not exist."""
+        """Return a decoy credential for a user who does not exist."""
         seed = self._seed(user)
         _, model = self._model(seed)
         salt = hashlib.shake_256(seed + bytes([mechanism])).digest(len(model.salt))
@@ -93,7 +93,10 @@ class Credentials:
         return hmac.digest(secret, user.encode(), "sha256")
 
     def _model(self, seed: bytes) -> tuple[ScramMechanism, ScramCredential]:
-        """The real credential that a decoy resembles. A new user changes few decoys, or none."""
+        """Return the real credential that a decoy resembles.
+
+        A new user changes few or no decoys.
+        """
         found = _NO_USER
         oldest = islice(self._cache.state.scram_credentials.items(), MODELS_MAX)
         for number, ((_, mechanism), credential) in enumerate(oldest, start=1):
@@ -104,27 +107,28 @@ class Credentials:
 
 THREADS: Final = 2
 WAITING_MAX: Final = 512
-"""Passwords in the queue. With 16,384 iterations of SHA-512, the last one waits about 4 s."""
+"""The limit on queued passwords. At 16,384 iterations of SHA-512, the last waits about 4 s."""
 
 
 class Derivations:
     """Derives keys from passwords without blocking the event loop.
 
     PBKDF2 takes milliseconds by design. Two threads compute it, and release the interpreter's lock.
-    Each address has a share of their queue: above it, clients get an error and connect again.
+    Each address has a share of their queue: above that share, clients get an error and connect
+    again.
 
-    All listeners of a node share one.
+    All listeners of a node share one instance.
     """
 
     def __init__(self, waiting_max: int = WAITING_MAX) -> None:
         self._waiting = Budget(waiting_max)
-        # Its threads start with the first password.
+        # The executor starts its threads when the first password arrives.
         self._executor = ThreadPoolExecutor(THREADS, thread_name_prefix="passwords")
 
     async def salted(
         self, mechanism: ScramMechanism, password: str, salt: bytes, iterations: int, host: str = ""
     ) -> bytes:
-        """The salted password (RFC 5802). Raises CannotCheck if the queue is full."""
+        """Return the salted password (RFC 5802). Raises CannotCheck if the queue is full."""
         if not self._waiting.allows(host):
             raise CannotCheck(f"{self._waiting.total} passwords wait already")
         self._waiting.add(host)

@@ -24,17 +24,22 @@ class Proof:
     token: bytes = b""
     """The last token for the client."""
     expires_timestamp_ms: int | None = None
-    """When the credential expires, in wall time. None: never."""
+    """The wall time at which the credential expires, or None if it never expires."""
     by_token: bool = False
     """Whether the client showed a delegation token."""
     groups: frozenset[str] = frozenset()
     """The client's groups at its identity provider, without ``Group:``."""
     issued_timestamp_ms: int | None = None
-    """When the token was issued, in wall time. 0: it does not say. None: there is no token."""
+    """The wall time at which the token was issued.
+
+    The value is 0 if the token does not state the time, and None if the client has no token.
+    """
 
 
 class AuthenticationFailed(OttlaError):
-    """The client did not prove its identity. The text is the client's, and `cause` the log's.
+    """The client did not prove its identity.
+
+    The message is sent to the client, and `cause` is logged.
 
     Clients read the same text for an unknown user and for a wrong password.
     """
@@ -55,7 +60,10 @@ class Exchange(Protocol):
     """The name that the client claims. Empty until it is parsed, and for OAUTHBEARER."""
 
     async def step(self, token: bytes) -> Challenge | Proof:
-        """Check a token. Raises AuthenticationFailed or CannotCheck, and is not called again."""
+        """Check the client's next token.
+
+        Raises AuthenticationFailed or CannotCheck. After either error, it is not called again.
+        """
         ...
 
 

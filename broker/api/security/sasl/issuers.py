@@ -28,7 +28,10 @@ _UNSECURED: Final = "sasl.oauthbearer.allow.unsecured.tokens"
 
 
 def issuers_of(settings: OAuthSettings) -> list[OAuthSettings]:
-    """The settings of each issuer, those of the listener first. Reads files; ConfigError."""
+    """Return the settings of each issuer, beginning with those of the listener.
+
+    Reads the issuers' files, and raises ConfigError if they are invalid.
+    """
     found = [settings, *(_read(path, settings) for path in settings.issuer_files)]
     for one, other in combinations(found, 2):
         if one.issuer == other.issuer:
@@ -37,9 +40,11 @@ def issuers_of(settings: OAuthSettings) -> list[OAuthSettings]:
 
 
 def _read(path: str, first: OAuthSettings) -> OAuthSettings:
-    """A setting that the file lacks has the value of the first issuer, with two exceptions.
+    """Read the settings of an additional issuer from its file.
 
-    The authority is not inherited. The file's own prefix of names also applies to its groups.
+    A setting that the file lacks has the value of the first issuer, with two exceptions. The
+    certificate authority is not inherited, and the file's own name prefix also applies to its
+    groups.
     """
     try:
         loaded = load(OAuthSettings, text=read_text_file(path), file_name=path)
@@ -61,10 +66,10 @@ def _read(path: str, first: OAuthSettings) -> OAuthSettings:
 def check_tokens(
     settings: OAuthSettings, listener: str, *, is_open: bool, reads_files: bool = True
 ) -> list[str]:
-    """Refuse what cannot work (ConfigError), and return warnings of what is dangerous.
+    """Raise ConfigError for settings that cannot work, and return warnings for dangerous ones.
 
-    `is_open`: other machines can reach the listener. Addresses are not tried, since the identity
-    provider may start later.
+    `is_open` says whether other machines can reach the listener. Addresses are not tried, since the
+    identity provider may start later.
     """
     warnings = []
     if settings.allow_unsecured:
@@ -99,9 +104,10 @@ def check_tokens(
 
 
 def _shared_prefixes(one: OAuthSettings, other: OAuthSettings) -> list[str]:
-    """The settings whose values do not separate the two issuers.
+    """Return the prefix settings whose values do not separate the two issuers.
 
-    An issuer without a prefix can name everyone. That is intended if it is the only such one.
+    An issuer without a prefix can name every user. That is intended if only one issuer has no
+    prefix.
     """
     pairs = {_NAME_PREFIX: sorted((one.name_prefix, other.name_prefix))}
     is_set = one.groups_prefix is not None or other.groups_prefix is not None

@@ -26,9 +26,9 @@ from ottla.client.security import client_context
 
 BYTES_MAX: Final = 1024 * 1024
 SECONDS_MAX: Final = 10.0
-"""For one read of the set, and for each step of it."""
+"""The time limit for one read of the key set, and for each step of that read."""
 USER_AGENT: Final = f"ottla/{__version__}"
-"""Filters in front of identity providers refuse the default of Python."""
+"""The User-Agent header. Filters in front of identity providers refuse Python's default."""
 _HEADERS: Final = {
     "User-Agent": USER_AGENT,
     "Accept": "application/json, application/jwk-set+json, */*;q=0.1",
@@ -39,7 +39,8 @@ _ALGORITHMS: Final = {
     "EC": ("ES256", "ES384", "ES512"),
     "OKP": ("EdDSA",),
 }
-"""By the type of a key. Keys that are also able to sign, such as those of HMAC, are not used."""
+"""The accepted algorithms, by key type. Keys that can also sign, such as HMAC keys, are not used.
+"""
 _PUBLIC_NUMBERS: Final = {"RSA": ("n", "e"), "EC": ("x", "y"), "OKP": ("x",)}
 _COORDINATE_BYTES: Final = {
     "P-256": 32,
@@ -49,7 +50,7 @@ _COORDINATE_BYTES: Final = {
     "Ed25519": 32,
     "Ed448": 57,
 }
-"""By the curves that can sign."""
+"""The size of a coordinate in bytes, for each curve that supports signatures."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,14 +71,17 @@ class TokenKey:
 
 
 Keys = Mapping[str | None, tuple[TokenKey, ...]]
-"""Keys by their id, which several may share (RFC 7517, 4.5). None has all keys, for tokens that
-name no key."""
+"""Keys by their id, which several keys may share (RFC 7517, 4.5).
+
+The entry for None holds all keys, for tokens that name no key.
+"""
 
 
 def read_keys(source: str, authority: str | None = None) -> Keys:
-    """Read a set. Blocks. Raises OSError, or ValueError for what is no key set.
+    """Read a key set, with blocking I/O.
 
-    `authority` is the PEM file that HTTPS trusts in place of the machine's authorities.
+    Raises OSError, or ValueError if the content is not a key set. `authority` is the PEM file that
+    HTTPS trusts in place of the machine's certificate authorities.
     """
     if is_file(source):
         with open(file_path(source), "rb") as file:
@@ -106,14 +110,14 @@ def _fetch(source: str, authority: str | None) -> bytes:
 
 
 def file_path(source: str) -> str:
-    """The path in `source`, which may be a file: address as in Kafka."""
+    """Return the path in `source`, which may be a `file:` URL, as in Kafka."""
     if not source.startswith("file:"):
         return source
     return urllib.request.url2pathname(urlsplit(source).path)
 
 
 def parse_keys(text: bytes) -> Keys:
-    """The usable keys of a set. Raises ValueError if there is none."""
+    """Return the usable keys of a key set. Raises ValueError if there are none."""
     if len(text) > BYTES_MAX:
         raise ValueError(f"it is larger than {BYTES_MAX} bytes")
     try:
@@ -144,7 +148,7 @@ def parse_keys(text: bytes) -> Keys:
 
 
 def _public_key(entry: Mapping[str, Any]) -> jwk.Key:
-    """Import only the public numbers: an entry may also have private ones, and odd attributes."""
+    """Import only the public numbers of an entry, which may also have private or unusual fields."""
     public = {name: entry[name] for name in ("kty", "crv") if name in entry}
     for name in _PUBLIC_NUMBERS[entry["kty"]]:
         # Some providers write padding, or the standard alphabet. joserfc refuses both.
@@ -157,7 +161,9 @@ def _public_key(entry: Mapping[str, Any]) -> jwk.Key:
 
 
 class _SameScheme(urllib.request.HTTPRedirectHandler):
-    """Follows no redirect from https to anything else, which could replace the keys."""
+    """Refuses redirects to another scheme, since leaving HTTPS would let others replace
+    the keys.
+    """
 
     def redirect_request(
         self, req: urllib.request.Request, fp: Any, code: int, msg: str, headers: Any, newurl: str

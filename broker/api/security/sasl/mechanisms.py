@@ -18,7 +18,7 @@ class Mechanisms:
     The libraries of a mechanism are loaded only if a listener offers it. This happens at the start,
     since it would hold the event loop for a tenth of a second.
 
-    All listeners of a node share what is the same for them.
+    The listeners of a node share the credentials, the password queue and identical key sets.
     """
 
     def __init__(self, credentials: Credentials) -> None:
@@ -32,7 +32,7 @@ class Mechanisms:
         return list(self._keys.values())
 
     def offered(self, settings: SaslSettings) -> dict[str, NewExchange]:
-        """The mechanisms of a listener with these settings, by name, in their order."""
+        """Return the mechanisms of a listener with these settings, by name, in their order."""
         return {name: self._mechanism(name, settings.oauth) for name in settings.mechanisms}
 
     def _mechanism(self, name: str, oauth: OAuthSettings) -> NewExchange:

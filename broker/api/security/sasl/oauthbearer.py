@@ -27,7 +27,7 @@ from broker.api.security.sasl.web_tokens import (
 
 TOKEN_CHARACTERS_MAX: Final = 64 * 1024
 KEYS_TRIED_MAX: Final = 8
-"""Of those with the token's key id and algorithm. Each try blocks the event loop."""
+"""How many keys with the token's key id and algorithm are tried. Each try blocks the event loop."""
 _SEPARATOR: Final = "\x01"
 _SCHEME: Final = "bearer "
 
@@ -47,7 +47,10 @@ class BearerTokens:
         self._keys = keys
 
     async def check(self, text: str) -> Proof:
-        """Raises AuthenticationFailed, CannotCheck, or the errors of a claim's conversion."""
+        """Validate a token, and return the identity that it proves.
+
+        Raises AuthenticationFailed, CannotCheck, or an error from the conversion of a claim.
+        """
         token = parse_token(text)
         if token.algorithm == "none" and self.settings.allow_unsecured:
             check_unsecured(token.claims, self.settings, time.time())
@@ -113,7 +116,10 @@ class OAuthBearerExchange:
         return proof
 
     def _issuer_of(self, token: str) -> BearerTokens:
-        """The unchecked claim only chooses the keys and the rules that check the token."""
+        """Return the validator for the issuer that the token names.
+
+        The claim is not verified yet. It only selects the keys and rules that check the token.
+        """
         if not self._others:
             return self._first
         named = parse_token(token).claims.get("iss")
@@ -126,7 +132,7 @@ class OAuthBearerExchange:
 
 
 def _parsed(message: bytes) -> tuple[str, str]:
-    """The identity to act as, often empty, and the token."""
+    """Return the identity to act as, which is often empty, and the token."""
     try:
         header, *pairs = message.decode().split(_SEPARATOR)
     except UnicodeDecodeError:

@@ -22,7 +22,7 @@ class PlainExchange:
 
     def __init__(self, credentials: Credentials, derivations: Derivations, host: str = "") -> None:
         self.host = host
-        """The client's address, whose share of the derivations it uses."""
+        """The client's address. The check counts against that address's share of the queue."""
         self._credentials = credentials
         self._derivations = derivations
         self.user = ""
@@ -39,7 +39,7 @@ class PlainExchange:
         if not self._credentials.are_known:
             raise CannotCheck("this node has not received the cluster's metadata")
         mechanism, credential = self._credentials.for_password(user)
-        # It is made for known users too, so that the response takes the same time.
+        # The decoy is made for known users too, so that the response takes the same time.
         decoy = self._credentials.decoy(user, mechanism)
         expected = credential or decoy
         salted = await self._derivations.salted(

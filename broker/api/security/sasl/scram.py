@@ -28,7 +28,7 @@ _FINAL: Final = re.compile(
     rf",p=(?P<proof>{BASE64_PATTERN})"
 )
 MESSAGE_BYTES_MAX: Final = 8_192
-"""A message is parsed in one step. Those of real clients have a few hundred bytes."""
+"""The size limit of a message, which is parsed in one step. Real ones have a few hundred bytes."""
 _TOKEN: Final = "tokenauth=true"
 
 
@@ -104,8 +104,10 @@ class ScramExchange:
         return Challenge(challenge.encode())
 
     async def _expected(self, name: str, is_token: bool) -> ScramCredential:
-        """What the proof is compared with, and who the client is if it fits."""
-        # It is made for known users too, so that the response takes the same time.
+        """Return the credential that the proof must match, and note the delegation token,
+        if any.
+        """
+        # The decoy is made for known users too, so that the response takes the same time.
         decoy = self._credentials.decoy(name, self._mechanism)
         if is_token:
             self._token = await self._credentials.of_token(name, self._mechanism)

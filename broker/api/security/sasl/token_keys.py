@@ -20,7 +20,7 @@ logger = logging.getLogger(__name__)
 
 EARLY_MS_MIN: Final = 10_000
 FILE_REFRESH_MS: Final = 10_000
-"""Files are read this often, since that costs nothing."""
+"""How often a key set in a file is read again. Reading a file costs almost nothing."""
 
 
 class TokenKeys:
@@ -52,15 +52,16 @@ class TokenKeys:
         self._reading = asyncio.Lock()
 
     async def find(self, key_id: str | None, *, anew: bool = False) -> tuple[TokenKey, ...]:
-        """The keys with this id, or all for None. CannotCheck if no set was read yet.
+        """Return the keys with this id, or all keys if `key_id` is None.
 
-        `anew`: the known keys did not fit. A provider may replace a key and keep its id.
+        Raises CannotCheck if no key set has been read yet. Pass `anew` if the known keys did not
+        fit, because a provider may replace a key and keep its id.
         """
         keys = self._keys
         if anew or keys is None or key_id not in keys:
             asked_ms = self._clock.now_ms()
             async with self._reading:
-                # Whoever waited for the lock uses what the one before it has read.
+                # A caller that waited for the lock uses the keys that the previous caller read.
                 if self._attempted_ms is None or asked_ms - self._attempted_ms >= EARLY_MS_MIN:
                     await self._refresh()
             keys = self._keys
@@ -69,7 +70,10 @@ class TokenKeys:
         return keys.get(key_id, ())
 
     def reasons(self) -> Iterator[str]:
-        """Why the broker is not ready. Anyone may read this, so the cause is only in the log."""
+        """Yield why the broker is not ready.
+
+        Anyone may read this, so only the log has the cause.
+        """
         if self._keys is None:
             yield (
                 f"the keys that sign the tokens of {self._issuer} have not been read yet; the log "
