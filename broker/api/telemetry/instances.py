@@ -106,8 +106,11 @@ class ClientInstances:
         self._version += 1
 
     def find(self, instance_id: Uuid, client: Mapping[str, str], now_ms: int) -> ClientInstance:
-        """The instance. It is created again if it is unknown or if the subscriptions have changed.
-        The client may then get and push at once."""
+        """Return the instance with this id.
+
+        The instance is created anew if it is unknown or if the subscriptions have changed. The
+        client may then get its subscription and push at once.
+        """
         self.maybe_sweep(now_ms)
         instance = self._instances.get(instance_id)
         if instance is None or instance.version != self._version:

@@ -47,7 +47,7 @@ class Reading:
     points: list[Point] = field(default_factory=list)
     resource: dict[str, str] = field(default_factory=dict)
     left_out: int = 0
-    """Points that exceed a limit, have another kind, or were not requested."""
+    """The number of points that exceed a limit, have another kind, or were not requested."""
 
 
 def read(
@@ -57,7 +57,7 @@ def read(
     wants: Callable[[str], bool],
     points_max: int,
 ) -> Reading:
-    """The requested metrics in `payload`, without NaN and infinities.
+    """Return the requested metrics in `payload`, without NaN and infinities.
 
     Raises DecodeError, or its subclass TooLarge if the decompressed payload has more than
     `size_max` bytes.
@@ -128,7 +128,7 @@ def _value(point: Any) -> float | None:
 
 
 def _attributes(attributes: Iterable[Any]) -> Iterator[tuple[str, str]]:
-    """The first ATTRIBUTES_MAX attributes, as text. Structured values are left out."""
+    """Return the first ATTRIBUTES_MAX attributes, as text. Structured values are left out."""
     for number, attribute in enumerate(attributes):
         if number >= ATTRIBUTES_MAX:
             return

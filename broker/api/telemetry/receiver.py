@@ -47,7 +47,7 @@ class TelemetryClient:
     port: int
 
     def selectors(self, instance_id: Uuid) -> dict[str, str]:
-        """The properties with which a subscription's `match` is compared, by KIP-714's names."""
+        """Return the properties that a subscription's `match` tests, by their KIP-714 names."""
         name, _, version = self.software.partition("/")
         return {
             "client_instance_id": uuid_text(instance_id),
@@ -85,7 +85,7 @@ class TelemetryReceiver:
         cache.subscribe(self._on_delta)
 
     def get(self, instance_id: Uuid, client: TelemetryClient) -> ClientInstance:
-        """The instance, with the metrics that it should send. Raises THROTTLING_QUOTA_EXCEEDED."""
+        """Return the instance with the metrics to send. Raises THROTTLING_QUOTA_EXCEEDED."""
         now_ms = self._clock.now_ms()
         instance = self.instances.find(instance_id, client.selectors(instance_id), now_ms)
         instance.check_get(now_ms)

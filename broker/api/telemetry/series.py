@@ -19,7 +19,7 @@ _NOT_IN_NAMES: Final = re.compile(r"[^a-zA-Z0-9_]")
 _TOTALS: Final = re.compile(r"(_total)+$")
 
 Labels: TypeAlias = tuple[tuple[str, str], ...]
-"""Pairs of name and value, sorted."""
+"""The labels of a series, as sorted pairs of name and value."""
 _Key: TypeAlias = tuple[str, Labels]  # of a series: its family's name, its labels
 
 
@@ -99,11 +99,11 @@ class ClientSeries:
             self._remove(client, set(client.keys))
 
     def client_infos(self) -> list[Labels]:
-        """The labels that describe each client with series."""
+        """Return the labels that describe each client with series."""
         return [client.info for client in self._clients.values()]
 
     def families(self) -> list[tuple[str, ClientFamily]]:
-        """Each family with its name, which has no `_total`."""
+        """Return each family with its name, which has no `_total`."""
         return [*self._families.items()]
 
     def _maybe_put(self, client: _Client, key: _Key, point: Point) -> bool:
@@ -138,13 +138,13 @@ class ClientSeries:
 
 
 def _family(name: str) -> str:
-    """The family's name, without `_total`, which is later added to the samples of a counter."""
+    """Return the family's name without `_total`, which is later added to a counter's samples."""
     found = _TOTALS.sub("", _NOT_IN_NAMES.sub("_", name))
     return found if found.startswith(_ORIGIN) else f"client_{found}"
 
 
 def _labels(sent: Iterable[tuple[str, str]], own: Mapping[str, str]) -> Labels:
-    """The labels of a series. Labels that a client `sent` cannot replace its `own`."""
+    """Return the labels of a series. Labels that a client `sent` cannot replace those in `own`."""
     named: dict[str, str] = {}
     for name, value in sent:
         label = _NOT_IN_NAMES.sub("_", name).lstrip("_")

@@ -40,7 +40,7 @@ class Wanted:
         return self.prefixes == (ALL_METRICS,) or name.startswith(self.prefixes)
 
     def subscription_id(self, instance_id: Uuid) -> int:
-        """The id (int32) of what the client should send. It is the same on every broker."""
+        """Return the int32 id of this subscription. The id is the same on every broker."""
         text = f"{','.join(self.prefixes)} {self.interval_ms}"
         number = crc32c.crc32c(instance_id + text.encode())
         return number - 2**32 if number >= 2**31 else number
@@ -77,7 +77,10 @@ class Subscriptions:
         return not any(one.prefixes for one in self._subscriptions)
 
     def wanted(self, client: Mapping[str, str]) -> Wanted:
-        """What a client should send, by selectors (`ottla.core.configs.client_metrics_configs`)."""
+        """Return what a client should send, given its selectors.
+
+        `ottla.core.configs.client_metrics_configs` defines the selectors.
+        """
         found = [one for one in self._subscriptions if one.match.holds(client)]
         prefixes = frozenset[str]().union(*(one.prefixes for one in found))
         return Wanted(
