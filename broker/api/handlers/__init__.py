@@ -36,7 +36,7 @@ logger = logging.getLogger(__name__)
 
 LATER_SECONDS: Final = 5.0
 PAUSE_SECONDS: Final = 0.02
-"""After each rare handler. Loading all of them at once would delay clients for 50 ms."""
+"""The pause after each rare handler is loaded. Loading all at once would delay clients by 50 ms."""
 
 _OTHERS: Final[tuple[Handler, ...]] = (
     produce.HANDLER,
@@ -120,7 +120,7 @@ _TELEMETRY: Final = (
 
 
 def handlers(*, telemetry: bool) -> tuple[Handler, ...]:
-    """The handlers of a node, with or without those of client telemetry.
+    """Return the handlers of a node, with or without those of client telemetry.
 
     ApiVersions reports no other APIs.
     """
@@ -131,8 +131,8 @@ def handlers(*, telemetry: bool) -> tuple[Handler, ...]:
 async def load_later() -> None:
     """Load the modules that no request has needed yet, once the node is no longer busy starting.
 
-    They cannot wait for ever: an upgrade replaces the files while the node still runs, and modules
-    of another release do not fit it.
+    Loading cannot be put off for ever: an upgrade replaces the files while the node still runs, and
+    modules of another release do not fit it.
     """
     await asyncio.sleep(LATER_SECONDS)
     for handler in handlers(telemetry=True):
@@ -150,5 +150,5 @@ async def load_later() -> None:
 
 
 def load_all() -> tuple[HandlerSpec, ...]:
-    """All handlers, with the modules of rare APIs loaded."""
+    """Return all handlers, with the modules of rare APIs loaded."""
     return tuple(handler.load() for handler in handlers(telemetry=True))

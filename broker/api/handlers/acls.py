@@ -98,7 +98,7 @@ async def create(
 def fail_create(
     request: CreateAclsRequest, version: int, code: ErrorCode, message: str | None
 ) -> CreateAclsResponse:
-    """The same error for every ACL."""
+    """Return a response with the same error for every ACL."""
     return CreateAclsResponse(
         results=[AclCreationResult(int(code), message)] * len(request.creations)
     )
@@ -137,7 +137,7 @@ async def delete(
 def fail_delete(
     request: DeleteAclsRequest, version: int, code: ErrorCode, message: str | None
 ) -> DeleteAclsResponse:
-    """The same error for every filter."""
+    """Return a response with the same error for every filter."""
     return DeleteAclsResponse(
         filter_results=[DeleteAclsFilterResult(int(code), message)] * len(request.filters)
     )
@@ -155,7 +155,7 @@ def _knows_subjects(session: Session) -> bool:
 
 
 def _entry(one: AclCreation) -> Acl | AclResult:
-    """The entry, or why it cannot exist. The controller checks what needs more than its types."""
+    """Return the ACL entry, or its error if a type is unknown. The controller checks the rest."""
     try:
         return Acl(
             ResourceType(one.resource_type),
@@ -194,7 +194,7 @@ def _filter(
     operation: int,
     permission: int,
 ) -> AclFilter:
-    """INVALID_REQUEST if a type is unknown."""
+    """Return the ACL filter. Raises INVALID_REQUEST if a type is unknown."""
     try:
         return AclFilter(
             ResourceType(resource),

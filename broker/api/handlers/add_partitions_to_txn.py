@@ -64,7 +64,7 @@ async def handle(
 def _transactions(
     request: AddPartitionsToTxnRequest, version: int
 ) -> list[AddPartitionsToTxnTransaction]:
-    """The transactions of the request, in the form of version 4 and later."""
+    """Return the transactions of the request, in the form of version 4 and later."""
     if version >= _MANY:
         return request.transactions
     return [
@@ -93,7 +93,7 @@ def _add(
     if not faults:
         transactions = services.transactions
         identity = ProducerIdentity(requested.producer_id, requested.producer_epoch)
-        if context.api_version < _MANY:  # a broker's connection replaces none of the producer
+        if context.api_version < _MANY:  # a broker's connection never replaces the producer's
             check_not_late(transactions.connections, context, requested.transactional_id, identity)
         added = transactions.add_partitions(
             requested.transactional_id, identity, partitions, verify_only=requested.verify_only
@@ -136,7 +136,10 @@ def _refusals(
     requested: AddPartitionsToTxnTransaction,
     partitions: Iterable[TopicPartition],
 ) -> dict[TopicPartition, ErrorCode]:
-    """The partitions to which the client may not write: all if it may not use the transaction."""
+    """Return the partitions that the client may not write to, with their errors.
+
+    All partitions are refused if the client may not use the transactional id.
+    """
     if context.api_version >= _MANY:
         return {}
     may_write = Permission(services.authorizer, context.session, _WRITE_TRANSACTION)
@@ -191,7 +194,7 @@ def _response(version: int, results: list[AddPartitionsToTxnResult]) -> AddParti
 def fail(
     request: AddPartitionsToTxnRequest, version: int, code: ErrorCode, message: str | None
 ) -> AddPartitionsToTxnResponse:
-    """The same error for every partition and, from version 4 on, for the whole request."""
+    """Return the same error for every partition and, from version 4 on, for the whole request."""
     response = _response(
         version,
         [

@@ -21,7 +21,8 @@ if TYPE_CHECKING:
 ALTER_MS: Final = 30_000
 """How long a response waits for the controller. The request has no time-out of its own."""
 _PARTS_MAX: Final = len(QUOTA_TYPES) + 1
-"""The controller refuses every entity with so many parts, so further ones need not be sent."""
+"""The most parts of an entity that are forwarded. The controller refuses any entity with so many.
+"""
 _TWICE: Final = (ErrorCode.INVALID_REQUEST, "the request names a quota of the entity twice")
 
 
@@ -61,7 +62,7 @@ def _names_a_quota_twice(entry: EntryData) -> bool:
 def fail(
     request: AlterClientQuotasRequest, version: int, code: ErrorCode, message: str | None
 ) -> wire.AlterClientQuotasResponse:
-    """The same error for every entity."""
+    """Return a response with the same error for every entity."""
     return wire.AlterClientQuotasResponse(
         entries=[_entry(entry, code, message) for entry in request.entries]
     )

@@ -50,7 +50,7 @@ async def handle(
 def fail(
     request: AlterConfigsRequest, version: int, code: ErrorCode, message: str | None
 ) -> AlterConfigsResponse:
-    """The same error for every resource."""
+    """Return a response with the same error for every resource."""
     outcomes = (Outcome(resource, code, message) for resource in request.resources)
     return AlterConfigsResponse(responses=rows(outcomes, AlterConfigsResourceResponse))
 

@@ -57,7 +57,7 @@ def _exists(services: BrokerServices, topic: str, index: int) -> bool:
 def fail(
     request: AlterReplicaLogDirsRequest, version: int, code: ErrorCode, message: str | None
 ) -> AlterReplicaLogDirsResponse:
-    """The same error for every partition."""
+    """Return a response with the same error for every partition."""
     return _response(request, lambda topic, index, path: code)
 
 

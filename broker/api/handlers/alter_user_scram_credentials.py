@@ -1,7 +1,7 @@
 """AlterUserScramCredentials (key 51), version 0: set and remove passwords of users (KIP-554).
 
 The request has salted passwords. The broker derives the keys that the cluster stores, so that
-nothing behind it sees what a client needs to authenticate.
+no other component sees what a client needs to authenticate.
 """
 
 from __future__ import annotations
@@ -55,7 +55,11 @@ async def handle(
 
 
 def _credential(wanted: ScramCredentialUpsertion) -> ScramCredential:
-    """Without keys if the mechanism or the password is missing: the controller names the fault."""
+    """Derive the credential to store.
+
+    If the mechanism or the password is missing, the credential has no keys, and the controller
+    reports the error.
+    """
     if wanted.mechanism not in _MECHANISMS or not wanted.salted_password:
         return ScramCredential(wanted.salt, b"", b"", wanted.iterations)
     return ScramCredential.from_salted_password(
@@ -66,7 +70,7 @@ def _credential(wanted: ScramCredentialUpsertion) -> ScramCredential:
 def fail(
     request: AlterUserScramCredentialsRequest, version: int, code: ErrorCode, message: str | None
 ) -> AlterUserScramCredentialsResponse:
-    """The same error for every user."""
+    """Return a response with the same error for every user."""
     users = [one.name for one in request.deletions] + [one.name for one in request.upsertions]
     results = {
         user: AlterUserScramCredentialsResult(user, int(code), message) for user in paced(users)

@@ -58,7 +58,7 @@ _SOFTWARE: Final = re.compile(r"[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?")
 
 
 def api_versions_handler(others: Sequence[Handler]) -> HandlerSpec:
-    """The handler that reports `others` and itself."""
+    """Return the handler that reports `others` and itself."""
     table = [(spec.api_key, spec.min_version, spec.max_version) for spec in others]
     table.append((ApiKey.API_VERSIONS, MIN_VERSION, MAX_VERSION))
     with_own = [ApiVersion(int(key), low, high) for key, low, high in sorted(table)]
@@ -103,7 +103,7 @@ def api_versions_handler(others: Sequence[Handler]) -> HandlerSpec:
 
 
 def _destination_code(services: BrokerServices, request: ApiVersionsRequest) -> ErrorCode:
-    """A request names both the cluster and the node, or neither."""
+    """Check the cluster and node that the client expects. A request must name both or neither."""
     if (request.cluster_id is None) != (request.node_id == -1):
         return ErrorCode.INVALID_REQUEST
     expected = request.cluster_id, request.node_id
@@ -113,7 +113,7 @@ def _destination_code(services: BrokerServices, request: ApiVersionsRequest) -> 
 
 
 def refuse(body: memoryview, version: int) -> bytes:
-    """The encoded response to a version that is not supported."""
+    """Return the encoded response to a version that is not supported."""
     return ApiVersionsResponse(
         error_code=int(ErrorCode.UNSUPPORTED_VERSION),
         api_keys=[ApiVersion(int(ApiKey.API_VERSIONS), MIN_VERSION, MAX_VERSION)],

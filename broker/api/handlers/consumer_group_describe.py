@@ -111,7 +111,7 @@ def _member(services: BrokerServices, member: DescribedConsumer) -> Member:
 
 
 def _topics(group: DescribedGroup) -> set[str]:
-    """The topics that members have or are going to have."""
+    """Return the topics that members have or are going to have."""
     return {
         topic.topic_name
         for member in group.members
@@ -121,7 +121,7 @@ def _topics(group: DescribedGroup) -> set[str]:
 
 
 def _assignment(services: BrokerServices, partitions: Partitions) -> Assignment:
-    """The partitions by topic id and name. A deleted topic has no name, and is omitted."""
+    """Return the partitions by topic id and name. Deleted topics have no name and are omitted."""
     names = services.groups.topics_view().names
     return Assignment(
         [
@@ -139,7 +139,7 @@ def _failed(group_id: str, code: ErrorCode, message: str | None) -> DescribedGro
 def fail(
     request: ConsumerGroupDescribeRequest, version: int, code: ErrorCode, message: str | None
 ) -> ConsumerGroupDescribeResponse:
-    """The same error for every group."""
+    """Return a response with the same error for every group."""
     return ConsumerGroupDescribeResponse(
         groups=[_failed(group_id, code, message) for group_id in paced(request.group_ids)]
     )

@@ -83,7 +83,7 @@ async def handle(
 def fail(
     request: CreatePartitionsRequest, version: int, code: ErrorCode, message: str | None
 ) -> CreatePartitionsResponse:
-    """The same error for every topic."""
+    """Return a response with the same error for every topic."""
     return CreatePartitionsResponse(
         results=[_result(topic.name, code, message) for topic in paced(request.topics)]
     )

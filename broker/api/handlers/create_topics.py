@@ -107,7 +107,7 @@ async def handle(
 def fail(
     request: CreateTopicsRequest, version: int, code: ErrorCode, message: str | None
 ) -> CreateTopicsResponse:
-    """The same error for every topic."""
+    """Return a response with the same error for every topic."""
     return CreateTopicsResponse(
         topics=[_error(t.name, code, message) for t in paced(request.topics)]
     )
@@ -147,7 +147,7 @@ def _partition_count(topic: NewTopic, settings: ControllerSettings) -> int:
 
 
 def _sources_of_defaults(services: BrokerServices) -> dict[str, int]:
-    """Where each setting comes from if the topic does not set it, as DescribeConfigs reports."""
+    """Return the source that DescribeConfigs reports for each setting that a topic does not set."""
     view = ConfigView(services.node_id, services.settings, services.metadata.state)
     return {
         name: view.own(config, {}, FROM_TOPIC).config_source

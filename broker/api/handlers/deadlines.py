@@ -1,9 +1,9 @@
 """The time-outs of waiting requests, on one timer.
 
 Nearly every request is served long before its deadline. The timer therefore stays when a request
-leaves, and a lone request neither starts nor cancels one. Clients use few different time-outs, and
-requests with the same one expire in the order of their arrival. A search for expired requests
-therefore visits no others.
+leaves, and a single request neither starts nor cancels a timer. Clients use few different
+time-outs, and requests with the same one expire in the order of their arrival. A search for expired
+requests therefore visits no others.
 """
 
 from __future__ import annotations
@@ -14,19 +14,22 @@ from collections import OrderedDict, defaultdict
 from typing import Final, Protocol
 
 INTERVAL_S_MIN: Final = 0.01
-"""Between two searches for expired requests. A request expires at most this much late."""
+"""The shortest time between two searches for expired requests, and so the most that one is late."""
 INTERVAL_S_MAX: Final = 5.0
-"""A search also forgets the time-outs for which no request waits."""
+"""The longest time between two searches. A search also drops time-outs that no request uses."""
 
 
 class Expiring(Protocol):
     def expire(self) -> None:
-        """The deadline has passed. Must not raise."""
+        """Handle the end of the request's time-out. Must not raise."""
         ...
 
 
 class Deadlines:
-    """Deadlines are in the time of the running loop, which counts whole milliseconds in uvloop."""
+    """The deadlines of waiting requests.
+
+    They use the time of the running event loop, which counts whole milliseconds in uvloop.
+    """
 
     __slots__ = ("_by_timeout", "_due_s", "_timer")
 
@@ -50,7 +53,9 @@ class Deadlines:
             self._by_timeout[timeout_ms].pop(request, None)
 
     def left_ms(self, request: Expiring, timeout_ms: int) -> int:
-        """The rest of a request's time-out. All of it if the request does not wait here."""
+        """Return the rest of a request's time-out, or all of it if the request does not
+        wait here.
+        """
         if request not in self._by_timeout.get(timeout_ms, ()):
             return timeout_ms
         deadline_s = self._by_timeout[timeout_ms][request]

@@ -147,8 +147,10 @@ def fail_expire(
 def describe(
     services: BrokerServices, context: RequestContext, request: DescribeDelegationTokenRequest
 ) -> DescribeDelegationTokenResponse:
-    """The tokens that concern the wanted principals, or all. A client sees the tokens that concern
-    itself, and those that it may describe."""
+    """Describe the tokens that concern the requested principals, or all tokens.
+
+    A client sees the tokens that concern itself, and those that it may describe.
+    """
     _check_allowed(context)
     tokens = _tokens(services)
     wanted = None
@@ -169,9 +171,9 @@ def describe(
 
 
 def _lifetime_ms(session: Session, wanted_ms: int, clock: Clock) -> int:
-    """The wanted lifetime, but no more than the client's own credential has left.
+    """Limit the requested lifetime to the time that the client's own credential has left.
 
-    0 or less means as long as possible.
+    A lifetime of 0 or less means as long as possible.
     """
     if session.sasl is None:  # the session ends with its certificate
         left_ms = None if session.expires_ms is None else session.expires_ms - clock.now_ms()
@@ -187,7 +189,7 @@ def _lifetime_ms(session: Session, wanted_ms: int, clock: Clock) -> int:
 async def _acting_principal(
     services: BrokerServices, session: Session, token: DelegationToken
 ) -> str:
-    """In whose name the controller is asked. A super user acts as the owner of the token."""
+    """Return the principal to name to the controller. A super user acts as the token's owner."""
 
     def is_super_user() -> bool:
         right = (Operation.ALTER, ResourceType.CLUSTER, CLUSTER_NAME)
@@ -208,7 +210,7 @@ def _check_allowed(context: RequestContext) -> None:
 
 
 def _check_users(*principals: str) -> None:
-    """INVALID_PRINCIPAL_TYPE for a principal as whom no client can authenticate."""
+    """Raise INVALID_PRINCIPAL_TYPE for a principal that no client can authenticate as."""
     for principal in principals:
         kind, _, name = principal.partition(":")
         if kind != "User" or not name:
@@ -222,7 +224,7 @@ def _tokens(services: BrokerServices) -> DelegationTokens:
 
 
 def _named(services: BrokerServices, context: RequestContext, hmac: bytes) -> DelegationToken:
-    """The token that a request to change it names by its HMAC."""
+    """Return the token that a renewal or expiry request names by its HMAC."""
     _check_allowed(context)
     token = _tokens(services).with_hmac(hmac)
     if token is None:

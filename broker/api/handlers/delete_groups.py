@@ -48,7 +48,7 @@ async def _respond(
 def fail(
     request: DeleteGroupsRequest, version: int, code: ErrorCode, message: str | None
 ) -> DeleteGroupsResponse:
-    """The same error for every group."""
+    """Return a response with the same error for every group."""
     return DeleteGroupsResponse(
         results=[
             DeletableGroupResult(group_id, int(code), message)

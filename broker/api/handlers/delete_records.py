@@ -52,7 +52,10 @@ class _Requested:
 
 @dataclass(frozen=True, slots=True)
 class _Deletion:
-    """One partition of the request. `done`: no live replica has records below `log_start`."""
+    """The deletion in one partition of the request.
+
+    `done` completes when no live replica has records below `log_start`.
+    """
 
     done: asyncio.Future[None]
     partition: Partition
@@ -170,7 +173,7 @@ async def _until_done(deletions: list[_Deletion], timeout_ms: int) -> None:
 def fail(
     request: DeleteRecordsRequest, version: int, code: ErrorCode, message: str | None
 ) -> DeleteRecordsResponse:
-    """The same error for every partition."""
+    """Return a response with the same error for every partition."""
     return DeleteRecordsResponse(
         topics=[
             DeleteRecordsTopicResult(

@@ -102,9 +102,9 @@ def _topic(services: BrokerServices, name: str | Uuid) -> TopicMetadata | None:
 def _check_access(services: BrokerServices, context: RequestContext, name: str | Uuid) -> None:
     """Raise TOPIC_AUTHORIZATION_FAILED if the client may not delete the topic.
 
-    The controller may have a topic that this broker does not know, so that needs the right too
-    (SAFETY.md, rule 26). Without it, this broker reports the topic as unknown: an id to every
-    client, and a name to a client that may describe it.
+    The controller may have a topic that this broker does not know, so deleting an unknown topic
+    needs the right too (SAFETY.md, rule 26). Without the right, this broker reports the topic as
+    unknown: an id to every client, and a name to a client that may describe it.
     """
     may_delete = Permission(services.authorizer, context.session, _DELETE)
     if isinstance(name, str) and (deleted := parse_deleted_name(name)) is not None:
@@ -129,7 +129,7 @@ def _partition_count(services: BrokerServices, name: str | Uuid) -> int:
 def fail(
     request: DeleteTopicsRequest, version: int, code: ErrorCode, message: str | None
 ) -> DeleteTopicsResponse:
-    """The same error for every topic."""
+    """Return a response with the same error for every topic."""
     return DeleteTopicsResponse(
         responses=[_error(name, code, message) for name in paced(_requested(request, version))]
     )

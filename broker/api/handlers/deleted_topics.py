@@ -30,7 +30,7 @@ def undeletion_of(services: BrokerServices, session: Session, topic: NewTopic) -
     """Turn a new topic with the setting `UNDELETE` into an undeletion that the client may make.
 
     A topic that this broker does not know as deleted is never forwarded (SAFETY.md, rule 26).
-    INVALID_REQUEST, INVALID_CONFIG, TOPIC_ALREADY_EXISTS, TOPIC_AUTHORIZATION_FAILED.
+    Raises INVALID_REQUEST, INVALID_CONFIG, TOPIC_ALREADY_EXISTS or TOPIC_AUTHORIZATION_FAILED.
     """
     if topic != NewTopic(topic.name, configs={UNDELETE: topic.configs[UNDELETE]}):
         raise ProtocolError(

@@ -80,9 +80,9 @@ if TYPE_CHECKING:
 
 
 class InFlightEntries:
-    """The entries for one request.
+    """Creates the entries that report a share group's records in flight, for one request.
 
-    They show a group's progress, so they need the rights of DescribeShareGroupOffsets in addition:
+    The entries show a group's progress, so they also need the rights of DescribeShareGroupOffsets:
     Describe on the group and on the topic. An entry is left out, like an unknown name, if a right
     is missing or this broker does not lead the partition. A request never loads a share partition.
     """
@@ -93,7 +93,7 @@ class InFlightEntries:
         self._count = 0
 
     def of_group(self, group_id: str, names: Iterable[str]) -> list[DescribeConfigsResourceResult]:
-        """The entries among `names`. INVALID_REQUEST: the request names too many."""
+        """Return the entries among `names`. Raises INVALID_REQUEST if the request has too many."""
         entries = []
         for name in names:
             partition = partition_named(name)
@@ -137,15 +137,17 @@ class InFlightEntries:
 
 
 ENTRIES_MAX: Final = 4_000_000
-"""The settings in a response, after which further resources get an error. Enough for all settings
-of 100,000 topics."""
+"""The number of settings in a response after which further resources get an error.
+
+It is enough for all settings of 100,000 topics.
+"""
 WAIT_MS: Final = 10_000
 _TOPIC: Final = 2
 _BROKER: Final = 4
 _HIDDEN: Final = (_BROKER, HIDDEN)
 _CALLS: Final = ((_TOPIC, LISTING), (_BROKER, USERS), (_BROKER, REGISTRY))
 Voters: TypeAlias = "Mapping[str, tuple[control_pb2.Software, str | None]]"
-"""By node id: a voter's program, and its problems if it is the active controller."""
+"""Each voter's software by node id, with its problems if it is the active controller."""
 
 Defaults: TypeAlias = dict[tuple[str, str], DescribeConfigsResourceResult]
 """The entries that the resources of one response share, by kind of resource and setting."""
@@ -186,7 +188,7 @@ async def _with_host(
 
 
 def _may_be_controller(services: BrokerServices, resource: DescribeConfigsResource) -> bool:
-    """Whether the resource is a node that is neither this one nor a broker that runs."""
+    """Whether the resource names a node that is neither this node nor a running broker."""
     name = resource.resource_name
     if resource.resource_type != _BROKER or not name.isdecimal() or name == str(services.node_id):
         return False
@@ -272,7 +274,7 @@ def _call_entries(
 def fail(
     request: DescribeConfigsRequest, version: int, code: ErrorCode, message: str | None
 ) -> DescribeConfigsResponse:
-    """The same error for every resource."""
+    """Return a response with the same error for every resource."""
     return DescribeConfigsResponse(
         results=[
             DescribeConfigsResult(int(code), message, r.resource_type, r.resource_name)

@@ -98,7 +98,7 @@ def _failed(group_id: str, version: int, code: ErrorCode, message: str | None) -
 def fail(
     request: DescribeGroupsRequest, version: int, code: ErrorCode, message: str | None
 ) -> DescribeGroupsResponse:
-    """The same error for every group."""
+    """Return a response with the same error for every group."""
     return DescribeGroupsResponse(
         groups=[_failed(group_id, version, code, message) for group_id in paced(request.groups)]
     )

@@ -61,7 +61,7 @@ def _describe(services: BrokerServices, topic: str, index: int) -> PartitionResp
 def fail(
     request: DescribeProducersRequest, version: int, code: ErrorCode, message: str | None
 ) -> DescribeProducersResponse:
-    """The same error for every partition."""
+    """Return a response with the same error for every partition."""
     return _response(request, lambda _, index: PartitionResponse(index, int(code), message))
 
 

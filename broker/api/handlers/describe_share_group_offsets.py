@@ -137,7 +137,7 @@ def _failed(
 def fail(
     request: DescribeShareGroupOffsetsRequest, version: int, code: ErrorCode, message: str | None
 ) -> DescribeShareGroupOffsetsResponse:
-    """The same error for every group."""
+    """Return a response with the same error for every group."""
     return DescribeShareGroupOffsetsResponse(
         groups=[_failed(group.group_id, code, message) for group in paced(request.groups)]
     )

@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 PARTITIONS_MAX: Final = 2_000
 """The most partitions in one response. Kafka's setting is max.request.partition.size.limit."""
 _METADATA_VERSION: Final = 13
-"""The version of Metadata whose error codes partitions have."""
+"""The version of Metadata whose partition error codes this API uses."""
 _DESCRIBE: Final = Access(
     Operation.DESCRIBE,
     ResourceType.TOPIC,
@@ -82,7 +82,7 @@ def handle(
 def fail(
     request: DescribeTopicPartitionsRequest, version: int, code: ErrorCode, message: str | None
 ) -> DescribeTopicPartitionsResponse:
-    """The same error for every requested topic."""
+    """Return a response with the same error for every requested topic."""
     return DescribeTopicPartitionsResponse(
         topics=[
             DescribeTopicPartitionsResponseTopic(error_code=int(code), name=topic.name)
@@ -94,7 +94,7 @@ def fail(
 def _wanted(
     services: BrokerServices, request: DescribeTopicPartitionsRequest
 ) -> Iterable[tuple[str, int]]:
-    """Each topic with its first partition. Raises INVALID_REQUEST if the cursor is invalid."""
+    """Return each topic with its first partition. Raises INVALID_REQUEST for a bad cursor."""
     names = {topic.name for topic in paced(request.topics)}
     cursor = request.cursor
     if cursor is None:
@@ -151,8 +151,12 @@ def _partition(
 
 
 def _last_known(partition: PartitionMetadata) -> list[int]:
-    """As in Kafka, the field has only the last leader, and only while nobody leads. If the metadata
-    lacks that broker, as below level 29, the field has the replicas that may have lost data."""
+    """Return the value of the field LastKnownElr.
+
+    As in Kafka, the field has only the last leader, and only while the partition has no leader. If
+    the metadata lacks that broker, as below level 29, the field has the replicas that may have lost
+    data.
+    """
     if partition.leader_id is not None:
         return []
     if partition.last_leader_id is not None:

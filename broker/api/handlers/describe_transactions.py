@@ -70,7 +70,7 @@ def _failed(name: str, code: ErrorCode) -> TransactionState:
 def fail(
     request: DescribeTransactionsRequest, version: int, code: ErrorCode, message: str | None
 ) -> DescribeTransactionsResponse:
-    """The same error for every id."""
+    """Return a response with the same error for every id."""
     return DescribeTransactionsResponse(
         transaction_states=[_failed(name, code) for name in paced(request.transactional_ids)]
     )

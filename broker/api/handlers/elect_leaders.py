@@ -66,7 +66,7 @@ def _names(request: ElectLeadersRequest) -> list[tuple[str, int]] | None:
 def fail(
     request: ElectLeadersRequest, version: int, code: ErrorCode, message: str | None
 ) -> ElectLeadersResponse:
-    """Version 0 has no error for the whole request, so each requested partition has it."""
+    """Return the error for each requested partition, since version 0 has no overall error."""
     results = (PartitionResult(topic, i, code, message) for topic, i in _names(request) or ())
     return ElectLeadersResponse(
         error_code=int(code) if version >= 1 else 0,

@@ -1,4 +1,4 @@
-"""Who fetches, and within which limits: what all reads of a consumer have in common."""
+"""The identity and the limits that all reads of a consumer have in common."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ READ: Final = Access(Operation.READ, ResourceType.TOPIC, by_handler=True)
 
 
 class Reader:
-    """Resolved from the options of a request, the broker's settings and the client's quota.
+    """A consumer's rights and limits, from its request, the broker's settings and its quota.
 
     A connection keeps its reader while the options and `resolved.generation` stay the same.
     """
@@ -52,7 +52,7 @@ class Reader:
         if context.api_version <= VERSION_MAX:
             self.bytes_max = min(self.bytes_max, BYTES_MAX)
         self.quota_client: Client | None = None
-        """None if the client has no quota for fetches."""
+        """The client whose fetch quota applies, or None if there is no such quota."""
         if services.quotas is not None and QuotaKind.FETCH in services.quotas.kinds:
             burst = services.quotas.burst(QuotaKind.FETCH, context.quota_client())
             if burst is not None:
@@ -72,14 +72,17 @@ class Reader:
         return self._session.limit_wait_ms(self.options.max_wait_ms, now_ms)
 
     def limits(self) -> tuple[object, ...]:
-        """What the checked mode compares."""
+        """Return the values that the checked mode compares."""
         return self.key, self.expires, self.rack, self.bytes_max, self.quota_client
 
     def may_read(self, topic: str) -> bool:
         return self.services.authorizer.allows(self._session, READ.operation, READ.resource, topic)
 
     def replica_of(self, requested: FetchedPartition) -> Partition:
-        """Raises TOPIC_AUTHORIZATION_FAILED before the client learns more about the topic."""
+        """Return the replica of a requested partition.
+
+        Raises TOPIC_AUTHORIZATION_FAILED before the client learns anything else about the topic.
+        """
         topic, replicas = requested.topic, self.services.replicas
         if isinstance(topic, str):
             if self._may_read is not None:
@@ -93,7 +96,7 @@ class Reader:
         return replicas.partition_by_id(topic, requested.index)
 
     def preferred_replica(self, partition: Partition, fetch_offset: int) -> int | None:
-        """The replica from which the client should fetch instead, or None if there is none."""
+        """Return the replica from which the client should fetch instead, or None."""
         if not self.rack or not partition.is_leader:
             return None
         state, node_id = self.services.metadata.state, self.services.node_id
@@ -115,7 +118,7 @@ class Reader:
 def key_of(
     services: BrokerServices, client: Session, version: int, options: FetchRequest | Options
 ) -> Hashable:
-    """All that the result of a read depends on, besides the partition."""
+    """Return everything that the result of a read depends on, besides the partition."""
     return (
         resolved.generation,  # for the rights
         client.principal,
@@ -124,5 +127,5 @@ def key_of(
         version,
         options.isolation_level,
         options.rack_id,
-        services.replicas,  # the faults of tests replace it
+        services.replicas,  # fault injection in tests replaces it
     )

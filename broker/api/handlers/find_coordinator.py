@@ -57,7 +57,7 @@ _ACCESS: Final = {
     _SHARE: _CLUSTER_ACTION,
 }
 _CHARACTERS_PER_STEP: Final = 64
-"""A long key counts as several steps, since it is hashed character by character."""
+"""The characters of a key that count as one step, since a key is hashed character by character."""
 
 
 def handle(
@@ -175,7 +175,7 @@ def _response(version: int, found: list[Coordinator]) -> FindCoordinatorResponse
 def fail(
     request: FindCoordinatorRequest, version: int, code: ErrorCode, message: str | None
 ) -> FindCoordinatorResponse:
-    """The same error for every key."""
+    """Return a response with the same error for every key."""
     return _response(
         version, [_failed(key, code, message) for key in paced(_keys(request, version))]
     )

@@ -57,7 +57,7 @@ def receiver_of(services: BrokerServices) -> TelemetryReceiver:
 
 
 def telemetry_client(context: RequestContext) -> TelemetryClient:
-    """The client that sent the request."""
+    """Return the client that sent the request."""
     return TelemetryClient(
         (context.client_id or "")[:_CLIENT_ID_CHARACTERS_MAX],
         context.session.client_software[:_CLIENT_ID_CHARACTERS_MAX],

@@ -37,7 +37,7 @@ def handle(
 def fail(
     request: HeartbeatRequest, version: int, code: ErrorCode, message: str | None
 ) -> HeartbeatResponse:
-    """While the coordinator reads its log, report no error. Clients know no code for this case."""
+    """Return the error, or none while the coordinator loads: clients know no code for that."""
     if code is ErrorCode.COORDINATOR_LOAD_IN_PROGRESS:
         return HeartbeatResponse()
     return HeartbeatResponse(error_code=int(code))

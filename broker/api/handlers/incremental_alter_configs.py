@@ -58,7 +58,7 @@ async def handle(
 def fail(
     request: IncrementalAlterConfigsRequest, version: int, code: ErrorCode, message: str | None
 ) -> IncrementalAlterConfigsResponse:
-    """The same error for every resource."""
+    """Return a response with the same error for every resource."""
     outcomes = (Outcome(resource, code, message) for resource in request.resources)
     return IncrementalAlterConfigsResponse(responses=rows(outcomes, AlterConfigsResourceResponse))
 

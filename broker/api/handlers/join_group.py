@@ -44,7 +44,7 @@ def handle(
         member_id=request.member_id,
         instance_id=request.group_instance_id,
         client_id=client_id,
-        # As Java prints an address; Kafka's tools expect it.
+        # Kafka's tools expect the address in the form that Java prints.
         client_host=f"/{context.session.host}",
         session_timeout_ms=request.session_timeout_ms,
         rebalance_timeout_ms=rebalance_timeout_ms,

@@ -26,14 +26,15 @@ def check_not_late(
     transactional_id: str,
     identity: ProducerIdentity,
 ) -> None:
-    """Refuse a request that may be late. No wait may separate this from the decision.
+    """Refuse a request that may be late. Do not await between this check and the decision.
 
     Raises CloseConnection, because nobody waits for the response to a late request.
 
-    A proxy that pools connections also sends current requests on older ones, and the broker cannot
-    distinguish the two. Clients pause for seconds after repeated closes. A producer behind a pool
-    therefore gets a retriable ProtocolError, until a retry arrives on its newest connection. If
-    none does, the broker closes connections again, so that the proxy opens a newer one.
+    A proxy that pools connections also sends current requests on older connections, and the broker
+    cannot distinguish them from late requests. Clients pause for seconds after repeated closes. A
+    producer behind a pool therefore gets a retriable ProtocolError, until a retry arrives on its
+    newest connection. If no retry does, the broker closes connections again, so that the proxy
+    opens a newer one.
     """
     session = context.session
     if session.is_pooled or connections.admit(transactional_id, identity, session.number):

@@ -29,7 +29,7 @@ class LazyMirror:
         return self.service
 
     async def run(self) -> None:
-        """Runs until cancelled."""
+        """Wait until the mirror service is needed, then run it until cancelled."""
         unsubscribe = self._metadata.subscribe(self._note_metadata)
         self._note_metadata(None)
         try:

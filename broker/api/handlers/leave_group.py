@@ -55,7 +55,7 @@ def _left(request: LeaveGroupRequest, version: int, codes: list[ErrorCode]) -> L
 def fail(
     request: LeaveGroupRequest, version: int, code: ErrorCode, message: str | None
 ) -> LeaveGroupResponse:
-    """From version 3 on, each member has the error of an unknown group."""
+    """Return the error. From version 3 on, an unknown group is reported for each member."""
     if version >= 3 and code is ErrorCode.UNKNOWN_MEMBER_ID:
         return _left(request, version, [code] * len(request.members))
     return LeaveGroupResponse(error_code=int(code))

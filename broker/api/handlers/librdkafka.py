@@ -40,7 +40,7 @@ class AwaitedOffsets:
 
     def __init__(self) -> None:
         self._timers: dict[str, asyncio.TimerHandle] = {}
-        """By transactional id."""
+        """The timer of each producer whose offsets are awaited, by transactional id."""
 
     def expect(
         self,
@@ -49,8 +49,11 @@ class AwaitedOffsets:
         has_coordinator: Callable[[], bool],
         waits_left: int = OFFSETS_WAITS_MAX,
     ) -> None:
-        """The woken producer gives up its search after a moment. The connection therefore stays
-        open until the group `has_coordinator`, for `waits_left` periods at most."""
+        """Close the producer's connection unless its offsets arrive in time.
+
+        A producer that reconnects searches for the coordinator only briefly. The connection
+        therefore stays open until `has_coordinator` is true, for at most `waits_left` periods.
+        """
 
         def wake() -> None:
             del self._timers[transactional_id]
@@ -67,6 +70,6 @@ class AwaitedOffsets:
         self._timers[transactional_id] = loop.call_later(OFFSETS_WAIT_MS / 1000, wake)
 
     def forget(self, transactional_id: str) -> None:
-        """The offsets have reached the group's coordinator."""
+        """Stop the timer, because the offsets have reached the group's coordinator."""
         if (timer := self._timers.pop(transactional_id, None)) is not None:
             timer.cancel()

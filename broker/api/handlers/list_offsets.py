@@ -122,7 +122,7 @@ def _result(
 def fail(
     request: ListOffsetsRequest, version: int, code: ErrorCode, message: str | None
 ) -> ListOffsetsResponse:
-    """The same error for every partition."""
+    """Return a response with the same error for every partition."""
     return _response(
         request, lambda _, p: ListOffsetsPartitionResponse(p.partition_index, int(code))
     )
@@ -135,10 +135,10 @@ def _find(
     version: int,
     ends: list[int],
 ) -> tuple[int, int, int]:
-    """(timestamp, offset, leader epoch). Each is -1 if there is none.
+    """Return the timestamp, offset and leader epoch. Each is -1 if there is none.
 
-    `ends` collects the end offsets of all attempts. A search keeps the first, since it would start
-    again for ever in a partition that grows.
+    `ends` collects the end offsets of all attempts. A search keeps the first end offset, since it
+    would otherwise restart for ever in a partition that grows.
     """
     wanted = requested.timestamp
     log, tiered = partition.consumer_view.readable_log, partition.consumer_view.tiered_log
@@ -183,7 +183,7 @@ def _check_high_watermark_is_known(partition: Partition, version: int) -> None:
 
 
 def _at(log: ReadableLog, offset: int) -> tuple[int, int, int]:
-    """The result for `offset`. Its leader epoch is -1 if there is no such record."""
+    """Return the result for `offset`. Its leader epoch is -1 if there is no such record."""
     leader_epoch = log.epochs.epoch_at(offset)
     return -1, offset, -1 if leader_epoch is None else leader_epoch
 

@@ -31,7 +31,10 @@ if TYPE_CHECKING:
 CATCH_UP_MS_MAX: Final = 1_000
 WAIT_MS_MIN: Final = 1_000
 WAIT_MS_MAX: Final = 60_000
-"""Bounds for the time-out of a request. Some clients send 0 unless they use acks=all."""
+"""The upper bound for a request's time-out.
+
+`WAIT_MS_MIN` is the lower bound, because some clients send 0 unless they use acks=all.
+"""
 _TOO_SLOW: Final = "the log of a new partition did not open within the time-out of the request"
 
 
@@ -44,7 +47,7 @@ def may_be_new(services: BrokerServices, topic: str | bytes, index: int) -> bool
 
 
 class NewPartitions:
-    """The waits of one request. They share its time-out."""
+    """Lets one request wait for new partitions. All its waits share the request's time-out."""
 
     def __init__(self, services: BrokerServices, session: Session, timeout_ms: int) -> None:
         self._services = services
@@ -53,7 +56,10 @@ class NewPartitions:
         self._is_current = False
 
     def wait_for(self, topic: str | bytes, index: int) -> None:
-        """Pause until the partition is served here, or will not be. REQUEST_TIMED_OUT."""
+        """Pause until this broker serves the partition, or is known not to serve it.
+
+        Raises REQUEST_TIMED_OUT if the log does not open in time.
+        """
         services = self._services
         if not self._is_current and _metadata(services, topic, index) is None:
             self._is_current = True

@@ -45,7 +45,7 @@ def handle(
 ) -> Reply[OffsetCommitResponse]:
     version = context.api_version
     offsets: list[OffsetToCommit] = []
-    codes: list[ErrorCode | None] = []  # of each requested partition; None: to be committed
+    codes: list[ErrorCode | None] = []  # one per partition; None if it is to be committed
     for requested in request.topics:
         topic = _topic(services, version, requested)
         # Java's consumer retries UNKNOWN_TOPIC_ID for minutes before it gives up its partitions.
@@ -118,7 +118,7 @@ def _committed(
 
 
 def _response(request: OffsetCommitRequest, codes: list[ErrorCode]) -> OffsetCommitResponse:
-    """`codes` of all partitions, in the order of the request."""
+    """Create the response from the `codes` of all partitions, in the order of the request."""
     rest = iter(codes)
     return OffsetCommitResponse(
         topics=[
@@ -138,7 +138,7 @@ def _response(request: OffsetCommitRequest, codes: list[ErrorCode]) -> OffsetCom
 def fail(
     request: OffsetCommitRequest, version: int, code: ErrorCode, message: str | None
 ) -> OffsetCommitResponse:
-    """The same error for every partition. The response has no other place for it."""
+    """Return the same error for every partition, since the response has no overall error."""
     return _response(
         request, [code] * sum(len(requested.partitions) for requested in request.topics)
     )

@@ -36,7 +36,7 @@ def handle(
     may_read = Permission(services.authorizer, context.session, _READ_TOPIC)
     state = services.metadata.state
     wanted: list[tuple[str, int]] = []
-    codes: list[ErrorCode | None] = []  # of each requested partition; None: to be deleted
+    codes: list[ErrorCode | None] = []  # one per partition; None if it is to be deleted
     for requested in request.topics:
         topic = state.topic_named(requested.name)
         for partition in paced(requested.partitions):

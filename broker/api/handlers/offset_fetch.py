@@ -107,7 +107,7 @@ async def _respond_to_many(
 
 
 def _groups(request: OffsetFetchRequest, version: int) -> list[OffsetFetchRequestGroup]:
-    """The groups of the request, in the form of version 8 and later."""
+    """Return the groups of the request, in the form of version 8 and later."""
     if version >= _MANY_GROUPS:
         return request.groups
     topics = None
@@ -183,7 +183,10 @@ def _everything(
     partitions: list[OffsetFetchResponsePartitions],
     may_describe: Permission,
 ) -> OffsetFetchResponseGroup:
-    """All topics of the group. From version 10 on, which has no names, only those with an id."""
+    """Return all topics of the group.
+
+    Version 10 and later have no names, so they return only the topics that have an id.
+    """
     topics: dict[str, OffsetFetchResponseTopics] = {}
     topic_ids = services.metadata.state.topic_ids
     for offset, partition in paced(zip(fetched, partitions, strict=True)):
@@ -220,7 +223,9 @@ def _partition(
 def _failed(
     group: OffsetFetchRequestGroup, version: int, code: ErrorCode
 ) -> OffsetFetchResponseGroup:
-    """In version 1, only partitions can have the error. Later versions then omit the partitions.
+    """Return the error entry of a group.
+
+    In version 1, only partitions can have the error. Later versions omit the partitions.
 
     Java's consumers before 3.9 do not expect COORDINATOR_NOT_AVAILABLE here, and raise it from
     poll(). NOT_COORDINATOR makes them retry.
@@ -293,7 +298,7 @@ def _response(version: int, groups: list[OffsetFetchResponseGroup]) -> OffsetFet
 def fail(
     request: OffsetFetchRequest, version: int, code: ErrorCode, message: str | None
 ) -> OffsetFetchResponse:
-    """The same error for every group."""
+    """Return a response with the same error for every group."""
     return _response(
         version, [_failed(group, version, code) for group in paced(_groups(request, version))]
     )

@@ -47,7 +47,7 @@ def handle(
 def fail(
     request: OffsetForLeaderEpochRequest, version: int, code: ErrorCode, message: str | None
 ) -> OffsetForLeaderEpochResponse:
-    """The same error for every partition."""
+    """Return a response with the same error for every partition."""
     return OffsetForLeaderEpochResponse(
         topics=[
             OffsetForLeaderTopicResult(

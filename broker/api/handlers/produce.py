@@ -68,7 +68,7 @@ def handle(
 def fail(
     request: ProduceRequest, version: int, code: ErrorCode, message: str | None
 ) -> ProduceResponse:
-    """The same error for every partition of the request.
+    """Return a response with the same error for every partition of the request.
 
     Raises CloseConnection if the client expects no response, since it then learns of errors in no
     other way.
@@ -85,7 +85,7 @@ def fail(
 
 
 def _refusal(version: int, request: ProduceRequest) -> ProtocolError | None:
-    """The error if the request as a whole cannot be served."""
+    """Return the error if the request as a whole cannot be served, or None."""
     if version < _FIRST_SERVED_VERSION:
         return ProtocolError(
             ErrorCode.UNSUPPORTED_VERSION, "record formats 0 and 1 are not supported"

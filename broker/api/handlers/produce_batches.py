@@ -1,7 +1,7 @@
 """The batches of a Produce request, from their appends until its response.
 
-Every request takes this way, whichever codec has decoded it. Its batches are appended in order, and
-at once if possible. A batch may have to wait before its append:
+Every request takes this path, whichever codec has decoded it. Its batches are appended in order,
+and at once if possible. A batch may have to wait before its append:
 
 - for its partition, if that is new (new_partitions.py),
 - for a disk that is far behind, once in a request, or
@@ -67,9 +67,9 @@ class Batch:
     appended: Appended
     error: PartitionProduceResponse | None = None
     _number: int | None = None
-    """The id of its wait in the partition."""
+    """The id of the batch's wait in the partition."""
     request: Produce | None = None
-    """Set from the append until the outcome is known."""
+    """The batch's request, from the append until the outcome is known."""
 
     def __init__(self, topic: str | bytes, index: int, records: Buffer | None) -> None:
         """`topic` is a name or an id. `records` is borrowed until the append."""
@@ -105,21 +105,21 @@ class Batch:
         self.finish(None)
 
     def leave_partition(self) -> None:
-        """A partition that cannot commit would otherwise collect waiters."""
+        """Stop waiting, so that a partition that cannot commit does not collect waiters."""
         if self.request is not None and self._number is not None:
             self._partition.requests.forget(self._number)
 
 
 class Produce:
-    """One request whose rights are checked. With `acks=0` it has no response."""
+    """A Produce request whose rights have been checked. With `acks=0` it has no response."""
 
     has_errors = False
     unknown_ids: Container[bytes] = ()
     """The topics that were unknown when the rights were checked."""
     _next = 0
-    """The first batch that is neither appended nor refused."""
+    """The index of the first batch that is neither appended nor refused."""
     _open = 1
-    """The batches that wait, and one more until `when_done` is called."""
+    """The number of waiting batches, plus one until `when_done` is called."""
     _may_wait_for_disk = True
     _new_partitions: NewPartitions | None = None
 
@@ -140,7 +140,11 @@ class Produce:
     # ---- appends
 
     def append_at_once(self) -> bool:
-        """False if `continue_in_slices` has to do the rest. Raises CloseConnection for acks=0."""
+        """Append the batches that need no wait, and return whether all are done.
+
+        If not, `continue_in_slices` has to do the rest. With acks=0, an error raises
+        CloseConnection.
+        """
         if len(self.batches) > BATCHES_AT_ONCE_MAX:
             return False
         try:
@@ -161,7 +165,10 @@ class Produce:
         return _continue(reply, self._session.busy)
 
     def _append_all(self, pace: Pace | None) -> None:
-        """Without `pace`, raise TooLong at a batch that has to wait. That batch is unchanged."""
+        """Append the remaining batches in order.
+
+        Without `pace`, raises TooLong at a batch that has to wait, and leaves that batch unchanged.
+        """
         for batch in self.batches[self._next :]:
             if pace is not None:
                 pace.step(1)
@@ -336,7 +343,7 @@ class Produce:
     # ---- the response
 
     def reply(self, pace: Pace = AT_ONCE) -> Reply[ProduceResponse | None]:
-        """After the appends: the response, or its future."""
+        """Return the response or its future. Call this after the appends."""
         if not self.acks:
             return None
         if self._open == 1:
@@ -389,7 +396,7 @@ async def _continue(
 
 
 def _respond(future: DirectFuture[ProduceResponse], request: Produce) -> None:
-    """A large response must not be created in the middle of a replica's effects."""
+    """Complete `future`. A large response is created later, outside a replica's effects."""
     if len(request.batches) <= BATCHES_AT_ONCE_MAX:
         future.finish(request.response())
     else:

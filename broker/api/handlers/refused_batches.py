@@ -24,7 +24,10 @@ if TYPE_CHECKING:
     from storage.producers.state import Producer
 
 KEPT_MS: Final = 30_000
-"""Clients' default request time-out. Requests that were in flight have arrived by then."""
+"""How long a refusal is kept.
+
+This is the default request time-out of clients, so requests in flight have arrived by then.
+"""
 KEPT_MAX: Final = 50_000
 
 
@@ -41,7 +44,7 @@ class RefusedBatches:
 
     def __init__(self) -> None:
         self.refusals: OrderedDict[tuple[int, ...], _Refusal] = OrderedDict()
-        """The oldest first. While it is empty, `check` need not be called."""
+        """The refusals, oldest first. While there are none, `check` need not be called."""
 
     def note(
         self, topic: str | bytes, index: int, batch: Buffer | None, code: ErrorCode, now_ms: int

@@ -80,7 +80,7 @@ def authenticate(
 
 
 class _BareToken(EncodedResponse):
-    """A token for the client as a frame of its own."""
+    """A SASL token for the client, sent as a frame without a response header."""
 
     def encode_into(self, out: bytearray, version: int) -> None:
         del out[-_CORRELATION_ID_BYTES:]  # dispatch has just written it
@@ -118,7 +118,7 @@ async def _step(
         timestamp_ms = clock.timestamp_ms() if found.by_token else client_timestamp_ms(clock)
         lifetime_ms = sasl.on_proof(found, clock.now_ms(), timestamp_ms)
     except CannotCheck as error:
-        # No error code: clients take each one for a wrong password. They connect again after this.
+        # Clients take every error code for a wrong password, but reconnect after a close.
         raise CloseConnection(f"cannot authenticate clients at the moment: {error}") from None
     except AuthenticationFailed as error:
         await slow_down(is_right=False)
@@ -131,7 +131,11 @@ async def _step(
 
 
 def _check_admitted(services: BrokerServices, proof: Proof) -> None:
-    """No await may come between this check and the login, or a cut-off would miss both."""
+    """Raise AuthenticationFailed if the user is cut off, or the token predates a cut-off.
+
+    Do not await between this check and the login. A cut-off in between would neither refuse the
+    login nor end the session.
+    """
     state = services.metadata.state
     if not state.admits(proof.principal):
         raise AuthenticationFailed(
@@ -149,7 +153,7 @@ def _check_admitted(services: BrokerServices, proof: Proof) -> None:
 
 
 async def _held_back(sasl: Authentication, response: ResponseT) -> ResponseT:
-    """The response to a failure. The delay slows down clients that guess or repeat."""
+    """Return the response to a failure after a delay, which slows clients that guess or repeat."""
     await asyncio.sleep(sasl.listener.failure_delay_ms / 1000)
     return response
 

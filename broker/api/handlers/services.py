@@ -72,8 +72,10 @@ class BrokerSettings(Protocol):
 
 @dataclass(slots=True)
 class BrokerServices:
-    """One object for all handlers of a node. Attributes with a default are optional, or are the
-    handlers' own state."""
+    """The components that all handlers of a node share.
+
+    Attributes with a default are optional, or are the handlers' own state.
+    """
 
     node_id: int
     cluster_id: str
@@ -103,19 +105,20 @@ class BrokerServices:
     guesses: Guesses = field(default_factory=Guesses)
     departures: Departures = field(default_factory=Departures)
     confirmation: Confirmation | None = None
-    """None if this broker counts as always confirmed."""
+    """Tracks whether the cluster confirms this broker. None if it always counts as confirmed."""
     quotas: ClientQuotas | None = None
-    """None if no client has a quota."""
+    """The quotas of clients, or None if no client has a quota."""
     producer_limit: ProducerLimit | None = None
-    """None if the producer state has no bound."""
+    """The limit on the producer state, or None if there is no limit."""
     peers: PeerCheck | None = None
-    """None if a response may name leaders without a check that they accept connections."""
+    """Checks that leaders accept connections before a response names them. None skips the check."""
     remote_ends: RemoteEnds | None = None
-    """None if no other broker can be asked where its logs end."""
+    """Asks other brokers where their logs end. None if no other broker can be asked."""
     tokens: DelegationTokens | None = None
-    """None without delegation.token.secret.key. The cluster then has no delegation tokens."""
+    """The cluster's delegation tokens, or None without delegation.token.secret.key."""
     telemetry: TelemetryReceiver | None = None
-    """None if this node publishes no metrics. It then accepts none from clients."""
+    """The receiver of client metrics. None if this node publishes no metrics, and so accepts none.
+    """
     problems: Callable[[], Sequence[Problem]] = tuple
     """Returns the problems of the whole node."""
     load: Callable[[], BrokerLoad] | None = None

@@ -77,7 +77,7 @@ def _described(
 def _member(
     member_id: str, member: StoredMember, current: StoredCurrent, names: Mapping[Uuid, str]
 ) -> Member:
-    """A deleted topic has no name, and is omitted from the assignment."""
+    """Describe a member. A deleted topic has no name, and is omitted from the assignment."""
     topics = [
         TopicPartitions(topic_id, names[topic_id], indexes)
         for topic_id, indexes in by_topic(paced(current.assigned))
@@ -105,7 +105,7 @@ def _failed(group_id: str, code: ErrorCode, message: str | None) -> DescribedGro
 def fail(
     request: ShareGroupDescribeRequest, version: int, code: ErrorCode, message: str | None
 ) -> ShareGroupDescribeResponse:
-    """The same error for every group."""
+    """Return a response with the same error for every group."""
     return ShareGroupDescribeResponse(
         groups=[_failed(group_id, code, message) for group_id in paced(request.group_ids)]
     )

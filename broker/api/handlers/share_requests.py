@@ -27,14 +27,14 @@ if TYPE_CHECKING:
     from ottla.protocol.messages.share_fetch_request import ShareFetchRequest
 
 MEMBER_ID_CHARACTERS_MAX: Final = 36
-"""The length of a UUID, as in Kafka."""
+"""The maximum length of a member id, which is that of a UUID, as in Kafka."""
 
 _READ_TOPIC: Final = Access(Operation.READ, ResourceType.TOPIC, by_handler=True)
 ACCESS: Final = (Access(Operation.READ, ResourceType.GROUP), _READ_TOPIC)
 
 
 def share_leader(services: BrokerServices, context: RequestContext) -> ShareLeader:
-    """The component that serves the request. It learns when the request's connection closes."""
+    """Return the share leader, and arrange that it learns when the connection closes."""
     if fault := level_fault(services.metadata.state, Level.SHARE_GROUPS, "share groups need"):
         raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, fault)
     leader = services.shares.open()

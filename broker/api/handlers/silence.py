@@ -19,8 +19,11 @@ if TYPE_CHECKING:
 def silence_entries(
     services: BrokerServices, session: Session, group_id: str, names: Iterable[str]
 ) -> Iterator[DescribeConfigsResourceResult]:
-    """The entries among `names`. They need Describe on the group and on the topic, as OffsetFetch
-    does. An entry is left out, like an unknown name, if a right is missing."""
+    """Yield the entries among `names` that show whether a member reads.
+
+    They need Describe on the group and on the topic, as OffsetFetch does. An entry is left out,
+    like an unknown name, if a right is missing.
+    """
     allows, sessions = services.authorizer.allows, services.fetch_sessions
     by_fetcher = None
     for name in paced(names):
@@ -43,7 +46,7 @@ def silence_entries(
 
 
 def _silence(services: BrokerServices, group_id: str, reading: Reading, fetch_ms: int) -> Silence:
-    """Add what only the group's coordinator knows."""
+    """Combine the time since the last fetch with what only the group's coordinator knows."""
     owner = services.groups.partition_of(group_id)
     machine = None if owner is None else services.groups.runtime.machine_at(owner.index)
     if machine is None:

@@ -42,16 +42,17 @@ class RequestContext:
     client_id: str | None
     session: Session
     created_topics: tuple[str, ...] = ()
-    """For the audit log: topics that the handler created, and that its response does not name."""
+    """The topics that the handler created and that its response does not name, for the audit log.
+    """
     verdict: Verdict | None = None
-    """For Metadata: what other brokers confirm, if no controller has (network/gate.py)."""
+    """What other brokers confirm if no controller has confirmed this broker (network/gate.py)."""
 
     def client(self) -> str:
-        """The client as log lines name it."""
+        """Return the client as log lines name it."""
         return client_text(self.client_id, self.session.host, self.session.port)
 
     def quota_client(self) -> Client:
-        """The client whose quotas count for the request."""
+        """Return the client whose quotas apply to the request."""
         return self.session.quota_client(self.client_id)
 
 
@@ -70,7 +71,7 @@ class EncodedResponse:
         self.rest: Sequence[Any] = ()
         """The parts that follow `body`, if the response holds slices of files."""
         self.size = len(body)
-        """The bytes of all parts."""
+        """The total size of all parts in bytes."""
         self.throttle_time_ms = 0
 
     def encode_into(self, out: bytearray, version: int) -> None:
@@ -78,10 +79,10 @@ class EncodedResponse:
 
 
 Response: TypeAlias = Message | EncodedResponse | None
-"""The response of any API. None: no response is sent."""
+"""The response of any API, or None if no response is sent."""
 ResponseT = TypeVar("ResponseT", bound=Response)
 Reply: TypeAlias = ResponseT | Awaitable[ResponseT]
-"""What a handler returns. It names the response of its own API: `Reply[FetchResponse]`."""
+"""A handler's return type, which names the response of its API: `Reply[FetchResponse]`."""
 HandlerFunction: TypeAlias = Callable[["BrokerServices", RequestContext, Any], Reply[Response]]
 FailureFunction: TypeAlias = Callable[[Any, int, ErrorCode, str | None], Message]
 RefusalFunction: TypeAlias = Callable[[memoryview, int], bytes]
@@ -94,7 +95,7 @@ class HandlerSpec:
     api_key: ApiKey
     min_version: int
     max_version: int
-    """Inclusive."""
+    """The highest supported version, inclusive."""
     handle: HandlerFunction
     access: tuple[Access, ...] = field(kw_only=True)
     """The rights that a client needs. If empty, every client may send the request."""
@@ -106,19 +107,21 @@ class HandlerSpec:
     """Creates the *encoded* response from (body, version) if the version is not supported. Without
     it, the connection is closed, as in Kafka. The response header has no tagged fields."""
     sends_parts: bool = False
-    """The response may hold slices of log files."""
+    """Whether the response may hold slices of log files."""
     charged_later: bool = False
     """Whether the quota is charged only when the response is created. The response then contains
     the time for which the client has to pause."""
     borrows: bool = False
-    """The request contains records in the receive buffer, borrowed until the handler returns."""
+    """Whether the request borrows its records from the receive buffer until the handler returns."""
     quota: QuotaKind | None = None
     """The quota against which the size of the request counts."""
     sliced_if: Callable[[BrokerServices, Any], bool] | None = None
-    """Like `sliced` for only some requests, of an API whose usual request must stay cheap."""
+    """Selects the requests that run in slices, for an API whose usual request must stay cheap."""
     sliced: bool = False
-    """A small request can cause much work, such as a list of all topics. Every request of the API
-    then runs in slices, and not only a large one."""
+    """Whether every request of the API runs in slices, and not only large requests.
+
+    Set it if a small request can cause much work, such as a list of all topics.
+    """
 
     def load(self) -> HandlerSpec:
         return self
@@ -135,8 +138,11 @@ class RareHandler:
     __slots__ = ("_module", "api_key", "max_version", "min_version")
 
     def __init__(self, api_key: ApiKey, module: str = "") -> None:
-        """`module` is in broker.api.handlers, and has the name of the API unless it is given. It
-        has one `HANDLER`, or a tuple `HANDLERS`."""
+        """Describe an API without importing its module.
+
+        `module` is in broker.api.handlers, and by default has the name of the API. It defines
+        `HANDLER`, or a tuple `HANDLERS`.
+        """
         api = api_spec(api_key)
         self.api_key = api_key
         self.min_version = api.min_version

@@ -177,7 +177,7 @@ def _failed(group_id: str, code: ErrorCode, message: str | None) -> wire.Describ
 def fail(
     request: StreamsGroupDescribeRequest, version: int, code: ErrorCode, message: str | None
 ) -> wire.StreamsGroupDescribeResponse:
-    """The same error for every group."""
+    """Return a response with the same error for every group."""
     return wire.StreamsGroupDescribeResponse(
         groups=[_failed(group_id, code, message) for group_id in paced(request.group_ids)]
     )

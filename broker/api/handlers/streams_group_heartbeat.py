@@ -52,11 +52,14 @@ if TYPE_CHECKING:
 
 TAGS_MAX: Final = 100
 CREATED_PARTITIONS_MAX: Final = 1_000
-"""One heartbeat creates topics with this many partitions, or one larger topic."""
+"""The most partitions that one heartbeat creates, unless a single topic is larger."""
 _TASK_OFFSET_INTERVAL_MS: Final = 60_000
 _ACCEPTABLE_RECOVERY_LAG: Final = 10_000
-"""Kafka's defaults. Clients of version 0 use neither. Later ones use the lag only for warm-up
-tasks, which no assignment has."""
+"""The acceptable recovery lag. This and the task offset interval are Kafka's defaults.
+
+Clients of version 0 use neither. Later clients use the lag only for warm-up tasks, which no
+assignment has.
+"""
 _DESCRIBE_TOPIC: Final = Access(
     Operation.DESCRIBE, ResourceType.TOPIC, by_handler=True, note="All topics of the topology."
 )

@@ -54,8 +54,10 @@ def _synced(result: SyncResult) -> SyncGroupResponse:
 def fail(
     request: SyncGroupRequest, version: int, code: ErrorCode, message: str | None
 ) -> SyncGroupResponse:
-    """While the coordinator reads its log, the member has to join again: Java's consumer does not
-    know COORDINATOR_LOAD_IN_PROGRESS here, and raises it from poll()."""
+    """Return the error, or make the member join again while the coordinator reads its log.
+
+    Java's consumer does not know COORDINATOR_LOAD_IN_PROGRESS here, and raises it from poll().
+    """
     if code is ErrorCode.COORDINATOR_LOAD_IN_PROGRESS:
         code = ErrorCode.REBALANCE_IN_PROGRESS
     return SyncGroupResponse(error_code=int(code))

@@ -46,10 +46,13 @@ _ABORTABLE = 4
 def handle(
     services: BrokerServices, context: RequestContext, request: TxnOffsetCommitRequest
 ) -> Reply[TxnOffsetCommitResponse]:
-    """Look the topics up before any wait: dispatch has checked no right to an unknown id."""
+    """Commit offsets in a transaction.
+
+    The topics are looked up before any wait, because dispatch checks no right for an unknown id.
+    """
     version = context.api_version
     offsets: list[OffsetToCommit] = []
-    codes: list[ErrorCode | None] = []  # of each requested partition; None: to be committed
+    codes: list[ErrorCode | None] = []  # one per partition; None if it is to be committed
     state = services.metadata.state
     by_id = version >= _BY_ID
     for requested in paced(request.topics):
@@ -129,7 +132,7 @@ async def _wait_admitted(
     """Return once the group's partition is known to be part of the transaction.
 
     If a marker arrives meanwhile, the coordinator's response does not count, and the coordinator is
-    asked again. Mostly, it is the marker of the previous transaction.
+    asked again. Usually, the marker belongs to the previous transaction.
     """
     version, even_if_open = context.api_version, is_librdkafka(context.session)
     for _ in range(ATTEMPTS_MAX):
@@ -175,7 +178,7 @@ def _offset_code(code: ErrorCode, version: int) -> ErrorCode:
 
 
 def _response(request: TxnOffsetCommitRequest, codes: list[ErrorCode]) -> TxnOffsetCommitResponse:
-    """`codes` of all partitions, in the order of the request."""
+    """Create the response from the `codes` of all partitions, in the order of the request."""
     rest = iter(codes)
     return TxnOffsetCommitResponse(
         topics=[
@@ -195,7 +198,7 @@ def _response(request: TxnOffsetCommitRequest, codes: list[ErrorCode]) -> TxnOff
 def fail(
     request: TxnOffsetCommitRequest, version: int, code: ErrorCode, message: str | None
 ) -> TxnOffsetCommitResponse:
-    """The same error for every partition."""
+    """Return a response with the same error for every partition."""
     return _response(
         request, [code] * sum(len(requested.partitions) for requested in request.topics)
     )

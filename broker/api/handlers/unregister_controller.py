@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
 
 WAIT_MS: Final = 20_000
-"""The request has no time-out of its own."""
+"""How long a response waits for the controller. The request has no time-out of its own."""
 
 
 async def handle(

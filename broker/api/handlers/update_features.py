@@ -57,7 +57,7 @@ async def handle(
 def fail(
     request: UpdateFeaturesRequest, version: int, code: ErrorCode, message: str | None
 ) -> UpdateFeaturesResponse:
-    """The same error for every feature."""
+    """Return a response with the same error for every feature."""
     response = UpdateFeaturesResponse(error_code=int(code), error_message=message)
     if version < 2:
         response.results = [

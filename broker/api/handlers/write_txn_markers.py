@@ -86,7 +86,7 @@ def _result(
 def fail(
     request: WriteTxnMarkersRequest, version: int, code: ErrorCode, message: str | None
 ) -> WriteTxnMarkersResponse:
-    """The same error for every partition."""
+    """Return a response with the same error for every partition."""
     return WriteTxnMarkersResponse(
         markers=[
             _result(requested, dict.fromkeys(_partitions(requested), code))

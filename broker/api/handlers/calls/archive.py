@@ -36,7 +36,10 @@ _CREATE: Final = Access(Operation.CREATE, ResourceType.TOPIC, or_cluster=Operati
 
 
 async def call_archive(context: CallContext, arguments: Selection | RestoreRequest) -> object:
-    """KAFKA_STORAGE_ERROR if the store fails, or has a damaged object."""
+    """Serve a call to the archive.
+
+    The call fails with KAFKA_STORAGE_ERROR if the store fails or has a damaged object.
+    """
     services, session, is_trial = context.services, context.session, context.validate_only
     action, archive = Action(context.call.action), services.archive
     if archive is None:
@@ -160,7 +163,7 @@ async def _forget(archive: Archive, name: str, is_trial: bool) -> RestorePoint:
 
 
 async def _release(services: BrokerServices, names: tuple[str, ...], is_trial: bool) -> list[str]:
-    """Without names: all topics whose restore is finished."""
+    """Release the named restored topics, or all finished restores if `names` is empty."""
     await services.controller.catch_up.wait(CATCH_UP_MS)
     state = services.metadata.state
     restores = {

@@ -19,7 +19,10 @@ logger = logging.getLogger(__name__)
 
 
 async def serve_reads(context: CallContext, arguments: NoArguments) -> Standing:
-    """Return the standing before the change. A broker in doubt first waits for the other nodes."""
+    """Let an isolated broker serve reads, and return its standing before the change.
+
+    A broker that is not confirmed first waits for the other nodes.
+    """
     services = context.services
     if (confirmation := services.confirmation) is None:
         raise ProtocolError(ErrorCode.INVALID_REQUEST, "this broker is never isolated")
@@ -52,7 +55,10 @@ async def serve_reads(context: CallContext, arguments: NoArguments) -> Standing:
 
 
 def _refusal(broker_id: int, verdict: Verdict | None, state: ClusterState) -> str:
-    """Return why the consent would not help. It helps whenever a silent broker prevents a read."""
+    """Return why the call would not help, or "" if it would.
+
+    The call helps whenever a silent broker prevents a read.
+    """
     if verdict is not None and (other_id := verdict.fenced_by) is not None:
         return (
             f"broker {other_id} reports broker {broker_id} as fenced, so the cluster has "

@@ -26,7 +26,7 @@ async def list_deleted(context: CallContext, arguments: NoArguments) -> tuple[De
 
 
 def deleted_topics(services: BrokerServices, session: Session) -> tuple[DeletedTopic, ...]:
-    """The topics that can be undeleted, and that the client may describe."""
+    """Return the topics that can be undeleted, and that the client may describe."""
     state = services.metadata.state
     may_describe = Permission(services.authorizer, session, _DESCRIBE)
     return tuple(

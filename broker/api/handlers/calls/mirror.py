@@ -18,7 +18,7 @@ T = TypeVar("T")
 
 CATCH_UP_MS: Final = 10_000
 _FREQUENT: Final = ("list", "status", "verify-records", "verify-ranges")
-"""These use the metadata that the broker has, and so work without a controller."""
+"""The actions that use the broker's cached metadata, and so work without a controller."""
 _SEE_GROUP: Final = Access(Operation.DESCRIBE, ResourceType.GROUP, or_cluster=Operation.ALTER)
 
 

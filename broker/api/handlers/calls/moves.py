@@ -31,7 +31,7 @@ CALL_MS_MAX: Final = 25_000
 
 
 async def call_mover(context: CallContext, arguments: Arguments) -> object:
-    """Return the result of the action. That of the controller stays parsed JSON."""
+    """Return the result of the action. A result from the controller is left as parsed JSON."""
     services, session, action = context.services, context.session, context.call.action
     await Work(partial(_check_topics, context, arguments))
     topics = services.metadata.state.topic_ids
@@ -66,7 +66,7 @@ async def _ask_controller(
 
 
 def _hidden(visible: VisibleTopics, value: object, field: str = "") -> object:
-    """A result without the names of the topics that the user may not see."""
+    """Return a result without the names of the topics that the user may not see."""
     match value:
         case dict():
             return {name: _hidden(visible, one, name) for name, one in value.items()}

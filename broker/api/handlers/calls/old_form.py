@@ -51,7 +51,7 @@ if TYPE_CHECKING:
 
 
 def call_in(request: IncrementalAlterConfigsRequest) -> OttlaCallRequest | None:
-    """The call that a request carries, or None if the request changes settings."""
+    """Return the call that a request carries, or None if the request changes settings."""
     if len(request.resources) != 1:
         return None
     (resource,) = request.resources
@@ -72,7 +72,10 @@ def call_in(request: IncrementalAlterConfigsRequest) -> OttlaCallRequest | None:
 
 
 def _user_call(resource: AlterConfigsResource, validate_only: bool) -> OttlaCallRequest:
-    """Malformed settings become an empty change, which the handler refuses."""
+    """Convert a change of a user to a call.
+
+    Malformed settings become an empty change, which the handler refuses.
+    """
     name, configs = resource.resource_name.removeprefix(USERS), resource.configs
     is_well_formed = len(configs) <= 2 * GROUPS_MAX and all(
         config.config_operation == ConfigOperation.SET

@@ -10,7 +10,7 @@ from ottla.protocol.extensions.registry_address import LOGIN, URLS
 
 
 async def address(context: CallContext, arguments: NoArguments) -> RegistryOffer:
-    """INVALID_CONFIG if this broker serves no registry."""
+    """Return the registry's address. Raises INVALID_CONFIG if this broker serves no registry."""
     entries = context.services.registry_address()
     urls = tuple(filter(None, entries.get(URLS, "").split(",")))
     return RegistryOffer(urls, needs_login=entries.get(LOGIN) == "true")

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 RANGES_MAX: Final = 1_000
 PROBLEMS_MAX: Final = 20
-"""All problems of a node must fit into one string of Kafka's protocol."""
+"""The most damaged ranges to report. A node's problems must fit into one Kafka string."""
 REPAIR_MS_MAX: Final = 60_000
 
 
@@ -80,7 +80,7 @@ def damaged_range(found: RangeStatus) -> DamagedRange:
 
 
 def range_problems(ranges: Sequence[RangeStatus]) -> Iterator[Problem]:
-    """A repair that is under way needs no operator, unless it takes long."""
+    """Yield the problems of damaged ranges. A running repair is reported only if it takes long."""
     stuck = [one for one in ranges if one.state.value != "repairing" or one.age_ms > REPAIR_MS_MAX]
     yield from (damaged_range(one).problem() for one in stuck[:PROBLEMS_MAX])
     if len(stuck) > PROBLEMS_MAX:

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from broker.api.security.session import Session
 
 _INLINE_BYTES_MAX: Final = 32_767
-"""Longer arguments are parsed in a thread."""
+"""The largest arguments that are parsed on the event loop. Longer ones are parsed in a thread."""
 _MESSAGE_BYTES_MAX: Final = 32_767
 
 
@@ -38,10 +38,10 @@ class CallContext:
     session: Session
     call: Call[Any, Any]
     validate_only: bool
-    """If true, the handler must change nothing, because the audit log omits the call."""
+    """Whether the call is a dry run, which must change nothing, because the audit log omits it."""
 
     def check_right(self, access: Access, name: str) -> None:
-        """Raise the refusal of the resource's type if the user lacks this right."""
+        """Raise the authorization error of the resource's type if the user lacks this right."""
         if not Permission(self.services.authorizer, self.session, access).covers(name):
             is_topic = access.resource is ResourceType.TOPIC
             raise ProtocolError(
@@ -60,7 +60,7 @@ class CallHandler(Generic[ArgumentsT, ResultT]):
 
 
 def handler_of(call: Call[Any, Any]) -> CallHandler[Any, Any]:
-    """The first call of a family imports its module, so that a broker starts faster."""
+    """Return the handler of a call. Its module is imported on first use, for a faster start."""
     handlers = import_module(f"broker.api.handlers.calls.{call.family}").HANDLERS
     return next(handler for handler in handlers if handler.call is call)
 
@@ -68,7 +68,7 @@ def handler_of(call: Call[Any, Any]) -> CallHandler[Any, Any]:
 async def serve(
     services: BrokerServices, session: Session, request: OttlaCallRequest
 ) -> OttlaCallResponse:
-    """The response has the handler's result, or its error."""
+    """Serve a call, and return a response with the handler's result or error."""
     if (call := CALLS.get(request.name)) is None:
         return OttlaCallResponse(
             error_code=int(ErrorCode.UNSUPPORTED_VERSION),

@@ -39,7 +39,7 @@ GUESS_DELAY_MS: Final = 100
 """The base of the delay for wrong current passwords."""
 PASSWORDS_WAITING_MAX: Final = 32
 TEXT_CHARACTERS_MAX: Final = 4_096
-"""Of a password, or of the name of a group."""
+"""The maximum length of a password or of a group's name."""
 _DESCRIBE: Final = Access(Operation.DESCRIBE, ResourceType.CLUSTER)
 _ALTER: Final = Access(Operation.ALTER, ResourceType.CLUSTER)
 
@@ -51,7 +51,7 @@ async def describe(context: CallContext, selection: UserSelection) -> tuple[User
 def user_statuses(
     services: BrokerServices, session: Session, names: Sequence[str]
 ) -> tuple[UserStatus, ...]:
-    """A status for each name, or for all users with groups or a cut-off."""
+    """Return a status for each name, or for all users with groups or a cut-off."""
     is_own = len(names) == 1 and f"User:{names[0]}" == session.principal
     if not is_own and not Permission(services.authorizer, session, _DESCRIBE).covers(CLUSTER_NAME):
         raise ProtocolError(  # released clients recognize Ottla by the name in this message
@@ -99,7 +99,7 @@ async def alter(context: CallContext, change: UserChange) -> tuple[int, ...]:
 
 
 def _check_request(context: CallContext, texts: Sequence[str]) -> None:
-    """These changes have no preview."""
+    """Refuse texts that are too long, and dry runs, which these changes do not support."""
     if context.validate_only or any(len(text) > TEXT_CHARACTERS_MAX for text in texts):
         raise _malformed()
 
@@ -113,7 +113,7 @@ def _malformed() -> ProtocolError:
 
 
 async def change_password(context: CallContext, change: PasswordChange) -> tuple[int, ...]:
-    """The user keeps its mechanisms and iterations, which an administrator chose."""
+    """Change a password, keeping the mechanisms and iterations that an administrator chose."""
     services, host, name = context.services, context.session.host, change.name
     if context.session.principal != f"User:{name}":
         context.check_right(_ALTER, CLUSTER_NAME)
@@ -151,7 +151,7 @@ def _new_credential(mechanism: ScramMechanism, value: str, iterations: int) -> S
 
 @cache
 def _derivations() -> Derivations:
-    """A queue of its own, so that these requests never delay a login."""
+    """Return a separate password queue, so that password changes never delay a login."""
     return Derivations(PASSWORDS_WAITING_MAX)
 
 
