@@ -187,7 +187,7 @@ def _last_leader(
     return last if last in partition.replicas else None
 
 
-# ---- the ladder
+# ---- the election order
 
 
 class Candidates(NamedTuple):
