@@ -27,10 +27,13 @@ if TYPE_CHECKING:
 
 _ABSENT: Final = (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.UNKNOWN_TOPIC_ID)
 CLOSE_DELAY_MS: Final = 250
-"""kafka-python discards a response if it reads the end of the connection together with it."""
+"""The delay between a response and the close of its connection.
+
+kafka-python discards a response if it reads the end of the connection together with it.
+"""
 REPEATS_MAX: Final = 5
 REPEAT_MS: Final = 2_000
-"""A request repeats the previous one within this time. Clients back off for at most a second."""
+"""The longest gap at which a request counts as a repeat. Clients back off for at most a second."""
 
 
 def close_after_response(session: Session, reason: str) -> None:
@@ -68,7 +71,7 @@ def move_stuck_client(
 def refer_to_others(
     response: MetadataResponse, state: ClusterState, verdict: Verdict, *, serves_partition: bool
 ) -> bool:
-    """Withhold what is unconfirmed. Return whether the client has to ask another broker."""
+    """Remove unconfirmed facts from `response`. Return whether the client must ask elsewhere."""
     is_useless = verdict.is_cut_off and not serves_partition
     must_leave = is_useless
     for topic in paced(response.topics):

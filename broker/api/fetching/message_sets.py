@@ -35,8 +35,9 @@ if TYPE_CHECKING:
 VERSION_MAX: Final = 3
 BYTES_MAX: Final = 64 * 1024
 SLICES_MAX: Final = 16
-"""How many slices are read while they contain no record for the client. Such slices remain of
-aborted and compacted transactions."""
+"""How many slices are read while they contain no record for the client. Such slices are left by
+aborted and compacted transactions.
+"""
 
 _RECORD_STEPS: Final = 4
 _TIMESTAMPS: Final = range(-(2**63), 2**63)
@@ -48,7 +49,7 @@ _APPEND_TIME: Final = 8  # an attribute: the broker has set the timestamp
 
 
 class MessageSet:
-    """Records in an old format. Other fetches have a `LogSlice` in its place."""
+    """Records in an old format. Fetches of newer versions use a `LogSlice` instead."""
 
     __slots__ = ("data", "end_offset")
 
@@ -65,7 +66,7 @@ class MessageSet:
 def message_set(
     first: LogSlice, fetch_offset: int, version: int, read: Callable[[int], LogSlice | None]
 ) -> MessageSet | None:
-    """The records from `fetch_offset` on, in the format for this version of Fetch.
+    """Return the records from `fetch_offset` on, in the format for this version of Fetch.
 
     `first` is the slice at `fetch_offset`. If it has no record for the client, `read` returns the
     slice at a later offset. The result is None if no record is found. Raises CORRUPT_MESSAGE if the

@@ -85,7 +85,7 @@ class _Requested:
     """The fields of a request on which its response depends."""
 
     topics: tuple[str | Uuid, ...] | None
-    """Names and topic ids in the order of the request, each once; None for all topics."""
+    """The names and topic ids in the order of the request, each once, or None for all topics."""
     topic_operations: bool
     cluster_operations: bool
     needs_names: bool
@@ -166,7 +166,7 @@ async def _when_made(encoded: Awaitable[bytes]) -> EncodedResponse:
 def fail(
     request: MetadataRequest, version: int, code: ErrorCode, message: str | None
 ) -> MetadataResponse:
-    """The error for every requested topic and, from version 13 on, for the whole request."""
+    """Return the error for every topic and, from version 13 on, for the whole request."""
     return MetadataResponse(
         topics=[
             MetadataResponseTopic(error_code=int(code), name=t.name, topic_id=t.topic_id)
@@ -190,7 +190,7 @@ async def _check_and_respond(
 
 
 def _leaders(state: ClusterState, requested: tuple[str | Uuid, ...] | None) -> Iterable[int]:
-    """The brokers that the response may name as leaders."""
+    """Return the brokers that the response may name as leaders."""
     if requested is None:
         return tuple(state.brokers)
     found = [topic for wanted in paced(requested) if (topic := _find(state, wanted)) is not None]
@@ -213,7 +213,7 @@ async def _create_and_respond(
             is_current = False
         wanted = _creatable(services, context, wanted)
     codes = dict.fromkeys(paced(missing), ErrorCode.TOPIC_AUTHORIZATION_FAILED)
-    # For topics that are created, but that this broker does not know yet. The client retries.
+    # This code is for topics that are created but not yet known here. The client retries.
     codes.update((name, ErrorCode.LEADER_NOT_AVAILABLE) for name in paced(wanted))
     if is_current:
         first = wanted[:NAMES_MAX]  # the others are created when the client retries
@@ -235,7 +235,7 @@ def _topics_requested(request: MetadataRequest, version: int) -> tuple[str | Uui
 
 
 def _name_or_id(topic: MetadataRequestTopic, version: int) -> str | Uuid:
-    """An id takes precedence, as in Kafka: Java's clients send the name "" with an id."""
+    """Return the topic's name or id. As in Kafka, an id wins: Java sends "" as its name."""
     if topic.name is None or (version >= 12 and topic.topic_id != NIL_UUID):
         return topic.topic_id
     return topic.name
@@ -263,7 +263,7 @@ def _to_create(
 
 
 def _gone(services: BrokerServices) -> tuple[frozenset[int], frozenset[int]]:
-    """Fenced brokers that are still reported, and dead brokers that are not fenced yet."""
+    """Return the fenced brokers that are still reported, and the dead ones not fenced yet."""
     now_ms = services.clock.now_ms()
     departures = services.departures
     return departures.lingering(now_ms), departures.dead(services.metadata.state, now_ms)
@@ -275,7 +275,7 @@ def _response(
     requested: _Requested,
     codes: dict[str, ErrorCode],
 ) -> MetadataResponse:
-    """`codes` has the errors of topics that do not exist."""
+    """Create the response. `codes` has the errors of topics that do not exist."""
     state = services.metadata.state
     listener = context.session.listener_name
     lingering, dead = _gone(services)
@@ -340,11 +340,11 @@ def report_operations(
 
 
 def _administrator(services: BrokerServices, listener: str, lingering: frozenset[int]) -> int:
-    """The broker to which clients send admin requests: this one, since every broker forwards them.
+    """Return the broker to which clients should send admin requests, normally this broker.
 
-    This broker is certainly alive, while the active controller may have died a moment ago.
-    librdkafka would wait for it, and request no other metadata for seconds. Kafka reports any live
-    broker (KIP-590).
+    Every broker forwards such requests. This broker is certainly alive, while the active controller
+    may have died a moment ago. librdkafka would wait for a dead controller, and request no other
+    metadata for seconds. Kafka reports any live broker (KIP-590).
     """
     if live_endpoint(services.metadata.state, services.node_id, listener) is not None:
         return services.node_id
@@ -359,8 +359,11 @@ def _find(state: ClusterState, wanted: str | Uuid) -> TopicMetadata | None:
 
 
 def _refused(wanted: str | Uuid) -> MetadataResponseTopic:
-    """Contains only what the client sent. It does not reveal whether the topic exists, nor the name
-    of a topic id or the id of a name."""
+    """Return the entry for a topic that the client may not describe.
+
+    The entry contains only what the client sent. It does not reveal whether the topic exists, nor
+    the name of a topic id or the id of a name.
+    """
     code = int(ErrorCode.TOPIC_AUTHORIZATION_FAILED)
     if isinstance(wanted, str):
         return MetadataResponseTopic(error_code=code, name=wanted, topic_id=NIL_UUID)
@@ -393,8 +396,7 @@ def _topic(
 def reachable_brokers(
     services: BrokerServices, listener_name: str
 ) -> tuple[set[int], frozenset[int]]:
-    """The brokers to which clients of a listener can connect, and dead brokers that are not fenced
-    yet."""
+    """Return the brokers that a listener's clients can reach, and dead ones not fenced yet."""
     state = services.metadata.state
     _, dead = _gone(services)
     live = {
@@ -408,7 +410,7 @@ def reachable_brokers(
 def partition_entry(
     partition: PartitionMetadata, live: Set[int], dead: Set[int], version: int
 ) -> MetadataResponsePartition:
-    """What a client learns of a partition. `live` and `dead` are those of `reachable_brokers`."""
+    """Describe a partition for a client. `live` and `dead` come from `reachable_brokers`."""
     leader_id = partition.leader_id
     code = ErrorCode.NONE
     if leader_id is None or leader_id in dead:

@@ -21,22 +21,22 @@ if TYPE_CHECKING:
 ANONYMOUS: Final = "User:ANONYMOUS"
 """The principal of a client that did not authenticate."""
 Kind: TypeAlias = tuple[Operation, ResourceType]
-"""What a right is about, without the name of the resource."""
+"""An operation and a resource type: a right without the name of the resource."""
 _numbers: Final = itertools.count()
 
 
 def client_text(client_id: str | None, host: str, port: int) -> str:
-    """A client as log lines name it: ``client 'billing' at 10.0.0.7:51234``."""
+    """Return a client as log lines name it: ``client 'billing' at 10.0.0.7:51234``."""
     name = f"client {client_id!r}" if client_id else "client"
     return f"{name} at {Address(host, port)}"
 
 
 def _ignore(what: str) -> None:
-    """A session without a connection has nothing to log or to end."""
+    """Do nothing, because a session without a connection has nothing to log or to end."""
 
 
 class Rights:
-    """The decisions about the clients with one principal, one address and one set of groups."""
+    """The cached access decisions for clients with the same principal, address and groups."""
 
     __slots__ = (
         "__weakref__",
@@ -53,11 +53,11 @@ class Rights:
         self.principal = principal
         self.host = host
         self.groups = groups
-        """As `Session.groups`."""
+        """The groups that the client's token names, as in `Session.groups`."""
         self.rules: ClientRules | None = None
-        """None after a change of entries or of assigned groups, until the next decision."""
+        """The client's ACL rules. None from a change of ACLs or groups until the next decision."""
         self.allowed: defaultdict[Kind, set[str]] = defaultdict(set)
-        """Names of resources."""
+        """The names of the resources to which access was allowed, by operation and type."""
         self.denied: defaultdict[Kind, set[str]] = defaultdict(set)
         self.any_allowed: dict[Kind, bool] = {}
 
@@ -111,7 +111,7 @@ class Session:
     def __init__(self, connection_id: str, listener_name: str, host: str = "") -> None:
         self.connection_id = connection_id
         self.number = next(_numbers)
-        """A later connection has a higher number, on whichever listener."""
+        """The connection's number. A later connection has a higher number, on any listener."""
         self.is_pooled = False
         """Whether the listener's settings say that a proxy pools its connections."""
         self.listener_name = listener_name
@@ -119,41 +119,48 @@ class Session:
         self.port = 0
         self.uses_tls = False
         self.busy: asyncio.Future[None] | None = None
-        """Set for a request whose work continues in later turns of the loop. Until this future is
-        done, the connection serves no other request, and keeps the bytes of this one."""
+        """A future for a request whose work continues in later turns of the event loop.
+
+        Until it is done, the connection serves no other request, and keeps the request's bytes.
+        """
         self.expire_fetch: Callable[[], None] | None = None
-        """Ends the wait of the Fetch that the handler serves. None: there is no such Fetch."""
+        """Ends the wait of the Fetch that is being served. None if there is no such Fetch."""
         self._waits: tuple[asyncio.Future[Any], ...] | None = ()
-        """What is cancelled when the connection closes. None: it is closed."""
+        """The futures to cancel when the connection closes, or None once it is closed."""
         self.principal = ANONYMOUS
-        """``type:name``, as ACLs name it."""
+        """The client's principal in the form ``type:name``, as ACLs name it."""
         self.groups: frozenset[str] = frozenset()
         """The groups that the client's token names, without ``Group:``. The authorizer adds the
         groups that the cluster assigns to the principal."""
         self.mechanism: str | None = None
-        """How the client proved its principal; None: it did not."""
+        """How the client proved its principal, or None if it did not authenticate."""
         self.by_token = False
         """Whether the client authenticated with a delegation token."""
         self.expires_ms: int | None = None
-        """When the client must have authenticated again, in monotonic time; None: never."""
+        """The monotonic time by which the client must authenticate again, or None for never."""
         self.sasl: Authentication | None = None
-        """What the client has done to authenticate by SASL; None: its listener has no SASL."""
+        """The state of the client's SASL authentication, or None if its listener has no SASL."""
         self.warn: Callable[[str], None] = _ignore
-        """Logs what the client does wrong, at most once a minute. The connection sets it."""
+        """Logs a mistake of the client, at most once a minute. The connection sets this field."""
         self.end: Callable[[str], None] = _ignore
-        """Serves no further request, and closes the connection after the waiting responses. It logs
-        the given reason. The connection sets it."""
+        """Logs the given reason, and closes the connection after the waiting responses.
+
+        No further request is served. The connection sets this field.
+        """
         self.has_left: Callable[[], bool] = bool
         """Whether the client has closed its connection, even if that is still unread."""
         self.on_close: Callable[[str], None] | None = None
-        """Receives the connection id when the connection is closed. It ends share sessions."""
+        """Is called with the connection id when the connection closes, to end share sessions."""
         self.client_software = ""
-        """Name and version from ApiVersions, ``name/version``; empty: the client sent none."""
+        """The client's ``name/version`` from ApiVersions, or empty if the client sent none."""
         self.client_id: str | None = None
-        """Of the latest request."""
+        """The client id of the latest request."""
         self.metadata_repeats = 0
         self.metadata_asked_ms = 0
-        """These two count the Metadata requests that suggest a stuck client (referral.py)."""
+        """The time of the last Metadata request that suggested a stuck client (referral.py).
+
+        `metadata_repeats` counts such requests while they follow each other closely.
+        """
         self.routes: dict[int, Any] = {}
         """What dispatch has resolved for the principal and the client id, by API and version."""
         self.used_ns = 0
@@ -176,7 +183,7 @@ class Session:
         by_token: bool = False,
         groups: frozenset[str] = frozenset(),
     ) -> None:
-        """The client proved to be `principal`. `groups` replace those of an earlier proof."""
+        """Record that the client proved to be `principal`. `groups` replace any earlier groups."""
         self.by_token = by_token
         self.principal = principal
         self.groups = groups
@@ -187,7 +194,7 @@ class Session:
         self.routes.clear()
 
     def limit_wait_ms(self, wait_ms: int, now_ms: int) -> int:
-        """How long a request may wait for records. None arrive after the login has expired."""
+        """Limit a request's wait for records, since none may be sent after the login expires."""
         return wait_ms if self.expires_ms is None else min(wait_ms, self.expires_ms - now_ms)
 
     def cancel_on_close(self, future: asyncio.Future[Any]) -> None:
@@ -198,7 +205,7 @@ class Session:
             self._waits = (*(one for one in self._waits if not one.done()), future)
 
     def close(self) -> None:
-        """The connection is closed."""
+        """Cancel the session's waits and call `on_close`, once the connection has closed."""
         self.routes.clear()  # they refer to this session
         waits, self._waits = self._waits, None
         for future in waits or ():
@@ -207,7 +214,7 @@ class Session:
             self.on_close(self.connection_id)
 
     def quota_client(self, client_id: str | None) -> Client:
-        """The client whose quotas count for a request with this client id."""
+        """Return the client whose quotas apply to a request with this client id."""
         client = self._quota_client
         if client is None or client_id != self._quota_client_id:
             client = self._quota_client = client_of(self.principal, client_id)
