@@ -172,6 +172,8 @@ class ControllerClient:
         self.measure_disks: Callable[[], Awaitable[control_pb2.DiskReport]] | None = None
         self.is_full: Callable[[], bool] = lambda: False
         """Whether no log directory can store records. New partitions then avoid this broker."""
+        self.unreachable_brokers: Callable[[], frozenset[int]] = frozenset
+        """The brokers that this one cannot follow. Its partitions do not return to them."""
         self.confirmation: ConfirmationListener | None = None
         self._disks_wanted = asyncio.Event()
         cache.subscribe(self._on_delta)
@@ -313,6 +315,7 @@ class ControllerClient:
             on_response=self._on_response,
             confirmation=self.confirmation,
             is_full=self.is_full,
+            unreachable_brokers=self.unreachable_brokers,
         )
         try:
             return await self._session.run()

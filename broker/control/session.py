@@ -116,6 +116,7 @@ class ControlSession:
         on_response: Callable[[pb.SessionResponse], None] = lambda response: None,
         confirmation: ConfirmationListener | None = None,
         is_full: Callable[[], bool] = lambda: False,
+        unreachable_brokers: Callable[[], frozenset[int]] = frozenset,
     ) -> None:
         self._controller = controller
         self._cache = cache
@@ -127,6 +128,7 @@ class ControlSession:
         self._delay = delay
         self._is_ready = is_ready
         self._is_full = is_full
+        self._unreachable_brokers = unreachable_brokers
         self._has_successor = has_successor
         self._on_response = on_response
         self._confirmation = confirmation
@@ -180,6 +182,7 @@ class ControlSession:
                         applied_offset=self._cache.applied_offset,
                         ready=self._is_ready(),
                         is_full=self._is_full(),
+                        unreachable_broker_ids=sorted(self._unreachable_brokers()),
                         software=software,
                         seen=seen,
                         disks=disks,

@@ -250,6 +250,7 @@ class Broker:
             measure_disks, settings.node_id, logs, cache, self.repair.needed
         )
         self.client.is_full = lambda: all(d.offline or d.is_unable for d in logs.directories)
+        self.client.unreachable_brokers = self.replicas.unreachable_brokers
         self.directory_reports = DirectoryReports(
             settings.node_id, logs, cache, self.client.reports.report_directories
         )

@@ -33,12 +33,13 @@ from controller.active.fencing import REDIAL_PAUSES_MS, Refuses, Responds
 from controller.active.leases import LONGER_MAX, Leases
 from controller.active.sessions import BrokerSession, Sessions
 from controller.active.succession import Searches, Succession, Successor
+from controller.decisions.bounds import ITEMS_MAX
 from controller.generated import metadata_pb2 as pb
 from controller.image import MetadataImage, Signal
 from controller.metadata.rules import rules_of
 from controller.metadata.staging import OBJECTS_PER_STEP
 from controller.metadata.state import BrokerRegistration
-from controller.partitions.demotion import demoted_brokers, is_imbalanced
+from controller.partitions.demotion import demoted_brokers, is_imbalanced, preferred_leader
 from controller.quorum.metadata_log import (
     Leadership,
     MetadataLog,
@@ -514,21 +515,35 @@ class ActiveController:
             offset = self._image.offset
             if self.controller_epoch is None or offset == balanced_offset:
                 continue
-            if not await run_steps(self._imbalanced()):
+            due, is_any_blocked = await run_steps(self._imbalanced())
+            if not due and not is_any_blocked:
                 balanced_offset = offset
-            elif self.controller_epoch is not None:
-                command = pb.Command(
-                    controller_epoch=self.controller_epoch,
-                    elect_preferred_leaders=pb.ElectPreferredLeaders(),
-                )
+            elif due and self.controller_epoch is not None:
+                command = pb.Command(controller_epoch=self.controller_epoch)
+                if is_any_blocked:
+                    command.elect_leaders.partitions.extend(due)
+                else:
+                    command.elect_preferred_leaders.SetInParent()
                 await self._propose(command)
 
-    def _imbalanced(self) -> Steps[bool]:
+    def _imbalanced(self) -> Steps[tuple[list[pb.PartitionName], bool]]:
+        """Return partitions that can return to their preferred leader, and whether any cannot.
+
+        A partition stays with a leader that cannot follow the preferred one. Otherwise the
+        preferred leader would lose that follower and resign, again and again.
+        """
         demoted = demoted_brokers(self._image.state)
         topics = [*self._image.state.topics.values()]
-        for number, partition in enumerate((p for topic in topics for p in topic.partitions), 1):
+        partitions = ((topic.name, p) for topic in topics for p in topic.partitions)
+        due: list[pb.PartitionName] = []
+        is_any_blocked = False
+        for number, (name, partition) in enumerate(partitions, 1):
             if is_imbalanced(partition, demoted):
-                return True
+                leader_id, preferred = partition.leader_id, preferred_leader(partition, demoted)
+                if leader_id is not None and self._sessions.cannot_follow(leader_id, preferred):
+                    is_any_blocked = True
+                elif len(due) < ITEMS_MAX:
+                    due.append(pb.PartitionName(topic=name, index=partition.index))
             if not number % OBJECTS_PER_STEP:
                 yield
-        return False
+        return due, is_any_blocked

@@ -50,6 +50,8 @@ class BrokerSession:
         self.ready = False
         self.is_full = False
         """Whether the broker has reported that no log directory can store records."""
+        self.unreachable_broker_ids: frozenset[int] = frozenset()
+        """The brokers that this one cannot follow."""
         self.heard_ms = 0
         """When the last message of the broker arrived."""
         self.software = FIRST_RELEASE
@@ -77,6 +79,7 @@ class BrokerSession:
             self.unconfirmed.append(Heartbeat(request.number, now_ms))
         self.ready = request.ready
         self.is_full = request.is_full
+        self.unreachable_broker_ids = frozenset(request.unreachable_broker_ids)
         self._owes_response = True
         self.wake.set()
 
@@ -200,6 +203,11 @@ class Sessions:
 
     def full_broker_ids(self) -> list[int]:
         return sorted(s.broker_id for s in self._by_broker.values() if s.is_full)
+
+    def cannot_follow(self, broker_id: int, leader_id: int) -> bool:
+        """Return whether the broker has reported that `leader_id` does not respond to it."""
+        session = self._by_broker.get(broker_id)
+        return session is not None and leader_id in session.unreachable_broker_ids
 
     def behind(self, offset: int) -> list[BrokerSession]:
         """Return the sessions whose broker has not applied everything up to `offset`."""

@@ -281,6 +281,7 @@ class SessionRequest(_message.Message):
     HANDOVER_OFFSET_FIELD_NUMBER: _builtins.int
     IS_FULL_FIELD_NUMBER: _builtins.int
     PADDING_FIELD_NUMBER: _builtins.int
+    UNREACHABLE_BROKER_IDS_FIELD_NUMBER: _builtins.int
     cluster_id: _builtins.str
     """In the first message alone."""
     broker_id: _builtins.int
@@ -310,6 +311,12 @@ class SessionRequest(_message.Message):
     def disks(self) -> Global___DiskReport:
         """Once for each wants_disks."""
 
+    @_builtins.property
+    def unreachable_broker_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """The brokers that this one cannot follow. The controller does not return this broker's
+        partitions to them.
+        """
+
     def __init__(
         self,
         *,
@@ -326,10 +333,11 @@ class SessionRequest(_message.Message):
         handover_offset: _builtins.int = ...,
         is_full: _builtins.bool = ...,
         padding: _builtins.bytes = ...,
+        unreachable_broker_ids: _abc.Iterable[_builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["disks", b"disks", "seen", b"seen", "software", b"software"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["applied_offset", b"applied_offset", "broker_epoch", b"broker_epoch", "broker_id", b"broker_id", "cluster_id", b"cluster_id", "controller_epoch", b"controller_epoch", "disks", b"disks", "handover_offset", b"handover_offset", "is_full", b"is_full", "number", b"number", "padding", b"padding", "ready", b"ready", "seen", b"seen", "software", b"software"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["applied_offset", b"applied_offset", "broker_epoch", b"broker_epoch", "broker_id", b"broker_id", "cluster_id", b"cluster_id", "controller_epoch", b"controller_epoch", "disks", b"disks", "handover_offset", b"handover_offset", "is_full", b"is_full", "number", b"number", "padding", b"padding", "ready", b"ready", "seen", b"seen", "software", b"software", "unreachable_broker_ids", b"unreachable_broker_ids"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

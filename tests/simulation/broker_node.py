@@ -313,6 +313,7 @@ class BrokerNode:
             rng=random.Random(chance.getrandbits(64)),
         )
         self.cache, self.client, self.replicas = cache, client, replicas
+        client.unreachable_brokers = replicas.unreachable_brokers
         confirmation = self.confirmation = client.confirmation = WatchedConfirmation(
             self.broker_id,
             cache,

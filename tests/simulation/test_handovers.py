@@ -11,6 +11,7 @@ from broker.replication.leader import service as replication_service
 from broker.replication.state import isr_change
 from controller import service as controller_service
 from controller.active.leases import Leases
+from controller.active.sessions import Sessions
 from controller.active.succession import Succession
 from tests.simulation.broker_node import BrokerTimes
 from tests.simulation.faults import Faults
@@ -200,6 +201,21 @@ async def close_the_port_after_a_fencing(story):
     await story.demand_service(transfers=0)
 
 
+async def cut_the_last_follower_off(story):
+    """Broker 2 cannot connect to broker 1, so it has to lead the partition that prefers broker 1.
+
+    Broker 3 still gets its own partition back when it returns.
+    """
+    world = story.world
+    world.brokers[3].process.pause()
+    world.network.block("b2", "b1", "refused")
+    await story.demand_service(transfers=0)
+    assert {partition.leader_id for partition in story.partitions} == {2}
+    world.brokers[3].process.resume()
+    await asyncio.sleep(15)
+    assert [p.leader_id for p in story.partitions if p.replicas[0] != 2] in ([2, 3], [3, 2])
+
+
 async def lose_large_packets_of_a_leader(story):
     story.world.network.black_holes.add("b1")
     await story.demand_service(transfers=0)
@@ -255,6 +271,7 @@ async def connect_over_a_slow_line(story):
 GUARDS = [
     (close_the_port_of_the_controller, 3, (Succession, "choose", lambda *_, **__: None)),
     (close_the_port_after_a_fencing, 3, (isr_change, "_eligible_successor", lambda *_: ())),
+    (cut_the_last_follower_off, 3, (Sessions, "cannot_follow", lambda *_: False)),
     (lose_large_packets_to_the_followers, 3, (replication_service, "PADDING", b"")),
     (lose_large_packets_of_the_controller, 3, (controller_service, "PADDING", b"")),
     (cut_the_controller_off_five_times, 1, (Leases, "_doubts_itself", lambda *_: False)),

@@ -19,6 +19,8 @@ SYMPTOMS = {
     "Metadata omits a broker that serves": "not served: .*: no response from b1",
     "any missed change stops a broker": "not served: .*NOT_LEADER_OR_FOLLOWER",
     "a refusal counts for ever": "not served: leaders in Metadata",
+    "a client stays with stale brokers": "not served: acks=1 .*NOT_LEADER_OR_FOLLOWER",
+    "a leader keeps a partition from its last follower": "not served: acks=all",
 }
 SERVICES = (
     "acks=all",
@@ -40,19 +42,6 @@ def test_every_service_works_under_each_kind_of_lasting_fault() -> None:
     assert not failed
     assert [kind for kind in LASTING_FAULTS if not report.faults[kind]] == []
     assert [service for service in SERVICES if not report.counts[f"served: {service}"]] == []
-
-
-@pytest.mark.xfail(
-    strict=True,
-    raises=AssertionError,
-    reason="If one of three replicas is dead and the follower cannot connect to the leader, "
-    "acks=all stops, although the leader could follow that replica",
-)
-def test_a_leader_resigns_if_its_only_live_follower_cannot_connect_to_it() -> None:
-    faults = (Fault("link refused", "leader"),)
-    settings = LastingSettings(is_combined=False, retired=1, faults=faults)
-    (outcome,) = run_each(LASTING_FROM, [settings], JOBS)
-    assert not outcome.violation
 
 
 @pytest.mark.parametrize("name", SYMPTOMS)

@@ -17,6 +17,8 @@ This broker reacts to silence as follows:
   from this broker. This broker then does not add B to the ISR of a partition whose preferred leader
   is B. Otherwise B would be elected, be unreachable for its followers and give up the leadership,
   again and again. B stays silent until it responds, even if it is fenced or restarts meanwhile.
+  From level 31 on, the controller learns this from heartbeats and does not return partitions to B.
+  B then joins an ISR that is below its minimum.
 
 Silence is measured per broker, not per partition, and excludes time in which this process is paused
 or overloaded. The time-out restarts when the peer registers again, and a follower's time-out also
@@ -90,13 +92,17 @@ class PeerWatch:
         """When this broker became leader, for each partition whose followers still have time to
         connect (see `on_leader`)."""
 
+    def unreachable(self) -> frozenset[int]:
+        """Return the brokers that do not respond when this broker tries to follow them."""
+        return self._silent_leaders
+
     def on_leader(self, partition: Partition) -> None:
         """Start a grace period, because this broker has become the partition's leader. The
         followers get `silence_ms_max` to connect before silence can remove them from the ISR."""
         key = (partition.topic_id, partition.index)
         self._new_leaderships[key] = self._counted_ms
         self._new_leaderships.move_to_end(key)
-        partition.machine.on_unreachable(self._silent_leaders)
+        self._report_unreachable(partition)
 
     def problems(self) -> Iterator[Problem]:
         """Report the live brokers from which this broker cannot replicate."""
@@ -195,11 +201,15 @@ class PeerWatch:
             del self._new_leaderships[key]
         return settled
 
+    def _report_unreachable(self, partition: Partition) -> None:
+        is_reported = rules_of(self._metadata.state) >= Level.SUCCESSORS
+        partition.machine.on_unreachable(self._silent_leaders, is_reported=is_reported)
+
     def _report(self, key: PartitionKey) -> None:
         partition = self._partitions.get(key)
         if partition is None or not partition.is_leader:
             return
-        partition.machine.on_unreachable(self._silent_leaders)
+        self._report_unreachable(partition)
         if key not in self._new_leaderships:
             partition.machine.on_silent(self._silent_followers)
             if rules_of(self._metadata.state) >= Level.SUCCESSORS:

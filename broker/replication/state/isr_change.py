@@ -25,6 +25,10 @@ members are left out for two reasons:
 The followers may have left the ISR before they fell silent, for example because they were fenced.
 From level 31 on, the successor is then an eligible leader replica (ELR). If all brokers are cut off
 from each other, such resignations could circle, so they back off (resignation_pause.py).
+
+An old leader that still reaches its successor can follow it, and so counts towards the minimum. If
+one of three replicas is dead and the other is silent, the leader therefore first shrinks the ISR,
+and then resigns to the silent replica.
 """
 
 from __future__ import annotations
@@ -65,6 +69,8 @@ class IsrFacts:
     """The live brokers that do not respond as followers at present. Empty below level 31."""
     electable: tuple[int, ...] = ()
     """The eligible leader replicas to which the leader may resign now."""
+    is_unreachable_reported: bool = False
+    """Whether the controller knows `unreachable`, and returns no partition to those brokers."""
 
 
 def decide_isr_change(
@@ -148,7 +154,10 @@ def _successor(
 def _eligible_successor(
     facts: IsrFacts, followers: Mapping[int, FollowerProgress], brokers: Mapping[int, BrokerView]
 ) -> tuple[int, ...]:
-    """Choose an eligible leader replica that takes over, under the conditions of `_successor`.
+    """Choose an eligible leader replica that takes over from a leader with too few followers.
+
+    The silent brokers must be enough for min.insync.replicas, together with this broker if it
+    reaches the successor.
 
     The search begins after the leader, so that repeated resignations try every replica. Return ()
     if the leader should stay, for example because enough followers can still rejoin its ISR.
@@ -164,9 +173,13 @@ def _eligible_successor(
         for replica in live
         if replica in facts.silent_brokers and followers[replica].broker_epoch is None
     ]
-    if not 1 + len(live) - len(silent) < facts.required_in_sync <= len(silent):
+    if 1 + len(live) - len(silent) >= facts.required_in_sync:
         return ()
-    return tuple(replica for replica in silent if replica in facts.electable)[:1]
+    for replica in silent:
+        in_sync_count = len(silent) if replica in facts.unreachable else len(silent) + 1
+        if replica in facts.electable and in_sync_count >= facts.required_in_sync:
+            return (replica,)
+    return ()
 
 
 def _may_join(
@@ -184,15 +197,18 @@ def _may_join(
     The preferred leader is kept out while connections to it get no response (`facts.unreachable`).
     It can be caught up all the same, because a follower opens its own connection to the leader.
     Once in the ISR, it would be elected, be unreachable for its followers and resign, over and
-    over.
+    over. It joins all the same if the ISR is below its minimum, provided that the controller knows
+    not to elect it.
     """
     end = follower.log_end_offset
+    is_unwanted = replica == facts.replicas[0] and replica in facts.unreachable
+    is_needed = facts.is_unreachable_reported and len(facts.members) < facts.required_in_sync
     return (
         end is not None
         and end >= facts.high_watermark
         and end >= facts.epoch_start_offset
         and replica in facts.replicas
-        and not (replica == facts.replicas[0] and replica in facts.unreachable)
+        and (is_needed or not is_unwanted)
         and follower.in_time(now_ms, facts.replica_lag_ms_max)
         and follower.eligible(broker)
     )

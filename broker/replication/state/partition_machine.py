@@ -75,6 +75,7 @@ class PartitionMachine:
         "_counted",
         "_elr",
         "_full_replicas",
+        "_is_unreachable_reported",
         "_own_disk",
         "_quiet_until_ms",
         "_resignation_pause",
@@ -135,6 +136,7 @@ class PartitionMachine:
         self.followers: dict[int, FollowerProgress] = {}
         self._brokers = brokers
         self._unreachable: frozenset[int] = _NOBODY
+        self._is_unreachable_reported = False
         self._silent_brokers: frozenset[int] = _NOBODY
         self._elr: tuple[int, ...] = ()
         self._resignation_pause = NO_PAUSE
@@ -533,13 +535,15 @@ class PartitionMachine:
         without them, `on_tick` resigns in favour of one that is an eligible leader replica."""
         self._silent_brokers = broker_ids
 
-    def on_unreachable(self, replicas: frozenset[int]) -> None:
+    def on_unreachable(self, replicas: frozenset[int], *, is_reported: bool) -> None:
         """Record which brokers do not respond when this broker connects to follow their partitions.
 
         If this partition's preferred leader is among them, it is kept out of the ISR. Otherwise it
-        would be elected, and this broker could not follow it.
+        would be elected, and this broker could not follow it. With `is_reported`, the controller
+        does not elect it, so it joins an ISR that is below its minimum.
         """
         self._unreachable = replicas
+        self._is_unreachable_reported = is_reported
 
     def on_tick(self, now_ms: int) -> Sequence[Effect]:
         """Propose an ISR change if one is due, and try to advance the high watermark."""
@@ -745,4 +749,5 @@ class PartitionMachine:
             required_in_sync(self, self.min_insync_replicas),
             self._unreachable,
             self._own_disk,
+            is_unreachable_reported=self._is_unreachable_reported,
         )

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from broker.api.discovery.departures import DEAD_MS_MAX, Departures
 from broker.api.handlers import metadata
 from broker.confirmation.verdict import Verdict
+from broker.replication.state import isr_change
 from controller.active.succession import Succession
 from tests.simulation.lasting.stories import STORIES
 from tests.simulation.planted import Planted
@@ -62,5 +63,17 @@ LASTING_PLANTED = (
         "a broker's own verdict on a peer expires",
         "refused peer",
         lambda: (Departures, "note_dead", _renew_verdict),
+    ),
+    _planted(
+        "a client stays with stale brokers",
+        "a broker in doubt closes the connection of a client that keeps asking for metadata",
+        "stale pair",
+        lambda: (metadata, "move_stuck_client", lambda *_: None),
+    ),
+    _planted(
+        "a leader keeps a partition from its last follower",
+        "a leader resigns if it can follow the only live follower, which cannot reach it",
+        "last follower",
+        lambda: (isr_change, "_eligible_successor", lambda *_: ()),
     ),
 )

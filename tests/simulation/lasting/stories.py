@@ -26,6 +26,12 @@ STORIES: Final = {
     "one replica": _small(_SILENT_CONTROLLER, replicas=1, is_combined=True),
     "missed change": _small(Fault("death in mid-broadcast"), replicas=2, is_combined=False),
     "refused peer": _small(Fault("link refused", "leader"), replicas=1, is_combined=False),
+    "stale pair": LastingSettings(
+        controllers=1, faults=(Fault("internal port dropped", "active controller"),)
+    ),
+    "last follower": LastingSettings(
+        is_combined=False, retired=1, faults=(Fault("link refused", "leader"),)
+    ),
     "deaf controller": LastingSettings(
         faults=(Fault("internal port refused", "active controller"),)
     ),

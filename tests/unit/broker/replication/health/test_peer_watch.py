@@ -147,6 +147,33 @@ def test_a_leader_that_is_alone_resigns_to_an_eligible_replica_if_no_follower_ca
     assert broker.proposed == proposed
 
 
+@pytest.mark.parametrize(("reachable", "proposed"), [({2}, [(2,)]), (set(), [])])
+def test_a_leader_resigns_to_its_only_live_follower_if_it_can_follow_that_replica(
+    reachable: set[int], proposed: list[tuple[int, ...]]
+) -> None:
+    broker = Broker(31)
+    partition = broker.lead()
+    partition.brokers_changed({**BROKERS, 3: BrokerView(30, False)})
+    elect(broker, partition, 1, elr=(2,))
+    broker.responding, broker.reachable = set(), reachable
+    broker.watch_for(2 * SILENCE_MS)
+    assert broker.proposed == proposed
+
+
+@pytest.mark.parametrize(
+    ("level", "min_insync", "proposed"), [(31, 2, [(1, 2)]), (31, 1, []), (30, 2, [])]
+)
+def test_an_unreachable_preferred_leader_joins_only_an_isr_below_its_minimum(
+    level: int, min_insync: int, proposed: list[tuple[int, ...]]
+) -> None:
+    broker = Broker(level)
+    broker.reachable = {3}
+    broker.watch_for(SILENCE_MS)
+    subscribe(broker.lead(replicas=(2, 1, 3), isr=(1,), min_insync=min_insync), 2)
+    broker.watch_for(SILENCE_MS)
+    assert broker.proposed == proposed
+
+
 def test_resignations_to_eligible_replicas_back_off() -> None:
     broker = Broker(31)
     partition = broker.lead()
