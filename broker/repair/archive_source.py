@@ -20,15 +20,18 @@ if TYPE_CHECKING:
     from storage.log.log import Log
 
 
-async def read_archived(view: ArchiveView, restore: Restore | None, log: Log, read: Read) -> Copy:
+async def read_archived(
+    view: ArchiveView, restore: Restore | None, log: Log, read: Read, *, allows_gaps: bool
+) -> Copy:
     """Return the batches of at most one extent, or why there are none.
 
-    A topic that was downloaded by `restore` also has a copy in the restore point.
+    A topic that was downloaded by `restore` also has a copy in the restore point. With
+    `allows_gaps`, a copy continues across offsets that have no batch.
     """
     try:
-        copy = await _read(view.store, view.topic(log.topic_id), log, read)
+        copy = await _read(view.store, view.topic(log.topic_id), log, read, allows_gaps)
         if copy.outcome != INTACT and restore is not None and restore.is_download:
-            restored = await _read_restored(view.store, restore, log, read)
+            restored = await _read_restored(view.store, restore, log, read, allows_gaps)
             copy = restored if restored.outcome == INTACT else copy
     except ArchiveError as error:
         return unavailable(read, f"cannot be read ({error})")
@@ -37,13 +40,15 @@ async def read_archived(view: ArchiveView, restore: Restore | None, log: Log, re
     return copy
 
 
-async def _read_restored(store: Store, restore: Restore, log: Log, read: Read) -> Copy:
+async def _read_restored(
+    store: Store, restore: Restore, log: Log, read: Read, allows_gaps: bool
+) -> Copy:
     try:
         manifest = await read_message(store, Manifest, restore.manifest_key)
     except DamagedObject:  # the point has expired
         return missing(read.end_offset)
     topic = next((one for one in manifest.topics if one.topic_id == restore.source_topic_id), None)
-    copy = await _read(store, topic, log, read)
+    copy = await _read(store, topic, log, read, allows_gaps)
     try:
         copy.batches = bytes(await asyncio.to_thread(renumbered, copy.batches, read.base_offset))
     except DecodeError:
@@ -51,7 +56,7 @@ async def _read_restored(store: Store, restore: Restore, log: Log, read: Read) -
     return copy
 
 
-async def _read(store: Store, topic: Topic | None, log: Log, read: Read) -> Copy:
+async def _read(store: Store, topic: Topic | None, log: Log, read: Read, allows_gaps: bool) -> Copy:
     if topic is None or log.partition >= len(topic.partitions):
         return missing(read.end_offset)
     archived, offset = topic.partitions[log.partition], read.base_offset
@@ -69,7 +74,7 @@ async def _read(store: Store, topic: Topic | None, log: Log, read: Read) -> Copy
             return missing(min(extent.base_offset, end_offset))
         end_offset = min(end_offset, extent.end_offset)
         data = await read_location(store, extent.location) if extent.location.size else b""
-        copy = await asyncio.to_thread(cut, data, offset, end_offset, compacts=log.config.compacts)
+        copy = await asyncio.to_thread(cut, data, offset, end_offset, compacts=allows_gaps)
     except (DamagedObject, DecodeError) as error:
         return Copy(outcome=DAMAGED, end_offset=end_offset, reason=f"is damaged too ({error})")
     # A gap may be an object that the archive has lost. That is no reason to give up records here.

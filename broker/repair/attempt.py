@@ -10,10 +10,22 @@ from typing import TYPE_CHECKING, Final
 
 from broker.generated.repair_pb2 import DAMAGED, EMPTY, UNAVAILABLE, Copy
 from broker.repair.copies import cut, is_gap
-from broker.repair.sources import ARCHIVE, Responses, Sources, compacted_of, name_of, originals_in
+from broker.repair.originals import Originals
+from broker.repair.sources import (
+    ARCHIVE,
+    SILENT,
+    Responses,
+    Sources,
+    compacted_of,
+    name_of,
+    originals_in,
+)
 from broker.repair.status import RangeState, RepairCounts
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.record.batch import iter_headers
+from storage.repair.by_checksum import damaged_blocks, restore
 from storage.repair.ranges import SegmentTooLarge, damaged_bytes, repair, with_needed_markers
+from storage.segments.placeholders import is_given_up
 
 if TYPE_CHECKING:
     from storage.damage.log_damage import Damage
@@ -47,6 +59,12 @@ class Failure:
         return sorted({source for part in self.lacking for source in part.having(UNAVAILABLE)})
 
     @property
+    def responsive(self) -> set[int]:
+        """The sources that have responded."""
+        copies = (pair for part in self.lacking for pair in part.copies.items())
+        return {source for source, copy in copies if copy.reason != SILENT}
+
+    @property
     def state(self) -> RangeState:
         return RangeState.WAITING if self.error or self.absent else RangeState.NO_COPY
 
@@ -55,7 +73,8 @@ class Failure:
 
 
 class Attempt:
-    """Walks through a range and writes the first run of pieces that sources have.
+    """Restores the first blocks of a range by their checksums. If no source has their original
+    batches, it walks through the range and writes the first run of pieces that sources have.
 
     What remains is a new range with its own attempt. In `given_up`, the empty batches of another
     replica are accepted although a source is absent.
@@ -80,11 +99,16 @@ class Attempt:
         """Adjacent copies, each with its source and base offset."""
 
     async def run(
-        self, brokers: Collection[int], distrusted: Collection[int], resent: bytes | None
+        self,
+        brokers: Collection[int],
+        distrusted: Collection[int],
+        resent: bytes | None,
+        responsive: Collection[int] = (),
     ) -> Failure | None:
         """Try to repair the range. Returns None if something was written. Raises RangeChanged.
 
-        `resent` is a batch that its producer has sent again.
+        `resent` is a batch that its producer has sent again. `distrusted` and `responsive` come
+        from the failure of the previous attempt.
         """
         log, damage = self._log, self._damage
         try:
@@ -92,8 +116,10 @@ class Attempt:
                 await self._write(damage.base_offset, damage.end_offset, b"")
             elif resent is not None and await originals_in(resent, log, damage):
                 await self._write(damage.base_offset, damage.end_offset, resent)
-                self._note_repaired(damage.base_offset, damage.end_offset, resent, "their producer")
-            else:
+                self._note_repaired(
+                    damage.base_offset, damage.end_offset, len(resent), "their producer"
+                )
+            elif not await self._restore_blocks(brokers, responsive):
                 lacking = await self._collect(brokers, distrusted)
                 if not (self._pieces or lacking):  # the log start has passed the range
                     raise RangeChanged
@@ -107,6 +133,22 @@ class Attempt:
                 failure.distrusted = {*distrusted, *(source for source, _, _ in self._pieces)}
             return failure
         return None
+
+    async def _restore_blocks(self, brokers: Collection[int], responsive: Collection[int]) -> bool:
+        """Write batches that the checksums prove. Returns False if no source has such batches."""
+        log = self._log
+        if (blocks := await damaged_blocks(log, self._damage, WRITE_BYTES)) is None:
+            return False
+        found = await Originals(self._sources, log, blocks, responsive).find(brokers)
+        self._check_unchanged()
+        if found is None:
+            return False
+        source, proven = found
+        if (written := await restore(log, blocks, proven)) is None:
+            raise RangeChanged
+        self._counts.from_archive += source == ARCHIVE
+        self._note_repaired(written.base_offset, written.end_offset, written.size, name_of(source))
+        return True
 
     async def _collect(
         self, brokers: Collection[int], distrusted: Collection[int]
@@ -144,7 +186,7 @@ class Attempt:
         such part.
         """
         log, damage = self._log, self._damage
-        if not log.config.compacts or damage.size > WRITE_BYTES:
+        if damage.size > WRITE_BYTES:
             return False
         damaged = await damaged_bytes(log, damage, damage.size)
         segment = log.segment_at(damage.base_offset)
@@ -175,16 +217,14 @@ class Attempt:
                 raise RangeChanged
             batches = completed
         self._check_unchanged()
-        is_given_up = False
+        is_loss = self._is_loss(base_offset, end_offset, batches)
         for _, offset, copy in pieces:
-            if copy.outcome == EMPTY:
-                is_given_up = True
-            else:
+            if copy.outcome != EMPTY:
                 log.deletions.note_repair(compacted_of(copy), offset, copy.end_offset)
-        await self._write(base_offset, end_offset, batches, keeps_bytes=is_given_up)
+        await self._write(base_offset, end_offset, batches, keeps_bytes=is_loss)
         sources = sorted({source for source, _, _ in pieces})
         names = " and ".join(map(name_of, sources))
-        if is_given_up:
+        if is_loss:
             self._counts.given_up += 1
             logger.warning(
                 "%s: copied from %s, where records among them are given up",
@@ -193,7 +233,20 @@ class Attempt:
             )
         else:
             self._counts.from_archive += ARCHIVE in sources
-            self._note_repaired(base_offset, end_offset, batches, names)
+            self._note_repaired(base_offset, end_offset, len(batches), names)
+
+    def _is_loss(self, base_offset: int, end_offset: int, batches: bytes) -> bool:
+        """Whether the pieces lack records that the damaged range may have had.
+
+        A source that has copied a compacted log cannot explain its gaps. They are no loss if its
+        batches fill all bytes of the range.
+        """
+        damage = self._damage
+        empty = [copy.batches for _, _, copy in self._pieces if copy.outcome == EMPTY]
+        if any(is_given_up(header) for data in empty for _, header in iter_headers(data)):
+            return True
+        is_whole = (base_offset, end_offset) == (damage.base_offset, damage.end_offset)
+        return bool(empty) and not (is_whole and 0 < len(batches) == damage.size)
 
     async def _write(
         self, base_offset: int, end_offset: int, batches: bytes, *, keeps_bytes: bool = False
@@ -211,9 +264,9 @@ class Attempt:
         if log.truncations != self._truncations or log.damage.at(damage.base_offset) != damage:
             raise RangeChanged
 
-    def _note_repaired(self, base_offset: int, end_offset: int, batches: bytes, names: str) -> None:
+    def _note_repaired(self, base_offset: int, end_offset: int, size: int, names: str) -> None:
         self._counts.repaired += 1
-        self._counts.repaired_bytes += len(batches)
+        self._counts.repaired_bytes += size
         logger.warning("%s: repaired from %s", describe(self._log, base_offset, end_offset), names)
 
 

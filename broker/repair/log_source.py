@@ -12,6 +12,7 @@ from broker.replication.feed import next_offset_of
 from ottla.record.batch import read_header
 from storage.errors import DamagedBatch
 from storage.lookups import when_cached
+from storage.repair.ranges import may_be_compacted
 
 if TYPE_CHECKING:
     from storage.log.log import Log, LogSlice
@@ -77,7 +78,8 @@ async def _read_once(log: Log, read: Read) -> Copy:
     if (start_offset := min(offset, read_header(data).base_offset)) > base_offset:
         return Copy(outcome=MISSING, end_offset=start_offset, reason="has deleted them")
     end_offset = min(end_offset, await asyncio.to_thread(next_offset_of, data))
-    return await asyncio.to_thread(cut, data, base_offset, end_offset, compacts=log.config.compacts)
+    compacts = may_be_compacted(log, offset)
+    return await asyncio.to_thread(cut, data, base_offset, end_offset, compacts=compacts)
 
 
 def _find(log: Log, offset: int, end_offset: int) -> LogSlice | None:

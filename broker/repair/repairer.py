@@ -196,7 +196,7 @@ class Repairer:
             logger.error("%s cannot be repaired now: %s", name, failure)
         # The log is not replaced at once: other replicas may first need it for their own repairs.
         needs_new_log = one.backoff.is_at_max and (
-            failure.is_too_large or any(part.are_ahead_of(log) for part in failure.lacking)
+            failure.is_too_large or any(part.stay_unacceptable(log) for part in failure.lacking)
         )
         if needs_new_log or (rules_of(self._metadata.state) < Level.REPAIRS and failure.lacking):
             self._replicas.maybe_replace_log(replica)
@@ -221,7 +221,8 @@ class Repairer:
             if resent is not None and read_header(resent).base_offset < damage.end_offset:
                 replica.resent_batch = None
             attempt = Attempt(self._sources, log, damage, counts, given_up=given_up)
-            return await attempt.run(brokers, before.distrusted if before else (), resent)
+            before = before or Failure()
+            return await attempt.run(brokers, before.distrusted, resent, before.responsive)
 
 
 def _make_due(work: _Work) -> None:

@@ -25,7 +25,7 @@ from controller.metadata.rules import rules_of
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.core.levels import Level
 from storage.manifest.deletions import Compacted
-from storage.repair.ranges import damaged_bytes
+from storage.repair.ranges import damaged_bytes, may_be_compacted
 
 if TYPE_CHECKING:
     from broker.archive.view import ArchiveView
@@ -43,6 +43,8 @@ REPLICA_MS_MAX: Final = 10_000
 ARCHIVE_MS_MAX: Final = 60_000
 ARCHIVE_AFTER_MS: Final = 1_000
 """The archive is asked when no replica has the piece, or none has sent it in this time."""
+SILENT: Final = "does not respond"
+COMPACTED_DIFFERENTLY: Final = "has a copy that is compacted differently"
 
 
 def is_broker(source: int) -> bool:
@@ -77,16 +79,18 @@ class Responses:
             return None
         return max(self.having(EMPTY), default=None)
 
-    def are_ahead_of(self, log: Log) -> bool:
-        """Whether all replicas that may have a copy have removed deletions that `log` has not
-        applied yet.
+    def stay_unacceptable(self, log: Log) -> bool:
+        """Whether no compaction will make the copy of a replica acceptable to `log`.
 
-        Waiting does not help then, since a damaged log is not compacted.
+        Either the topic is not compacted any more, or the replicas have removed deletions that
+        `log` has not applied yet. A damaged log is not compacted.
         """
         reached = max(self.base_offset, *log.rewrites.compacted)
         refused = [self.copies[one] for one in self.having(UNAVAILABLE) if is_broker(one)]
         return bool(refused) and all(
-            min(copy.removed_offset, copy.end_offset) > reached for copy in refused
+            min(copy.removed_offset, copy.end_offset) > reached
+            or (copy.reason == COMPACTED_DIFFERENTLY and not log.config.compacts)
+            for copy in refused
         )
 
     def __str__(self) -> str:
@@ -110,6 +114,10 @@ class Sources:
         self._transport = transport
         self._set_aside = set_aside
         self._archive = archive
+
+    @property
+    def has_archive(self) -> bool:
+        return self._archive is not None
 
     def other_replicas(self, log: Log) -> list[int]:
         info = self._metadata.state.partition(log.topic_id, log.partition)
@@ -140,8 +148,10 @@ class Sources:
         """Ask the sources for the offsets. Returns at the first intact copy, so that a slow source
         delays nothing.
         """
-        ends = epoch_ends(log.epochs.entries, log.log_end_offset)
-        read = Read(base_offset=base_offset, end_offset=end_offset, epoch_ends=ends)
+        read, allows_gaps = (
+            _read_of(log, base_offset, end_offset),
+            may_be_compacted(log, base_offset),
+        )
         responses = Responses(base_offset, end_offset)
         tasks: list[asyncio.Task[None]] = []
 
@@ -151,7 +161,8 @@ class Sources:
             if source in distrusted:
                 copy = unavailable(read, "has sent batches that do not fit this log")
             else:
-                copy = await _judged(await self._read(source, log, read), read, log, damage)
+                copy = await self._read(source, log, read, allows_gaps=allows_gaps)
+                copy = await _judged(copy, read, log, damage)
             responses.copies[source] = copy
             if copy.outcome == INTACT:
                 for task in tasks:
@@ -169,6 +180,11 @@ class Sources:
         offsets = (responses.copies[source].end_offset for source in deciding)
         responses.end_offset = min(offsets, default=end_offset)
         return responses
+
+    async def read_as_is(self, source: int, log: Log, base_offset: int, end_offset: int) -> Copy:
+        """Return the first batches of a source in these offsets. The caller must prove them."""
+        read = _read_of(log, base_offset, end_offset)
+        return await self._read(source, log, read, allows_gaps=True)
 
     async def _read_set_aside(self, log: Log, read: Read, damage: Damage) -> Copy:
         """Return the best copy in the set-aside folders of all live brokers."""
@@ -199,27 +215,34 @@ class Sources:
                     copies.append(unavailable(read, reason))
         return best_copy(copies)
 
-    async def _read(self, source: int, log: Log, read: Read) -> Copy:
+    async def _read(self, source: int, log: Log, read: Read, *, allows_gaps: bool) -> Copy:
         try:
             if source == ARCHIVE and self._archive is not None:
                 from broker.repair.archive_source import read_archived
 
                 restore = self._metadata.state.restores.get(log.topic_id)
                 async with asyncio.timeout(ARCHIVE_MS_MAX / 1000):
-                    copy = await read_archived(self._archive, restore, log, read)
+                    copy = await read_archived(
+                        self._archive, restore, log, read, allows_gaps=allows_gaps
+                    )
             else:
                 response = await self.call(source, log, Request(read=read), REPLICA_MS_MAX)
                 copy = Copy.FromString(response)
             await asyncio.to_thread(check_received, copy, read)
         except TimeoutError:
-            return unavailable(read, "does not respond")
+            return unavailable(read, SILENT)
         except ProtocolError as error:
             if error.code is ErrorCode.NETWORK_EXCEPTION:
-                return unavailable(read, "does not respond")
+                return unavailable(read, SILENT)
             return unavailable(read, f"cannot send them ({error.message or error.code.name})")
         except (DecodeError, MessageError) as error:
             return unavailable(read, f"has sent a wrong copy ({error})")
         return copy
+
+
+def _read_of(log: Log, base_offset: int, end_offset: int) -> Read:
+    ends = epoch_ends(log.epochs.entries, log.log_end_offset)
+    return Read(base_offset=base_offset, end_offset=end_offset, epoch_ends=ends)
 
 
 async def _judged(copy: Copy, read: Read, log: Log, damage: Damage) -> Copy:
@@ -234,12 +257,11 @@ async def _judged(copy: Copy, read: Read, log: Log, damage: Damage) -> Copy:
     if is_unproven:
         return Copy(outcome=UNAVAILABLE, end_offset=copy.end_offset, reason=copy.reason)
     if not log.rewrites.compacted.accepts(compacted_of(copy), read.base_offset, copy.end_offset):
-        reason = "has a copy that is compacted differently"
         return Copy(
             outcome=UNAVAILABLE,
             end_offset=copy.end_offset,
             removed_offset=copy.removed_offset,
-            reason=reason,
+            reason=COMPACTED_DIFFERENTLY,
         )
     return copy
 

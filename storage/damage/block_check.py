@@ -6,17 +6,23 @@ names.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from struct import Struct
 from typing import Final, NamedTuple
 
-from ottla.record.batch import LENGTH_OVERHEAD
+from ottla.record.batch import LENGTH_OVERHEAD, BatchHeader
 from storage.segments.blocks import Blocks, Boundary, checksum
-from storage.segments.checked_batches import Batches
+from storage.segments.checked_batches import Batches, Damage
 from storage.segments.checksums import Sums
 from storage.segments.segment import Segment
 
 # Base offset, length, last offset delta, largest timestamp.
 _HEADER: Final = Struct(">qI11xi8xq")
+RUN_BYTES_MAX: Final = 8 << 20
+"""If more adjacent bytes than these differ although their batches are intact, the file is foreign.
+"""
+TRIED_BYTES_MAX: Final = 512 << 20
+"""The search for a flipped offset ends after checksums of so many bytes, about 0.1 s."""
 
 
 class MatchingBlocks(NamedTuple):
@@ -51,20 +57,100 @@ def read_matching(
 
 
 def first_difference(
-    batches: Batches, blocks: Blocks, offset: int, end_offset: int
+    batches: Batches, blocks: Blocks, offset: int, end_offset: int, known: Sequence[Damage]
 ) -> tuple[Boundary, Boundary] | None:
-    """Return the start and end of the first block in [`offset`, `end_offset`) whose checksum
-    differs, or None.
+    """Return the start and end of the first block in [`offset`, `end_offset`) that differs from its
+    checksum although it has no `known` damage, or None.
     """
     start = blocks.floor_offset(offset)
     while start.offset < end_offset:
         end = blocks.ceiling(start.position + 1)
         if end is None or end.position > batches.size:
             break
-        if batches.crc_of(start.position, end.position, start.crc) != end.crc:
+        if not (has_damage(start, end, known) or _matches(batches, start, end)):
             return start, end
         start = end
     return None
+
+
+def has_damage(start: Boundary, end: Boundary, ranges: Sequence[Damage]) -> bool:
+    """Whether one of the ranges has bytes between the boundaries, or lacks bytes there."""
+    return any(
+        damage.position < end.position and start.position < damage.position + max(damage.size, 1)
+        for damage in ranges
+    )
+
+
+def _matches(batches: Batches, start: Boundary, end: Boundary) -> bool:
+    return (
+        end.position <= batches.size
+        and batches.crc_of(start.position, end.position, start.crc) == end.crc
+    )
+
+
+def among_matching(
+    batches: Batches, blocks: Blocks, start: Boundary, end: Boundary
+) -> tuple[Boundary, Boundary] | None:
+    """Return the start and end of the differing blocks around the block from `start` to `end`.
+
+    Returns None if the file may be another log's or an older copy: no block matches, or the file
+    differs in more than its last block from some point on.
+    """
+    if batches.size < blocks.last.position:
+        return None
+    block = start, end
+    while start.position and end.position - start.position <= RUN_BYTES_MAX:
+        if _matches(batches, before := blocks.floor(start.position - 1), start):
+            break
+        start = before
+    while end.position - start.position <= RUN_BYTES_MAX:
+        if (after := blocks.ceiling(end.position + 1)) is None:
+            return block if start.position and (start, end) == block else None
+        if _matches(batches, end, after):
+            return start, end
+        end = after
+    return None
+
+
+def flipped_offset(
+    batches: Batches, start: Boundary, end: Boundary, headers: Sequence[tuple[int, BatchHeader]]
+) -> dict[int, int]:
+    """Return the position and the right base offset of a batch that one flipped bit has moved.
+
+    `headers` are the batches of a block that differs, with their positions. The result is empty
+    unless that one change makes the block match its checksum.
+    """
+    if end.position - start.position > RUN_BYTES_MAX:
+        return {}
+    data = batches.read(start.position, end.position - start.position)
+    lowest = [start.offset, *(header.next_offset for _, header in headers)]
+    limits = [*(header.base_offset for _, header in headers[1:]), end.offset]
+    crc, tried_bytes = start.crc, 0
+    for (position, header), low, limit in zip(headers, lowest, limits, strict=False):
+        at = position - start.position
+        for offset in (header.base_offset ^ 1 << bit for bit in range(63)):
+            if low <= offset < limit - header.last_offset_delta:
+                if (tried_bytes := tried_bytes + len(data) - at) > TRIED_BYTES_MAX:
+                    return {}
+                if checksum(data[at + 8 :], checksum(offset.to_bytes(8), crc)) == end.crc:
+                    return {position: offset}
+        crc = checksum(data[at : at + header.size], crc)
+    return {}
+
+
+def matches_with(batches: Batches, blocks: Blocks, position: int, data: bytes) -> bool | None:
+    """Whether the blocks match their checksums once `data` is written at `position`.
+
+    Returns None if the checksums cannot decide, because these blocks have further damage.
+    """
+    stop = position + len(data)
+    start, end = blocks.floor(position), blocks.ceiling(stop)
+    if end is None:
+        return False
+    if has_damage(start, end, [other for other in batches.known if other.position != position]):
+        return None
+    crc = checksum(data, batches.crc_of(start.position, position, start.crc))
+    return batches.crc_of(stop, end.position, crc) == end.crc
 
 
 def indexes_agree(segment: Segment, found: MatchingBlocks) -> bool:

@@ -20,12 +20,18 @@ from ottla.core.errors import DecodeError
 from ottla.record.batch import BatchHeader
 from storage import names
 from storage.damage import replaying
-from storage.damage.block_check import first_difference, indexes_agree, read_matching
+from storage.damage.block_check import (
+    among_matching,
+    first_difference,
+    flipped_offset,
+    indexes_agree,
+    read_matching,
+)
 from storage.damage.log_damage import DamagedLog, DamageWork, close_surplus_files
 from storage.lookups import when_cached
 from storage.producers.markers import is_abort
 from storage.producers.replayer import marker_at
-from storage.segments.blocks import Blocks
+from storage.segments.blocks import Blocks, Boundary
 from storage.segments.checked_batches import CHUNK_BYTES, Batches, Damage, NoFile
 from storage.segments.checksums import Sums, has_lost_blocks
 from storage.segments.entries import Content
@@ -57,6 +63,8 @@ class _Piece:
     """The offsets of the abort markers whose records are in the piece too."""
     moved: dict[int, int] = field(default_factory=dict)
     """The right base offsets of batches that have moved within a gap, by position."""
+    proven: set[int] = field(default_factory=set)
+    """The positions in `moved` whose offsets the checksum of their block confirms."""
 
 
 class _Written(NamedTuple):
@@ -66,14 +74,18 @@ class _Written(NamedTuple):
     blocks: Blocks | None
     saved_offsets: Callable[[], SavedOffsets]
     """Creates a SavedOffsets, since each walk needs its own."""
+    may_change_file: bool
+    """Whether a difference of blocks may lead to more than a damaged range."""
 
     @classmethod
     def of(
         cls, log: DamagedLog, segment: Segment, batches: Batches, blocks: Blocks | None
     ) -> _Written:
+        """Describe the segment. This ends its last block, so that all batches have a checksum."""
+        segment.checksums.end_block()
         content = None if segment.damage else segment.content
-        path = segment.file_path(names.OFFSETS_SUFFIX)
-        return cls(content, blocks, partial(SavedOffsets, log.vfs, path, batches))
+        saved = partial(SavedOffsets, log.vfs, segment.file_path(names.OFFSETS_SUFFIX), batches)
+        return cls(content, blocks, saved, not (segment.damage or log.damage.is_opening))
 
 
 async def examine(log: DamagedLog, offset: int, end_offset: int) -> None:
@@ -82,16 +94,26 @@ async def examine(log: DamagedLog, offset: int, end_offset: int) -> None:
         end_offset, log.log_end_offset
     ):
         segment = log.segment_at(offset)
+        blocks = await _blocks_of(log, segment)
+        if segment is not log.segment_at(offset):
+            continue
         changes, batches = segment.changes, segment.batches()
-        blocks = None if log.damage.is_opening else segment.checksums.loaded_blocks
         written = _Written.of(log, segment, batches, blocks)
         read = partial(_read_and_compare, segment, batches, written, offset, end_offset)
         piece = await log.damage.in_thread(read)
         if not _note(log, segment, changes, piece):
             continue
         if piece.moved and not segment.damage:
-            await _restore_offsets(log, segment, piece.moved)
+            await _restore_offsets(log, segment, piece)
         offset = piece.next_offset
+
+
+async def _blocks_of(log: DamagedLog, segment: Segment) -> Blocks | None:
+    """Load the segment's blocks. A start does not read a whole segment whose blocks are lost."""
+    if log.damage.is_busy:  # otherwise the work runs without an event loop
+        return await when_cached(lambda: segment.checksums.blocks)
+    blocks = segment.checksums.blocks
+    return None if blocks and log.damage.is_opening and has_lost_blocks(blocks) else blocks
 
 
 def _read_and_compare(
@@ -112,23 +134,73 @@ def _compare_walk(
     before any damage is marked.
     """
     content, blocks = written.content, written.blocks
-    if content is None or not content.size:
-        return
-    ends_early = piece.next_offset == batches.end_offset and 0 < piece.end_position < content.size
-    if _begins_otherwise(batches, content) or (ends_early and not piece.damage):
-        piece.is_foreign = True
+    if content is not None and content.size:
+        is_at_end = piece.next_offset == batches.end_offset
+        piece.is_foreign = is_at_end and 0 < piece.end_position < content.size and not piece.damage
+        if not piece.is_foreign and _begins_otherwise(batches, content):
+            first_end = blocks.ceiling(1) if blocks is not None else None
+            piece.is_foreign = not (
+                blocks
+                and first_end
+                and _mark_blocks(batches, blocks, blocks.floor(0), first_end, piece)
+            )
     if piece.is_foreign or blocks is None:
         return
-    end_offset = piece.next_offset
     if piece.damage:  # an older copy may differ only near its end
-        end_offset = blocks.floor_offset(piece.damage[0].base_offset).offset
-        offset = end_offset - 1
-    if (found := first_difference(batches, blocks, offset, end_offset)) is not None:
-        entries, (start, end) = _Entries(segment, batches, written.saved_offsets(), None), found
-        block = _read(segment, batches, start.offset, end.offset, batches.size, entries.visit)
-        piece.damage += (one for one in block.damage if one not in piece.damage)
-        piece.moved |= entries.moved
-        piece.is_foreign = not (block.damage or entries.moved)
+        offset = min(offset, blocks.floor_offset(piece.damage[0].base_offset).offset - 1)
+    while not piece.is_foreign and (
+        found := first_difference(
+            batches, blocks, offset, piece.next_offset, [*batches.known, *piece.damage]
+        )
+    ):
+        start, end = found
+        if not _explain_by_batches(segment, batches, written, start, end, piece):
+            is_marked = _mark_blocks(batches, blocks, start, end, piece)
+            if not (is_marked or written.may_change_file):
+                return
+            piece.is_foreign = not is_marked
+        offset = end.offset
+
+
+def _explain_by_batches(
+    segment: Segment,
+    batches: Batches,
+    written: _Written,
+    start: Boundary,
+    end: Boundary,
+    piece: _Piece,
+) -> bool:
+    """Find the damaged or moved batches of a block that differs. Returns False if it has none."""
+    entries = _Entries(segment, batches, written.saved_offsets(), None)
+    headers: list[tuple[int, BatchHeader]] = []
+
+    def visit(position: int, item: BatchHeader | Damage) -> None:
+        entries.visit(position, item)
+        if isinstance(item, BatchHeader) and start.position <= position < end.position:
+            headers.append((position, item))
+
+    block = _read(segment, batches, start.offset, end.offset, batches.size, visit)
+    new = [found for found in block.damage if found not in (*batches.known, *piece.damage)]
+    piece.damage += new
+    # Only a log that was compacted here has saved offsets. A copy of it has the checksums.
+    proven = {} if new else flipped_offset(batches, start, end, headers)
+    if written.may_change_file:
+        piece.moved |= entries.moved | proven
+        piece.proven.update(proven)
+    return bool(new or entries.moved or proven)
+
+
+def _mark_blocks(
+    batches: Batches, blocks: Blocks, start: Boundary, end: Boundary, piece: _Piece
+) -> bool:
+    """Mark a block that differs as damaged. Returns False if the whole file may be foreign."""
+    if (found := among_matching(batches, blocks, start, end)) is None:
+        return False
+    start, end = found
+    size, path = end.position - start.position, names.final_path(batches.file.path)
+    reason = f"the {size} bytes at byte {start.position} of {path} differ from their checksum"
+    piece.damage.append(Damage(start.offset, end.offset, start.position, size, reason))
+    return True
 
 
 def _begins_otherwise(batches: Batches, content: Content) -> bool:
@@ -188,20 +260,20 @@ async def check_piece(
     try:
         blocks = await when_cached(lambda: segment.checksums.blocks)
         batches, recorded = segment.batches(min(bytes_max // 4, CHUNK_BYTES)), segment.content
+        written = _Written.of(log, segment, batches, blocks)
         # An index of aborted transactions without a checksum needs the markers.
-        usable = None if segment.damage or not _has_summed_aborts(segment) else blocks
-        written = _Written.of(log, segment, batches, usable)
+        must_walk = bool(segment.damage) or not _has_summed_aborts(segment)
         if segment.next_offset > log.written_end_offset or log.writes.has_slow_steps:
             await log.damage.in_thread(log.write_queued)
         scrubbed = _continued(segment, offset)
         check = partial(_check, segment, batches, written, scrubbed, offset, bytes_max, reopen)
-        piece = await in_thread(check)
+        piece = await in_thread(partial(check, must_walk=must_walk))
         if not _note(log, segment, changes, piece):
             return offset, piece.size
         if piece.damage and segment.sealed:
             segment.has_unchecked_entries = True
         if piece.moved and not segment.damage:  # a damaged range may end at the wrong offset
-            await _restore_offsets(log, segment, piece.moved)
+            await _restore_offsets(log, segment, piece)
         elif piece.has_wrong_index:
             log.damage.note_damaged_index(f"an index of {segment.path}.log")
             log.damage.rebuild_indexes(segment)
@@ -298,12 +370,12 @@ async def learn_contents(log: DamagedLog) -> None:
                 _note_content(log, segment, sums)
 
 
-async def _restore_offsets(log: DamagedLog, segment: Segment, moved: dict[int, int]) -> None:
+async def _restore_offsets(log: DamagedLog, segment: Segment, piece: _Piece) -> None:
     file, path = segment.file, segment.file_path(names.LOG_SUFFIX)
 
     def write() -> None:
         try:
-            for position, offset in moved.items():
+            for position, offset in piece.moved.items():
                 file.pwrite(offset.to_bytes(8), position)
                 logger.warning("restored offset %d at byte %d of %s", offset, position, path)
         except OSError as error:  # the next scrub tries again
@@ -311,7 +383,8 @@ async def _restore_offsets(log: DamagedLog, segment: Segment, moved: dict[int, i
         segment.dirty = True
 
     log.directory.damage_count += 1
-    log.facts.forget_content(segment)  # it may have been read with the wrong offsets
+    if piece.moved.keys() != piece.proven:
+        log.facts.forget_content(segment)  # it may have been read with the wrong offsets
     log.queue_change(write)  # a truncation must not overtake it
     try:
         await log.damage.in_thread(log.flush)
@@ -406,12 +479,14 @@ def _check(
     offset: int,
     size: int,
     reopen: Reopen,
+    *,
+    must_walk: bool,
 ) -> _Piece:
     """Check a piece by its blocks, or else by a walk. This adds to `scrubbed`."""
     if not isinstance(batches.file, NoFile):
         batches.file = reopen(batches.file)
     blocks, sums = written.blocks, None if scrubbed is None else scrubbed.blocks
-    if blocks is not None and (found := read_matching(batches, blocks, offset, size, sums)):
+    if blocks and not must_walk and (found := read_matching(batches, blocks, offset, size, sums)):
         piece = _Piece(found.end.offset, len(found.data))
         agree = partial(indexes_agree, segment, found)
     else:

@@ -28,9 +28,11 @@ from ottla.record.batch import (
 from ottla.record.build import empty_batch
 from ottla.record.control import end_transaction_batch
 from storage import names
+from storage.damage.block_check import matches_with
 from storage.damage.replaying import advance, transactions_before
 from storage.log.log import Log
 from storage.log.validation import check_replicated
+from storage.lookups import when_cached
 from storage.producers.markers import is_abort
 from storage.producers.replayer import Unreplayed
 from storage.segments import swap
@@ -55,6 +57,14 @@ from storage.vfs import Buffer, OpenMode, VfsFile, write_all
 
 class SegmentTooLarge(ProtocolError):
     """The batches of several missing segments do not fit into one segment."""
+
+
+def may_be_compacted(log: Log, offset: int) -> bool:
+    """Whether the log's policy or its own history explains a gap at `offset`.
+
+    False proves nothing, since a copy inherits the gaps of a log but not its history.
+    """
+    return log.config.compacts or offset < log.rewrites.clean_offset
 
 
 async def damaged_bytes(log: Log, damage: Damage, bytes_max: int) -> bytes:
@@ -137,6 +147,7 @@ class _Repair:
         self._end_offset = end_offset
         self._truncations = log.truncations
         self._epochs = log.epochs.entries
+        self._may_be_compacted = may_be_compacted(log, base_offset)
         self._corrected: list[BatchHeader] = []
         self._max_timestamp = -1
         self._abort_offsets: set[int] = set()
@@ -192,7 +203,7 @@ class _Repair:
         # Within a segment, a gap needs no batch. Without one the size may stay the same. In a
         # compacted log, that batch could also begin inside a batch that other replicas still have.
         is_inner = end_offset == self._damage.end_offset < self._segment.next_offset
-        may_have_gap = is_inner and (bool(parts) or self._log.config.compacts)
+        may_have_gap = is_inner and (bool(parts) or self._may_be_compacted)
         if offset < end_offset and (self._is_before_damage or not may_have_gap):
             last = end_offset - 1
             parts.append(empty_batch(last, last, _epoch_at(self._epochs, last)))
@@ -227,14 +238,23 @@ class _Repair:
         is_other = indexed is not None and indexed != self._abort_offsets
         log.damage.note_unreplayed([Unreplayed(first, end, None)] if is_other else [])
 
-    def _is_as_before(self, data: bytes) -> bool:
+    async def _is_as_before(self, data: bytes) -> bool:
         """Whether `data` is what the range held. Only then does the segment keep its digest.
 
-        Compaction may change a batch without changing its size, and a marker may be a new one.
+        The checksums decide, if they can. Otherwise the size is the only evidence. Compaction may
+        change a batch without changing its size, and a marker may be a new one.
         """
-        if len(data) != self._damage.size or self._log.config.compacts or self._corrected:
+        segment, damage = self._segment, self._damage
+        if (blocks := await when_cached(lambda: segment.checksums.blocks)) is not None:
+            segment.checksums.end_block()
+            compare = partial(matches_with, segment.batches(), blocks, damage.position, data)
+            if (matches := await asyncio.to_thread(compare)) is not None:
+                return matches
+        if len(data) != damage.size or self._may_be_compacted or self._corrected:
             return False
-        return all(one.record_count and not one.is_control for _, one in iter_headers(data))
+        headers = [header for _, header in iter_headers(data)]
+        is_gapless = sum(h.record_count for h in headers) == damage.end_offset - damage.base_offset
+        return is_gapless and not any(header.is_control for header in headers)
 
     async def _overwrite(self, file: VfsFile, data: bytes) -> bool:
         log, segment, damage = self._log, self._segment, self._damage
@@ -251,9 +271,10 @@ class _Repair:
             except OSError as error:
                 outcomes.append(error)
 
+        is_as_before = await self._is_as_before(data)
         if not self._is_current:
             return False
-        if not self._is_as_before(data):
+        if not is_as_before:
             log.facts.forget_content(segment)
         log.queue_change(write)  # a truncation must not overtake it
         await asyncio.to_thread(log.flush)

@@ -24,7 +24,7 @@ async def archived(count):
 
 async def ask(broker, log, offset, epoch_ends=None, restore=None):
     read = Read(base_offset=offset, end_offset=offset + 1, epoch_ends=epoch_ends or {0: 1000})
-    return await read_archived(broker.view, restore, log, read)
+    return await read_archived(broker.view, restore, log, read, allows_gaps=log.config.compacts)
 
 
 @in_loop

@@ -163,19 +163,26 @@ def test_a_foreign_segment_fails_even_with_its_own_checksums():
     assert ranges(log) == [(0, log.segments[0].next_offset)]
 
 
-def test_a_foreign_block_is_found_although_the_later_blocks_match():
+def test_a_foreign_block_among_matching_blocks_is_damage():
     (disk, log), other = written(), foreign()
     overwrite(disk, disk.path(0), 0, read_file(other.vfs, other.path(0)))
     scrub(log)
-    assert ranges(log) == [(0, log.segments[0].next_offset)]
+    assert ranges(log) == [(8, 10)]
+
+
+def test_a_foreign_first_block_among_matching_blocks_is_damage():
+    disk, log = segment_with(OURS)
+    other, _ = segment_with([b"t" * 25, *OURS[1:]])
+    overwrite(disk, disk.path(0), 0, read_file(other.vfs, other.path(0)))
+    assert served(log).keys() == {*range(4, 61)}
+    assert ranges(log) == [(0, 4)]
 
 
 def test_a_reader_receives_no_foreign_block_although_its_batches_are_intact():
     (disk, log), other = written(), foreign()
     overwrite(disk, disk.path(0), 0, read_file(other.vfs, other.path(0)))
-    end_offset = log.segments[0].next_offset
-    assert min(served(log, 10_000)) == end_offset
-    assert ranges(log) == [(0, end_offset)]
+    assert served(log, 10_000).keys() == {*range(COUNT)} - {8, 9}
+    assert ranges(log) == [(8, 10)]
 
 
 def test_below_level_30_nothing_new_is_written():

@@ -1,0 +1,83 @@
+"""Looks for the original batches of damaged blocks at the other replicas and in the archive.
+
+A source's batches count as they are, whatever it reports about its gaps and its compaction. Only
+the checksums of the damaged log decide (storage/repair/by_checksum.py). The requests are ordinary
+reads, so the source may run an earlier release.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Collection
+from typing import TYPE_CHECKING, Final
+
+from broker.generated.repair_pb2 import DAMAGED, UNAVAILABLE
+from broker.repair.sources import ARCHIVE, Sources
+
+if TYPE_CHECKING:
+    from storage.damage.log_damage import Damage
+    from storage.log.log import Log
+    from storage.repair.by_checksum import DamagedBlocks
+
+SILENCE_MS_MAX: Final = 1_000
+"""The wait for one response, so that a source that hangs does not delay other ways to repair."""
+SURPLUS_BYTES_MAX: Final = 1 << 20
+"""How many bytes a source may have in the gap of compaction before the wanted batches."""
+
+
+class Originals:
+    """One search. It waits longer for the sources in `responsive`, which have responded before."""
+
+    def __init__(
+        self, sources: Sources, log: Log, blocks: DamagedBlocks, responsive: Collection[int]
+    ) -> None:
+        self._sources = sources
+        self._log = log
+        self._blocks = blocks
+        self._responsive = responsive
+
+    async def find(self, brokers: Collection[int]) -> tuple[int, bytes] | None:
+        """Return the first source that has the blocks, and their bytes. Returns None if no source
+        has them.
+        """
+        found: list[tuple[int, bytes]] = []
+        tasks: list[asyncio.Task[None]] = []
+
+        async def ask(source: int) -> None:
+            with contextlib.suppress(TimeoutError):
+                if (proven := await self._proven_by(source)) is not None:
+                    found.append((source, proven))
+                    for task in tasks:
+                        task.cancel()
+
+        async with asyncio.TaskGroup() as group:
+            tasks += [group.create_task(ask(broker_id)) for broker_id in brokers]
+        if not found and self._sources.has_archive:
+            await ask(ARCHIVE)
+        return found[0] if found else None
+
+    async def _proven_by(self, source: int) -> bytes | None:
+        """Ask for the damaged parts first, since the source may differ in the rest of the blocks.
+
+        The whole blocks are needed if a batch with a wrong offset has passed as intact.
+        """
+        blocks = self._blocks
+        for parts in (blocks.parts, [blocks.differing]):
+            copies = [(part, await self._batches_of(source, part)) for part in parts]
+            if (proven := await asyncio.to_thread(blocks.proven, copies)) is not None:
+                return proven
+        return None
+
+    async def _batches_of(self, source: int, part: Damage) -> bytes:
+        """Return the source's last bytes in `part`, at most its size. Raises TimeoutError."""
+        batches, offset = bytearray(), part.base_offset
+        wait = None if source in self._responsive else SILENCE_MS_MAX / 1000
+        while offset < part.end_offset and len(batches) < part.size + SURPLUS_BYTES_MAX:
+            async with asyncio.timeout(wait):
+                copy = await self._sources.read_as_is(source, self._log, offset, part.end_offset)
+            if copy.outcome in (UNAVAILABLE, DAMAGED):
+                break
+            batches += copy.batches
+            offset = copy.end_offset
+        return bytes(batches[max(0, len(batches) - part.size) :])

@@ -1,0 +1,177 @@
+"""Restores damaged blocks from batches that their checksums prove to be the original ones.
+
+The checksums count only if they lead to the manifest's digest (segments/blocks.py). A proof
+therefore needs neither the topic's `cleanup.policy` nor the history of either log. The segment
+receives its old bytes at their old place, and keeps its checksums.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+
+from ottla.record.batch import iter_headers
+from storage.log.log import Log
+from storage.lookups import when_cached
+from storage.repair.ranges import repair
+from storage.segments.blocks import Blocks, Boundary, checksum
+from storage.segments.checked_batches import Damage
+from storage.segments.scan import read_pages
+from storage.segments.segment import Segment
+
+
+@dataclass(frozen=True, slots=True)
+class DamagedBlocks:
+    """Consecutive blocks of a segment, from `start` to `end`, that have damage."""
+
+    segment: Segment
+    changes: int
+    """The value of `Segment.changes` when the blocks were read."""
+    start: Boundary
+    end: Boundary
+    stored: bytes
+    """The bytes of the blocks in the file. Zeros stand for a missing end."""
+    parts: Sequence[Damage]
+    """The damaged ranges, as far as they lie in these blocks."""
+    outside: Sequence[Damage]
+    """All other damage of the segment."""
+    differing: Damage
+    """The blocks from the first to the last that differs from its checksum. A walk can also blame
+    a batch in an intact block, which then needs no copy.
+    """
+
+    def proven(self, copies: Sequence[tuple[Damage, bytes]]) -> bytes | None:
+        """Return the blocks with each copy in the place of its part.
+
+        Returns None unless the result matches the checksum.
+        """
+        data = bytearray(self.stored)
+        for part, batches in copies:
+            if len(batches) != part.size:
+                return None
+            position = part.position - self.start.position
+            data[position : position + part.size] = batches
+        return bytes(data) if checksum(data, self.start.crc) == self.end.crc else None
+
+
+async def damaged_blocks(log: Log, damage: Damage, bytes_max: int) -> DamagedBlocks | None:
+    """Read the first blocks of a damaged range, up to `bytes_max`. Raises KAFKA_STORAGE_ERROR.
+
+    Returns None if the range has no checksums, or has changed.
+    """
+    segment = log.segment_at(damage.base_offset)
+    try:
+        blocks = await when_cached(lambda: segment.checksums.blocks)
+        if blocks is None or segment.removed or damage not in segment.damage:
+            return None
+        segment.checksums.end_block()
+        written_size, changes = blocks.last.position, segment.changes
+        if not written_size or segment.size > written_size:
+            return None
+        # A range at the end of the segment includes the bytes that the file has lost.
+        ranges = {
+            found: replace(found, size=written_size - found.position)
+            if found.end_offset == segment.next_offset
+            else found
+            for found in segment.damage
+        }
+        start = blocks.floor(min(damage.position, written_size - 1))
+        end = blocks.ceiling(max(damage.position + ranges[damage].size, start.position + 1))
+        end = min(end or start, blocks.floor(start.position + bytes_max))
+        if not (size := end.position - start.position):
+            return None
+        stored = await asyncio.to_thread(read_pages, segment.batches().file, size, start.position)
+    except OSError as error:
+        if segment.removed:
+            return None
+        log.reader.fail_reading(error)
+    parts, outside = _divided(ranges, start, end, segment.size)
+    stored = stored.ljust(size, b"\0")
+    differing = await asyncio.to_thread(_differing, blocks, start, end, stored, damage.reason)
+    return DamagedBlocks(segment, changes, start, end, stored, parts, outside, differing)
+
+
+def _differing(
+    blocks: Blocks, start: Boundary, end: Boundary, stored: bytes, reason: str
+) -> Damage:
+    """Return the blocks from the first to the last that differs, or all blocks if none does."""
+    found, before = [], start
+    while before != end and (after := blocks.ceiling(before.position + 1)) is not None:
+        data = stored[before.position - start.position : after.position - start.position]
+        if checksum(data, before.crc) != after.crc:
+            found += [before, after]
+        before = after
+    first, last = (found[0], found[-1]) if found else (start, end)
+    return Damage(first.offset, last.offset, first.position, last.position - first.position, reason)
+
+
+def _divided(
+    ranges: dict[Damage, Damage], start: Boundary, end: Boundary, file_size: int
+) -> tuple[list[Damage], list[Damage]]:
+    """Return the parts of the ranges between `start` and `end`, and the parts outside.
+
+    `ranges` maps each range to the range with the size that was written.
+    """
+    parts, outside = [], []
+    for damage, written in ranges.items():
+        first, stop = written.position, written.position + written.size
+        is_before, is_after = first < start.position, stop > end.position
+        if (is_before and stop <= start.position) or (is_after and first >= end.position):
+            outside.append(damage)
+            continue
+        if is_before:
+            outside.append(replace(damage, end_offset=start.offset, size=start.position - first))
+        if is_after and file_size >= end.position:
+            size = min(stop, file_size) - end.position
+            outside.append(
+                replace(damage, base_offset=end.offset, position=end.position, size=size)
+            )
+        first, stop = max(first, start.position), min(stop, end.position)
+        offsets = max(damage.base_offset, start.offset), min(damage.end_offset, end.offset)
+        parts.append(Damage(*offsets, first, stop - first, damage.reason))
+    return parts, outside
+
+
+async def restore(log: Log, blocks: DamagedBlocks, proven: bytes) -> Damage | None:
+    """Write the batches of `proven` that the file lacks, and return their offsets and size.
+
+    `proven` is a result of `blocks.proven`. Returns None if the segment has changed, or if a
+    compaction is under way. Raises the errors of `repair`.
+    """
+    segment = blocks.segment
+    wrong = await asyncio.to_thread(_wrong_batches, blocks, proven)
+    if not segment.is_unchanged(blocks.changes):
+        return None
+    # The checksum is more exact than the walk, which can blame a neighbour of a wrong offset.
+    marked = wrong
+    if wrong.position + wrong.size > segment.size:
+        marked = replace(wrong, end_offset=segment.next_offset, size=segment.size - wrong.position)
+    before = segment.damage
+    ranges = tuple(sorted([*blocks.outside, marked], key=lambda damage: damage.base_offset))
+    segment.damage = ranges
+    segment.changes += 1
+    try:
+        batches = proven[wrong.position - blocks.start.position :][: wrong.size]
+        return wrong if await repair(log, wrong.base_offset, wrong.end_offset, batches) else None
+    finally:
+        if segment.damage == ranges:
+            segment.damage = before
+            segment.changes += 1
+
+
+def _wrong_batches(blocks: DamagedBlocks, proven: bytes) -> Damage:
+    """Return the range from the first to the last batch that differs or is marked as damaged."""
+    offset, found = blocks.start.offset, []
+    for at, header in iter_headers(proven):
+        position, size = blocks.start.position + at, header.size
+        if proven[at : at + size] != blocks.stored[at : at + size] or any(
+            part.position < position + size and position < part.position + part.size
+            for part in blocks.parts
+        ):
+            found.append((offset, header.next_offset, position, position + size))
+        offset = header.next_offset
+    if not found:
+        return blocks.differing
+    (base_offset, _, position, _), (_, end_offset, _, stop) = found[0], found[-1]
+    return Damage(base_offset, end_offset, position, stop - position, blocks.differing.reason)
