@@ -25,6 +25,7 @@ SYMPTOMS = {
     "files: unproven log leads": "wrong",
     "files: tail not compared": "wrong",
     "files: no probation": "lost",
+    "files: lost folder unnoticed": "shortened",
 }
 MENDED = (
     "plain/usual/crash/remove:12.log+swap:18.log",

@@ -8,6 +8,7 @@ from typing import Any
 from broker.replication.leader import leader_session
 from broker.replication.partition import Partition
 from broker.replication.state.probation import Probation
+from storage.directories.used_logs import UsedLogs
 from storage.manifest.standing import Standing
 from storage.recovery import survey, verdict
 from storage.segments import transaction_index
@@ -55,6 +56,11 @@ def _no_probation() -> list[Patch]:
     ]
 
 
+def _first_batch_unrecorded() -> list[Patch]:
+    return [(UsedLogs, "note_first_batch", lambda *_: None)]
+
+
+_NOTICED = "a partition whose only folder is missing does not start again unnoticed"
 _RECORDED = "deletion is recorded, never inferred"
 _HARMLESS = "one replica's files cannot harm another replica"
 
@@ -90,4 +96,10 @@ FILES_PLANTED = (
     ),
     _planted("tail not compared", _HARMLESS, _tail_uncompared, "plain/usual/crash/swap:18.log"),
     _planted("no probation", _HARMLESS, _no_probation, "plain/outage/crash/remove:18.log"),
+    _planted(
+        "lost folder unnoticed",
+        _NOTICED,
+        _first_batch_unrecorded,
+        "plain/single/crash/remove:all+remove:/checkpoints",
+    ),
 )
