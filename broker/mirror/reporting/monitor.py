@@ -14,9 +14,10 @@ from broker.mirror.calls import together
 from broker.mirror.definition import described
 from broker.mirror.differences import as_notes
 from broker.mirror.switches.switch_state import differences_at_failover
+from broker.mirror.syncing.rights_plan import DENIED_ONLY_HERE, stops_all_writes, write_denial
 from ottla.core.configs.config_spec import shown
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.health.problems import Problem
+from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.text.typed_json import from_json
 from ottla.protocol.calls.mirror import (
     LINK,
@@ -87,6 +88,7 @@ class Monitor:
                         run_ms = clock.now_ms()
                     error = self._runners.of(name).error
                     self._problems[name] = [*status.problems_of(found, error, is_lasting)]
+                    self._problems[name] += self._denied_writes(found)
                 except ProtocolError:  # the link starts or ends, or its runner has failed
                     self.latest.pop(name, None)
                     if clock.now_ms() - run_ms > DOUBT_MS_MAX:
@@ -95,6 +97,25 @@ class Monitor:
         finally:
             self.latest.pop(name, None)
             self._problems.pop(name, None)
+
+    def _denied_writes(self, found: LinkStatus) -> Iterator[Problem]:
+        """Yield a problem if only this cluster denies writes on the copies to all users.
+
+        If the link compares no rights, any such denial counts.
+        """
+        only_here = {
+            name
+            for difference in found.differences
+            if difference.text.startswith(DENIED_ONLY_HERE)
+            for name in difference.names
+        }
+        if not only_here and (found.link.syncs_rights or not self._context.has_authorizer):
+            return
+        denials = filter(stops_all_writes, self._context.state.acls)
+        own = [acl for acl in denials if acl.name in only_here or not found.link.syncs_rights]
+        if denial := write_denial(own, sorted(copy.name for copy in found.copies)):
+            cause = f"producers would fail after a switch of the mirror '{found.link.name}'"
+            yield Problem(ProblemKind.MIRROR_BEHIND, f"{cause}: {denial[0]}", denial[1])
 
     async def _respond(self, call: AdminCall) -> LinkStatus:
         wanted = call.arguments(Selection)

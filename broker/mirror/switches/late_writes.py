@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Final
 from broker.mirror.differences import excluding_topics
 from broker.mirror.source import Source, SourceError, SourceTopics, read_topics
 from broker.mirror.switches.switch_state import chosen, promoted
+from broker.mirror.syncing.hidden import is_ottla
 from broker.mirror.syncing.topics import is_selected
 from controller.metadata.mirror_state import MirrorLink
 from ottla.client.administration import mirror
@@ -44,6 +45,8 @@ class Finding:
     is_split: bool = False
     """Whether the source of a link that has failed over responds, and does not follow."""
     is_reversed: bool = False
+    is_overtaken: bool = False
+    """Whether the source has followed this cluster since the switch, and was promoted again."""
     is_circular: bool = False
     """Whether the source of a reversed link has forgotten its promotion, and follows again."""
     uncopied: frozenset[str] = frozenset()
@@ -67,6 +70,13 @@ class LateWrites:
                 f"the source of the mirror '{name}' was rolled back, and follows this cluster, so "
                 "neither accepts writes",
                 f"run 'ottla mirror failover {name}' here",
+            )
+        if found.is_overtaken:
+            yield Problem(
+                ProblemKind.MIRROR_SOURCE_WRITTEN,
+                f"the source of the mirror '{name}' was promoted after this cluster, so both "
+                "clusters accept writes",
+                f"move this cluster's clients there; then run 'ottla mirror reverse {name}' here",
             )
         if found.uncopied and (link := self._context.state.mirror_links.get(name)):
             yield Problem(
@@ -108,16 +118,17 @@ class LateWrites:
         before, cluster_id = self._findings.get(link.name, Finding()), self._context.cluster_id
         try:
             found = await source.call(_find, link, topics, cluster_id) if topics else Finding()
-            if link.is_promoted and not found.is_reversed:
+            if link.is_promoted and not (found.is_reversed or found.is_overtaken):
                 found = replace(found, uncopied=await self._uncopied(link, source))
             elif link.generation and not link.is_promoted:
                 found = replace(found, is_circular=await self._is_circular(link, source))
         except SourceError:
-            found = replace(before, is_split=False, is_circular=False)
+            found = replace(before, is_split=False, is_circular=False, is_overtaken=False)
         self._findings[link.name] = found
         if (
             found.late_records.keys() - before.late_records.keys()
             or found.is_split > before.is_split
+            or found.is_overtaken > before.is_overtaken
             or found.is_circular > before.is_circular
             or found.uncopied - before.uncopied
         ):
@@ -200,6 +211,12 @@ def _find(
             other = read_promotion(cluster, link.name)
             if other.generation > link.generation or _is_rolled_back(other, link, cluster_id):
                 return Finding(is_reversed=True)
+    elif link.is_promoted and is_ottla(cluster, [*listed.found]):
+        with contextlib.suppress(ProtocolError):  # the source may have no such link
+            other = read_promotion(cluster, link.name)
+            is_later = other.is_complete and other.generation > link.generation
+            if is_later and other.link.source_cluster_id == cluster_id:
+                return Finding(is_overtaken=True)
     ids = {name: topic.topic_id.hex() for name, topic in listed.found.items()}
     has_failed_over = any(one.is_failover and one.name in ids for one in topics)
     return Finding(late_records(topics, ids, logs), is_split=link.is_promoted and has_failed_over)

@@ -12,6 +12,7 @@ No step writes to a log, so a promotion that ends before step 5 can return to mi
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import replace
 from functools import partial
@@ -89,18 +90,39 @@ class Promotion:
             first = await self._choose()
         refuse(self._unpaired(first))
         active, _ = await together(self._active_groups(), asyncio.sleep(QUIET_MS / 1000))
-        await self._check_source(first)
-        notes = self._check_members(first, active)
-        await self._check_copies(
-            partial(_undrained, self._link.name, first), while_copying=not is_trial
-        )
-        topics = tuple(_promoted(name, one, first) for name, one in self._copies.items())
-        # A dry run syncs too, since the link's next rounds would copy the same.
-        kept = await self._sync({*self._copies}, first.groups.offsets)
+        obstacles: list[str] = []
+        notes: list[str] = []
+
+        @contextlib.contextmanager
+        def collected() -> Iterator[None]:
+            """Let a dry run continue after an obstacle, so that it names the others too."""
+            try:
+                yield
+            except Refused as refused:
+                if not is_trial:
+                    raise
+                obstacles.extend(refused.args)
+
+        with collected():
+            await self._check_source(first)
+        is_idle = not obstacles
+        with collected():
+            notes += self._check_members(first, active)
+        # The copies and the offsets of a source that still changes cannot be compared.
+        if is_idle:
+            with collected():
+                await self._check_copies(
+                    partial(_undrained, self._link.name, first), while_copying=not is_trial
+                )
+                # A dry run syncs too, since the link's next rounds would copy the same.
+                kept = await self._sync({*self._copies}, first.groups.offsets)
+                notes += self._check_kept(sorted(kept))
         differences = tuple(self._runner.differences(is_final=True))
         if not self._request.topics:
-            refuse(str(one) for one in differences if (one.kind, one.severity) == (TOPICS, PROBLEM))
-        notes += [*self._check_kept(sorted(kept)), *self._omissions(first)]
+            obstacles += (str(d) for d in differences if (d.kind, d.severity) == (TOPICS, PROBLEM))
+        refuse(obstacles)
+        notes += self._omissions(first)
+        topics = tuple(_promoted(name, one, first) for name, one in self._copies.items())
         if not is_trial:
             await self._open(first, topics)
         return SwitchReport(topics=topics, notes=tuple(notes), differences=differences)

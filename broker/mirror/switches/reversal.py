@@ -27,8 +27,10 @@ from broker.mirror.switches.late_writes import read_promotion
 from broker.mirror.switches.reversal_preview import opened_aside, preview_changes
 from broker.mirror.switches.switch_state import Refused, cause_of, chosen, in_state, refuse, store
 from broker.mirror.switches.tails import Tail, Tails, sentences, uncommitted
+from broker.mirror.syncing.link_notes import after_reversal
 from broker.mirror.syncing.rights import protect_aside
-from broker.mirror.syncing.scope import LEFT_BEHIND
+from broker.mirror.syncing.rights_plan import WOULD_OPEN
+from broker.mirror.syncing.scope import LEFT_BEHIND, SET_ASIDE
 from broker.mirror.syncing.topics import is_selected, new_mirrors, read_settings
 from controller.decisions.mirror_commands import check_link
 from controller.metadata.mirror_state import MirroredTopic, MirrorLink, MirrorState
@@ -59,7 +61,6 @@ ASIDE_PREFIX: Final = "diverged-"
 """Marks a topic that is set aside. It is a prefix so that a consumer of a pattern such as
 `orders.*` does not read the records again.
 """
-_ASIDE: Final = "reversal.aside"
 _NAME_LENGTH_MAX: Final = 249
 _INHERITED: Final = (
     *("topics", "excluded_topics", "groups", "excluded_groups", "bytes_per_second"),
@@ -97,6 +98,7 @@ def reversed_link(link: MirrorLink, other: LinkPromotion, cluster_id: str) -> Mi
     if is_repeated:
         return replace(link, is_paused=False)
     inherited = {name: getattr(other.link, name) for name in _INHERITED}
+    link = after_reversal(link, other)
     return replace(
         link, **inherited, generation=other.generation + 1, is_promoted=False, is_paused=False
     )
@@ -154,7 +156,7 @@ class Reversal:
         adopted = self._adopted()
         waiting = adopted | self._topics(MirrorState.STOPPED)
         diverged = await self._diverged(waiting, is_final=False)
-        if is_trial or (diverged and not sets_aside):
+        if is_trial or (diverged and not sets_aside) or self._undecided_rights():
             return self._report(waiting, diverged, sets_aside)
         leader_epochs = [p.leader_epoch for t in self._originals.values() for p in t.partitions]
         await store(
@@ -212,6 +214,16 @@ class Reversal:
         }
         partitions = [(n, one.index) for n, t in self._originals.items() for one in t.partitions]
         self._starts = await self._source.offsets(partitions, OffsetSpec.EARLIEST)
+
+    def _undecided_rights(self) -> list[str]:
+        """Return an obstacle for each right that can neither stay nor be taken for revoked."""
+        return [
+            f"this right was never copied, and would open more here than in the other cluster: "
+            f"{right}; leave those topics out with --exclude-topic, or remove the right here"
+            for change in self._changes
+            if change.text.startswith(WOULD_OPEN)
+            for right in change.names
+        ]
 
     def _topics(self, *states: MirrorState) -> dict[str, MirroredTopic]:
         topics = in_state(chosen(self._context.state, self._link.name), *states)
@@ -304,7 +316,7 @@ class Reversal:
                 one,
                 replaces=stopped[one.name].topic_id,
                 aside_name=diverged[one.name].aside_name,
-                notes={_ASIDE: json.dumps(as_json(diverged[one.name]))},
+                notes={SET_ASIDE: json.dumps(as_json(diverged[one.name]))},
             )
             for one in planned
         ]
@@ -341,7 +353,7 @@ class Reversal:
         context, following = self._context, self._topics(MirrorState.MIRRORING)
         continued = {*waiting, *(name for name, one in following.items() if one.is_adopted)}
         earlier = [
-            json.loads(one.notes[_ASIDE]) for one in following.values() if _ASIDE in one.notes
+            json.loads(one.notes[SET_ASIDE]) for one in following.values() if SET_ASIDE in one.notes
         ]
         obstacles = [
             f"topic '{one.name}' has diverged: {one.reason}; --set-aside keeps it as "
@@ -365,11 +377,12 @@ class Reversal:
                 f". The reversal deletes them here too: up to {sum(trimmed.values()):,}."
             )
         aside = (*(from_json(DivergedTopic, one) for one in earlier), *diverged.values())
-        changes = (*self._changes, *opened_aside(context, aside))
+        decided = (change for change in self._changes if not change.text.startswith(WOULD_OPEN))
+        changes = (*decided, *opened_aside(context, aside))
         return ReverseReport(
             continued=tuple(names),
             diverged=aside,
-            obstacles=tuple(obstacles),
+            obstacles=(*obstacles, *self._undecided_rights()),
             notes=(*notes, *map(str, changes)),
             differences=changes,
         )

@@ -14,6 +14,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
+from broker.mirror.syncing.link_notes import encode_differences
 from controller.metadata.mirror_state import MirroredTopic, MirrorLink, MirrorState
 from controller.metadata.state import ClusterState
 from ottla.core.configs.config_spec import shown
@@ -90,15 +91,7 @@ def switched(link: MirrorLink, differences: Sequence[Difference] = ()) -> Mirror
     """Return the link as promoted, with the differences that fit, so that a report can be
     repeated.
     """
-    texts, length = [], 0
-    for one in differences:
-        text = json.dumps(as_json(one))
-        if length + len(text) > _DIFFERENCES_LENGTH_MAX // 2:
-            text = json.dumps(as_json(replace(one, names=())))
-        if length + len(text) <= _DIFFERENCES_LENGTH_MAX:
-            texts.append(text)
-            length += len(text)
-    notes = {**link.notes, _DIFFERENCES: f"[{','.join(texts)}]"}
+    notes = {**link.notes, _DIFFERENCES: encode_differences(differences, _DIFFERENCES_LENGTH_MAX)}
     return replace(link, is_promoted=True, notes=notes)
 
 

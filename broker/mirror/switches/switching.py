@@ -29,29 +29,28 @@ from broker.mirror.switches.switch_state import (
     differences_at_failover,
     in_state,
     promoted,
-    refuse,
 )
 from broker.mirror.switches.tails import Tails, sentences, unwritable
 from broker.mirror.syncing.findings import HAVE_READ, STILL_COPYING, UNKNOWN
+from broker.mirror.syncing.link_notes import declined_marks
 from broker.mirror.syncing.local_groups import read_local_groups
-from broker.mirror.syncing.rights_plan import denied_to_all
+from broker.mirror.syncing.rights_plan import write_denial
 from controller.metadata.mirror_state import MirrorState
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.health.problems import named
-from ottla.core.security.acls import PatternType
 from ottla.core.text.typed_json import from_json
 from ottla.protocol.calls.call import CallPendingError
 from ottla.protocol.calls.mirror import (
     NOTE,
     OFFSETS,
     RECORDS,
+    RIGHTS,
     SCHEMAS,
+    SETTINGS,
     STILL_WORKING,
     WARNING,
     Action,
     Difference,
     Selection,
-    sentence_command,
 )
 from ottla.protocol.calls.mirror_switch import (
     LinkPromotion,
@@ -200,13 +199,17 @@ class Switching:
         self, request: SwitchRequest, source: Source, is_trial: bool
     ) -> SwitchReport:
         context, name = self._context, request.name
-        runner, group_source = self._runners.of(name), Source(context.link(name))
+        runner = self._runners.of(name)
+        denials = tuple(self._denials(chosen(context.state, name, request.topics)))
+        if denials and not is_trial:
+            return SwitchReport(obstacles=denials)
+        group_source = Source(context.link(name))
         promotion = Promotion(context, self._tails, runner, (source, group_source), request)
         try:
-            refuse(self._denials(chosen(context.state, name, request.topics)))
             async with asyncio.timeout(None) as limit:
                 self._promotions[name] = limit
-                return await promotion.run(is_trial=is_trial)
+                report = await promotion.run(is_trial=is_trial)
+            return SwitchReport(obstacles=denials) if denials else report
         except Refused as refused:
             obstacles = refused.args
         except SourceError as error:
@@ -220,7 +223,7 @@ class Switching:
             self._promotions.pop(name, None)
             group_source.close()
         await undo(context, name)  # This fails if the last command was applied after all.
-        return SwitchReport(obstacles=obstacles)
+        return SwitchReport(obstacles=(*denials, *obstacles))
 
     async def _fail_over(
         self, request: SwitchRequest, source: Source, is_trial: bool
@@ -259,20 +262,10 @@ class Switching:
         return (*more, *map(_after_failover, found))
 
     def _denials(self, names: Collection[str]) -> Iterator[str]:
-        """Yield an obstacle if an ACL denies writes on these topics to all users.
-
-        The entry that stopped the producers of a former source outlives the reversal.
-        """
+        """Yield an obstacle if an ACL denies writes on these topics to all users."""
         context = self._context
-        if context.has_authorizer and (denied := denied_to_all(context.state.acls, sorted(names))):
-            acl = next(one for one in context.state.acls if denied_to_all([one], denied))
-            prefix = ["--prefix"] if acl.pattern is PatternType.PREFIXED else []
-            words = acl.principal, "write", f"topic:{acl.name}", *prefix
-            yield (
-                f"this cluster denies Write on {named('topic', denied)} to all users; remove that "
-                f"entry with {sentence_command('acl', 'remove', *words)}. If it is permanent, add "
-                "it again after the switch"
-            )
+        if context.has_authorizer and (denial := write_denial(context.state.acls, sorted(names))):
+            yield "; ".join(denial)
 
     async def _reverse(self, call: AdminCall) -> ReverseReport:
         context, request = self._context, call.arguments(ReverseRequest)
@@ -304,6 +297,8 @@ class Switching:
             is_complete=self._is_done(SwitchRequest(name=link.name)),
             topics=await Work(partial(promoted, visible)),
             has_hidden_topics=len(visible) < len(topics),
+            declined_rights=declined_marks(link, RIGHTS),
+            declined_settings=declined_marks(link, SETTINGS),
         )
 
 

@@ -2,7 +2,8 @@
 
 A cluster that only copies one source becomes equal to it. One that also serves other topics keeps
 the values that its own clients may need. What the link cannot read or store is reported, and
-prevents no switch.
+prevents no switch. After a reversal, a value that the other link has not copied stays until the new
+source changes its own (link_notes.py).
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ from typing import TYPE_CHECKING, Final
 from broker.control.commands import in_parts
 from broker.mirror.differences import Differences
 from broker.mirror.source import Source, SourceError, lacks_right
+from broker.mirror.syncing.link_notes import declined_marks, kept_marks, mark, marks_notes
 from broker.mirror.syncing.lost import with_lost
 from broker.mirror.syncing.scope import Scope
 from broker.mirror.syncing.source_groups import in_requests
@@ -49,6 +51,9 @@ _DESCRIBE_GROUPS_OF_KAFKA_4: Final = 6
 _PENDING: Final = "The link has yet to change these here: {}."
 _LOST: Final = "These stay, since the source may have lost them with its topics: {}."
 _KEPT: Final = "These differ from the source's, and stay for this cluster's own clients: {}."
+_NEVER_COPIED: Final = "These stay, since they were not copied before the reversal: {}."
+_UNREAD_QUOTAS: Final = "*quotas"
+"""The mark of all quotas, if the link may not read them. It sorts before the other marks."""
 
 
 @dataclass(slots=True)
@@ -101,6 +106,10 @@ class ClientSettings:
         self._is_trial = is_trial
         self._found = Differences(SETTINGS)
         self._may_be_rebuilt: bool | None = None
+        self._marks = kept_marks(link, SETTINGS)
+        self._kept: set[str] = set()
+        self._declined: set[str] = set()
+        self._has_read_all = True
         self.group_count = 0
         """How many groups were read."""
 
@@ -114,6 +123,24 @@ class ClientSettings:
         if self._link.syncs_rights:
             await self._sync_quotas(source)
         return [*self._found]
+
+    def notes(self) -> dict[str, str]:
+        """Return the link's notes after `sync`."""
+        kept = self._kept if self._has_read_all else self._kept | self._marks
+        declined = self._declined
+        if self._scope.has_promoted:  # a value may differ because it was changed here
+            declined = declined.intersection(declined_marks(self._link, SETTINGS))
+        return marks_notes(SETTINGS, declined=declined, kept=kept)
+
+    def _stays(
+        self, subject: str, wanted: Mapping[str, object], *, is_unread: bool = False
+    ) -> bool:
+        """Return whether the local values were never copied, and the source's are as before."""
+        stays = is_unread or mark(subject, wanted) in self._marks
+        if stays:
+            self._kept.add(mark(subject, wanted))
+            self._found.add(_NEVER_COPIED, subject, remedy="To change one, set it at the source.")
+        return stays
 
     async def _is_due(
         self,
@@ -154,14 +181,20 @@ class ClientSettings:
             return
         self.group_count = len(theirs.own) + len(theirs.errors)
         self._report_unread(theirs)
+        self._declined.update(mark(_group_subject(g), ours.get(g, {})) for g in theirs.errors)
+        self._has_read_all &= not theirs.errors
         for name in paced(sorted({*ours, *theirs.own} - theirs.errors.keys())):
             wanted = self._accepted(name, theirs.own.get(name, {}))
             may_be_local = name in ours and not wanted and name not in scope.groups
-            subject = f"the settings of group '{name}'"
-            if wanted != ours.get(name, {}) and await self._is_due(
-                source, subject, ours.get(name, {}), wanted, may_be_local=may_be_local
+            subject, present = _group_subject(name), ours.get(name, {})
+            differs = wanted != present and not (present and self._stays(subject, wanted))
+            if differs and await self._is_due(
+                source, subject, present, wanted, may_be_local=may_be_local
             ):
                 await self._store_group(name, wanted)
+            present = self._context.state.configs.get((GROUP, name), {})
+            if theirs.own.get(name) and theirs.own[name] != present:
+                self._declined.add(mark(subject, present))
 
     def _report_unread(self, theirs: GroupSettings) -> None:
         if not theirs.is_complete:
@@ -212,13 +245,15 @@ class ClientSettings:
         except ProtocolError as error:
             if error.retriable:
                 raise
-            self._report_refusal(f"the settings of group '{group_id}'", sentence(error))
+            self._report_refusal(_group_subject(group_id), sentence(error))
 
     def _report_refusal(self, subject: str, reason: str) -> None:
         self._found.add(f"This cluster refuses {{}}: {reason}.", subject, severity=WARNING)
 
     async def _sync_quotas(self, source: Source) -> None:
         if (theirs := await self._read_quotas(source)) is None:
+            self._declined.add(_UNREAD_QUOTAS)
+            self._has_read_all = False
             return
         ours, changes = dict(self._context.state.quotas), []
         for entity in paced({*ours, *theirs}):
@@ -226,6 +261,9 @@ class ClientSettings:
             if present == wanted:
                 continue
             subject, is_default = _subject(entity), all(name is None for _, name in entity)
+            is_unread = _UNREAD_QUOTAS in self._marks and not wanted
+            if present and self._stays(subject, wanted, is_unread=is_unread):
+                continue
             if (USER, self._link.security.user) in entity:
                 self._found.add("The link's user keeps its own limits: {}.", subject)
             elif await self._is_due(
@@ -239,6 +277,9 @@ class ClientSettings:
             for (entity, _), (code, message) in zip(part, results, strict=True):
                 if code:
                     self._report_refusal(_subject(entity), message or code.name)
+        for entity, values in paced(theirs.items()):
+            if values and values != (present := self._context.state.quotas.get(entity, {})):
+                self._declined.add(mark(_subject(entity), present))
 
     async def _read_quotas(self, source: Source) -> dict[QuotaEntity, dict[str, float]] | None:
         try:
@@ -269,6 +310,10 @@ def _changes(values: Mapping[str, str]) -> list[ConfigChange]:
 
 def _values(values: Mapping[str, object]) -> str:
     return " ".join(f"{key}={values[key]}".removesuffix(".0") for key in sorted(values)) or "none"
+
+
+def _group_subject(group_id: str) -> str:
+    return f"the settings of group '{group_id}'"
 
 
 def _subject(entity: QuotaEntity) -> str:

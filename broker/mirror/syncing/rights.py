@@ -11,9 +11,16 @@ from typing import TYPE_CHECKING, Final
 
 from broker.mirror.differences import Differences, with_option
 from broker.mirror.source import Source, SourceError, lacks_right
+from broker.mirror.syncing.link_notes import marks_notes, store_notes
 from broker.mirror.syncing.lost import with_lost
-from broker.mirror.syncing.rights_plan import RightsPlan, covered, denials_for_aside, plan_rights
-from broker.mirror.syncing.scope import Scope
+from broker.mirror.syncing.rights_plan import (
+    RightsPlan,
+    covered,
+    denials_for_aside,
+    plan_rights,
+    rights_opening_stopped,
+)
+from broker.mirror.syncing.scope import Scope, is_aside
 from controller.metadata.mirror_state import MirrorLink
 from ottla.client.administration.acls import describe_acls
 from ottla.client.administration.users import describe_users
@@ -65,6 +72,8 @@ async def sync_rights(
         if is_trial:
             _report(link, plan, found)
         else:
+            notes = marks_notes(RIGHTS, declined=plan.declined, kept=plan.kept)
+            await store_notes(context, link, notes)
             await _apply(context, link, plan, scope)
         if context.allows_if_no_acl:
             guarded = {name for one in paced(theirs) for name in covered(one, scope.mirrored)}
@@ -80,6 +89,20 @@ async def sync_rights(
 async def protect_aside(context: MirrorContext, name: str, aside_name: str) -> None:
     """Copy a topic's denials to `aside_name`. Call this before the rename. Raises ProtocolError."""
     await _change(context, denials_for_aside(context.state.acls, name, aside_name), adds=True)
+
+
+async def opened_stopped_copies(context: MirrorContext) -> Differences:
+    """Report the rights that open a copy only because `--copy-anew` has renamed it."""
+    found, names = Differences(RIGHTS), [*filter(is_aside, context.state.topic_ids)]
+    if names and context.has_authorizer:
+        rights = rights_opening_stopped([*context.state.acls], names)
+        found.add(
+            "These rights cover the new name of a stopped copy, but not its former name: {}.",
+            *await asyncio.to_thread(lambda: [*map(str, rights)]),
+            severity=WARNING,
+            remedy="Deny those users the topic whose name has '.stopped-' here.",
+        )
+    return found
 
 
 def _report(link: MirrorLink, plan: RightsPlan, found: Differences) -> None:

@@ -1,6 +1,7 @@
 """Decides which access control entries make the rights on mirrored resources equal. Pure.
 
-The plan compares the two clusters as they are. It does not matter who added an entry.
+The plan compares the two clusters as they are. It does not matter who added an entry. Only a
+reversed link needs history: the marks of what the other link has declined to copy (link_notes.py).
 
     entry                                          what happens
     on the cluster, on users or on tokens          local
@@ -10,6 +11,7 @@ The plan compares the two clusters as they are. It does not matter who added an 
     a pattern on mirrored and other topics         split into one entry for each topic
     on groups, transactional ids or subjects       equal, unless a local application may need it
     missing at a source that was rebuilt           stays, unless its topic follows that source
+    never copied before a reversal                 stays, unless its split entries are revoked
     any other that the link selects                equal
 
 A denial is never split or removed if that would allow what the source does not allow. Whatever
@@ -20,14 +22,17 @@ from __future__ import annotations
 
 import bisect
 import re
+from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
 from broker.mirror.differences import Differences, with_option
+from broker.mirror.syncing.link_notes import declined_marks, kept_marks, mark
 from broker.mirror.syncing.scope import Scope, is_aside
 from controller.metadata.mirror_state import MirrorLink
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.health.problems import named
 from ottla.core.security.acls import (
     GROUP_PREFIX,
     WILDCARD,
@@ -38,12 +43,20 @@ from ottla.core.security.acls import (
     ResourceType,
 )
 from ottla.core.security.authorization import EVERYONE
-from ottla.protocol.calls.mirror import WARNING
+from ottla.protocol.calls.mirror import RIGHTS, WARNING, sentence_command
 
 ENTRIES_MAX: Final = 25_000
 LOST_ENTRIES_MIN: Final = 3
 """If the source lacks fewer entries than this, they count as revoked even if it has lost topics."""
+DENIED_ONLY_HERE: Final = "Only this cluster denies Write to all users"
+WOULD_OPEN: Final = "These rights were never copied, and would open topics that are new here"
 _READING: Final = (Operation.READ, Operation.DESCRIBE, Operation.DESCRIBE_CONFIGS)
+_IMPLIED: Final = {
+    **dict.fromkeys(
+        (Operation.READ, Operation.WRITE, Operation.DELETE, Operation.ALTER), Operation.DESCRIBE
+    ),
+    Operation.ALTER_CONFIGS: Operation.DESCRIBE_CONFIGS,
+}
 _LOCAL: Final = "Administrators and the link's user keep their own rights, which differ: {}."
 _FROZEN: Final = "These rights differ from the source's, and stay after a promotion: {}."
 
@@ -54,6 +67,10 @@ class RightsPlan:
     removed: Collection[Acl]
     principals: Collection[str]
     """The principals whose rights are copied."""
+    declined: Collection[str]
+    """The marks of the source's entries that this cluster will lack."""
+    kept: Collection[str]
+    """The marks of the entries that still stay after a reversal."""
 
     def steps(self) -> Iterator[tuple[bool, list[Acl]]]:
         """Yield the steps as (whether to add, entries).
@@ -95,7 +112,10 @@ class _Planner:
     def plan(self) -> RightsPlan:
         wanted = self._copies()
         added = {one for one in wanted - self._ours if self._may_change(one)}
-        extra = filter(self._is_followed, self._ours - wanted - self._theirs)
+        extra = {*filter(self._is_followed, self._ours - wanted - self._theirs)}
+        kept, guards = self._never_copied(extra)
+        added |= guards
+        extra -= kept.keys() | guards
         removed = {one for one in extra if self._may_change(one) and self._may_remove(one)}
         in_doubt = removed if self._is_source_rebuilt(removed) else {*filter(_denies, removed)}
         removed = removed - self._of_lost_topics(in_doubt)
@@ -105,13 +125,78 @@ class _Planner:
                 added.update(literal(acl, name) for name in covered(acl, self._scope.lost))
             self._check_count(added)
         after = (self._ours | added) - removed
-        removed -= self._needed_denials(
-            removed, after - wanted - self._theirs, self._theirs - after
-        )
+        own = after - wanted - self._theirs - kept.keys()
+        removed -= self._needed_denials(removed, own, self._theirs - after)
         added |= self._first_rights_of_user()
         self._report_local(added)
         self._report_lost_denials(wanted)
-        return RightsPlan(added - self._ours, removed, {one.principal for one in wanted})
+        return RightsPlan(
+            added=added - self._ours,
+            removed=removed,
+            principals={acl.principal for acl in wanted},
+            declined=self._declined(self._theirs - self._ours - added),
+            kept={*kept.values()},
+        )
+
+    def _declined(self, missing: set[Acl]) -> set[str]:
+        """Return the marks of the `missing` entries that a reversed link would remove."""
+        if self._scope.has_promoted:  # an entry may be missing because it was revoked here
+            marks = {_mark(acl, is_split=flag) for acl in missing for flag in (False, True)}
+            return marks.intersection(declined_marks(self._link, RIGHTS))
+        mirrored = self._scope.mirrored
+        return {
+            _mark(acl, is_split=self._is_followed(acl) and bool(covered(acl, mirrored)))
+            for acl in missing
+            if (covered(acl, mirrored) or _selects(self._link, acl)) and not stops_all_writes(acl)
+        }
+
+    def _never_copied(self, extra: set[Acl]) -> tuple[dict[Acl, str], set[Acl]]:
+        """Return the `extra` entries that the other link has declined to copy, with their marks.
+
+        The second result has the denials that keep those entries from opening new topics.
+        """
+        marks, kept, guards = kept_marks(self._link, RIGHTS), dict[Acl, str](), set[Acl]()
+        if not marks:
+            return kept, guards
+        new_topics = [name for name in self._scope.mirrored if name not in self._scope.adopted]
+        rights_on = defaultdict[str, list[Acl]](list)
+        for right in (acl for acl in self._theirs if not _denies(acl)):
+            for name in covered(right, new_topics):
+                rights_on[name].append(right)
+        for acl in extra:
+            whole, split = _mark(acl, is_split=False), _mark(acl, is_split=True)
+            if whole not in marks and (split not in marks or self._is_revoked(acl)):
+                continue
+            names = () if _denies(acl) else covered(acl, new_topics)
+            denials = {name: _guards(literal(acl, name), rights_on[name]) for name in names}
+            if opened := [name for name, some in denials.items() if some is None]:
+                self._found.add(
+                    f"{WOULD_OPEN}, so the link removes them: {{}}.",
+                    f"{acl} (opens {named('topic', opened)})",
+                    severity=WARNING,
+                )
+                continue
+            kept[acl] = whole if whole in marks else split
+            guards.update(denial for some in denials.values() for denial in some or ())
+            self._check_count(guards)
+        self._found.add(
+            "These ACLs stay, since they were not copied before the reversal: {}.",
+            *map(str, kept),
+            remedy="Remove here those that must not apply.",
+        )
+        self._found.add(
+            "These denials keep such ACLs from opening topics that are new here: {}.",
+            *map(str, guards),
+            remedy="To lift one, grant the right at the source.",
+        )
+        return kept, guards
+
+    def _is_revoked(self, pattern: Acl) -> bool:
+        """Return whether the source has revoked entries into which it has split the pattern."""
+        scope = self._scope
+        names = [*covered(pattern, scope.mirrored), *covered(pattern, scope.others)]
+        missing = {name for name in names if literal(pattern, name) not in self._theirs}
+        return len(missing) == len(names) or not missing.isdisjoint(scope.adopted)
 
     def _is_local(self, acl: Acl) -> bool:
         return acl.principal in self._local or stops_all_writes(acl)
@@ -260,7 +345,7 @@ class _Planner:
             elif acl in self._theirs:
                 found.add("The source denies Write to all users. That is not copied: {}.", acl.name)
             else:
-                found.add("Only this cluster denies Write to all users: {}.", acl.name)
+                found.add(f"{DENIED_ONLY_HERE}: {{}}.", acl.name)
 
     def _report_lost_denials(self, wanted: set[Acl]) -> None:
         rights = [one for one in wanted if not _denies(one)]
@@ -289,6 +374,23 @@ def denied_to_all(acls: Iterable[Acl], topics: Sequence[str]) -> list[str]:
     return sorted({name for one in filter(stops_all_writes, acls) for name in covered(one, topics)})
 
 
+def write_denial(acls: Collection[Acl], topics: Sequence[str]) -> tuple[str, str] | None:
+    """Return the cause and the remedy if nobody may write to some of the sorted `topics`.
+
+    The entry that stopped the producers of a former source outlives the reversal.
+    """
+    if not (denied := denied_to_all(acls, topics)):
+        return None
+    acl = next(acl for acl in acls if denied_to_all([acl], denied))
+    prefix = ["--prefix"] if acl.pattern is PatternType.PREFIXED else []
+    words = acl.principal, "write", f"topic:{acl.name}", *prefix
+    return (
+        f"this cluster denies Write on {named('topic', denied)} to all users",
+        f"remove that entry with {sentence_command('acl', 'remove', *words)}. If it is permanent, "
+        "add it again after the switch",
+    )
+
+
 def denials_for_aside(acls: Iterable[Acl], name: str, aside_name: str) -> list[Acl]:
     """Return the denials that a topic needs under its new name `aside_name`.
 
@@ -303,6 +405,19 @@ def rights_gained_aside(acls: Iterable[Acl], name: str, aside_name: str) -> list
     """Return the rights that cover a topic's new name, but not its former name."""
     rights = (one for one in acls if not _denies(one) and covered(one, [aside_name]))
     return [one for one in rights if not covered(one, [name]) and not is_aside(one.name)]
+
+
+def rights_opening_stopped(acls: Collection[Acl], topics: Iterable[str]) -> Iterator[Acl]:
+    """Yield the rights that cover only the new name of a copy that `--copy-anew` has renamed.
+
+    A right that a denial cancels on that topic is left out.
+    """
+    for name in topics:
+        if is_aside(name) and (former_name := name.rpartition(".stopped-")[0]):
+            denials = [acl for acl in acls if _denies(acl) and covered(acl, [name])]
+            for right in rights_gained_aside(acls, former_name, name):
+                if not any(_includes_access(denial, right) for denial in denials):
+                    yield right
 
 
 def stops_all_writes(acl: Acl) -> bool:
@@ -322,6 +437,43 @@ def covered(acl: Acl, topics: Sequence[str]) -> Sequence[str]:
 
 def literal(acl: Acl, name: str) -> Acl:
     return replace(acl, pattern=PatternType.LITERAL, name=name)
+
+
+def _mark(acl: Acl, *, is_split: bool) -> str:
+    codes = (acl.resource, acl.pattern, acl.operation, acl.permission)
+    return mark(acl.principal, acl.host, acl.name, [code.value for code in codes], is_split)
+
+
+def _guards(right: Acl, granted: Sequence[Acl]) -> list[Acl] | None:
+    """Return the denials that cancel a right on one topic, unless the source grants that right.
+
+    `granted` are the source's rights on the topic. Returns None if a denial could also cancel one
+    of those, or would apply to more than one user.
+    """
+    related = [acl for acl in granted if _limits(right, acl)]
+    operations = (right.operation, Operation.ALL)
+    if any(_includes_access(acl, right) for acl in related):
+        return []
+    is_implied = right.operation in (Operation.ALL, Operation.DESCRIBE, Operation.DESCRIBE_CONFIGS)
+    if _is_many(right.principal) or any(is_implied or a.operation in operations for a in related):
+        return None
+    denial = replace(right, permission=AclPermission.DENY)
+    # A right also allows Describe, but its denial does not deny that.
+    implied = _IMPLIED.get(right.operation)
+    return [denial, replace(denial, operation=implied)] if implied and not related else [denial]
+
+
+def _includes_access(wide: Acl, narrow: Acl) -> bool:
+    """Return whether `wide` applies to all clients and operations to which `narrow` applies."""
+    return (
+        wide.principal in (narrow.principal, EVERYONE)
+        and wide.host in (narrow.host, WILDCARD)
+        and wide.operation in (narrow.operation, Operation.ALL)
+    )
+
+
+def _is_many(principal: str) -> bool:
+    return principal == EVERYONE or principal.startswith(GROUP_PREFIX)
 
 
 def _denies(acl: Acl) -> bool:
@@ -385,7 +537,7 @@ def _within(denial: Acl, patterns: Collection[tuple[ResourceType, str | None]]) 
 def _limits(denial: Acl, right: Acl) -> bool:
     """Return whether the denial and the right may apply to the same client and resource."""
     principals = {denial.principal, right.principal}
-    are_many = any(one == EVERYONE or one.startswith(GROUP_PREFIX) for one in principals)
+    are_many = any(map(_is_many, principals))
     if denial.resource is not right.resource or (len(principals) > 1 and not are_many):
         return False
     return _includes(denial, right) or _includes(right, denial)

@@ -1,7 +1,8 @@
 """Keeps everything but the records in step with a link's source. One broker runs all links.
 
-A round compares both sides, so a new runner needs nothing from its predecessor. Groups have their
-own rounds and connections: a failover needs recent offsets, however long the topics take.
+A round compares both sides, so a new runner needs only the link's notes (link_notes.py). Groups
+have their own rounds and connections: a failover needs recent offsets, however long the topics
+take.
 """
 
 from __future__ import annotations
@@ -20,8 +21,9 @@ from broker.mirror.syncing.clients import Movements, find_clients
 from broker.mirror.syncing.findings import STILL_COPYING, UNKNOWN, Findings
 from broker.mirror.syncing.groups import CopiedGroups, GroupCopier
 from broker.mirror.syncing.hidden import find_hidden
+from broker.mirror.syncing.link_notes import findings_note, store_notes, stored_findings
 from broker.mirror.syncing.local_groups import read_local_groups, serve_local_groups
-from broker.mirror.syncing.rights import sync_rights
+from broker.mirror.syncing.rights import opened_stopped_copies, sync_rights
 from broker.mirror.syncing.scope import Scope
 from broker.mirror.syncing.source_groups import note_hidden_groups, read_groups
 from broker.mirror.syncing.topics import TopicSync, mirroring
@@ -108,6 +110,9 @@ class LinkRunner:
         self._topics_lock, self._groups_lock = asyncio.Lock(), asyncio.Lock()
         self._settings_lock = asyncio.Lock()
         self._found = Findings()
+        if (link := context.state.mirror_links.get(name)) is not None:
+            self._found.rights = stored_findings(link, RIGHTS)
+            self._found.settings = stored_findings(link, SETTINGS)
         self.groups = CopiedGroups()
         self._synced_ms: dict[str, int] = {}
         """When a round of each kind last succeeded."""
@@ -283,7 +288,9 @@ class LinkRunner:
         )
         scope = Scope.of(context, link, new_topics=new_topics, groups=self.groups.found.offsets)
         with contextlib.suppress(ProtocolError), self._reported(RIGHTS):
-            self._found.note_rights(await sync_rights(context, link, source, scope, is_trial=False))
+            found = await sync_rights(context, link, source, scope, is_trial=False)
+            self._found.note_rights([*found, *await opened_stopped_copies(context)])
+            await store_notes(context, link, findings_note(RIGHTS, self._found.rights))
 
     async def _sync_settings(self, group_ids: Collection[str] = ()) -> None:
         async with self._settings_lock:
@@ -292,6 +299,8 @@ class LinkRunner:
             settings = ClientSettings(self._context, link, scope, is_trial=False)
             with self._reported(SETTINGS):
                 self._found.settings = await settings.sync(source)
+                note = findings_note(SETTINGS, self._found.settings)
+                await store_notes(self._context, link, settings.notes() | note)
             self._settings_rest_ms = max(
                 SETTINGS_INTERVAL_MS, settings.group_count * REST_MS_PER_GROUP
             )

@@ -16,6 +16,8 @@ if TYPE_CHECKING:
 
 LEFT_BEHIND: Final = "reversal.left"
 """The note that marks a topic that was promoted before the latest reversal and is not followed."""
+SET_ASIDE: Final = "reversal.aside"
+"""The note on a copy that replaces a diverged topic."""
 _ASIDE: Final = re.compile(r"^diverged-(\d+\.|\d*$)|\.stopped-([0-9a-f]{8})?$")
 
 
@@ -34,6 +36,8 @@ class Scope:
     """
 
     mirrored: Sequence[str]
+    adopted: Collection[str] = ()
+    """The topics in `mirrored` that this cluster had before a reversal."""
     others: Sequence[str] = ()
     served: Sequence[str] = ()
     """The topics in `others` that applications use, which excludes the audit log and the schemas.
@@ -73,12 +77,21 @@ class Scope:
         states = {state.topics[t.topic_id].name: t.state for t in state.topics_of_link(link.name)}
         mirrored = {name for name, one in states.items() if one is not MirrorState.PROMOTED}
         mirrored.update(name for name in new_topics if is_reversal or name not in state.topic_ids)
+        adopted = {
+            state.topics[copy.topic_id].name
+            for copy in state.topics_of_link(link.name)
+            if copy.is_adopted or SET_ASIDE in copy.notes
+        }
+        stored = state.mirror_links.get(link.name)
+        if is_reversal and (stored is None or stored.generation != link.generation):
+            adopted = {*state.topic_ids}
         names = state.topic_ids.keys() - mirrored - {*INTERNAL_TOPICS}
         others = sorted(name for name in names if not is_aside(name))
         own = context.audit_topic, context.schemas_topic
         links = state.mirror_links.values()
         return cls(
             mirrored=sorted(mirrored),
+            adopted=adopted & mirrored,
             others=others,
             served=[name for name in others if name not in own],
             groups=groups,

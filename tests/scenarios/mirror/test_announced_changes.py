@@ -6,6 +6,8 @@ from ottla.cli.recovery import mirror_switch, mirror_view
 from ottla.client.administration.mirror import Verification
 from ottla.client.quotas import QuotaEntity
 from ottla.client.settings import target
+from ottla.core.security.acls import Operation, ResourceType
+from ottla.core.security.authorization import AccessRules
 from ottla.protocol.calls.mirror import WARNING, LinkRequest
 from ottla.protocol.calls.mirror_switch import (
     PromotedTopic,
@@ -17,9 +19,8 @@ from tests.support.mirror.entries import entries
 from tests.support.mirror.site_steps import fill, grant, restrict_link, revoke
 from tests.support.mirror.virtual_clusters import sleep, with_two_sites
 
-
-def known_fault(reason, raises=AssertionError):
-    return pytest.mark.xfail(strict=True, reason=reason, raises=raises)
+DEFAULT_USER = QuotaEntity({"user": None})
+RATE = {"consumer_byte_rate": 5_000_000}
 
 
 def reverse(site, source, is_trial=False, **choices):
@@ -34,11 +35,16 @@ def warned(differences, words):
     return {name for one in found for name in one.names}
 
 
+def may(site, user, topic, operation=Operation.READ):
+    rules = AccessRules(site.state.acls)
+    return rules.decide(f"User:{user}", "::1", operation, ResourceType.TOPIC, topic).is_allowed
+
+
 def fail_over_to_shared(east, west):
     fill(east)
     west.admin.create_topic("own", 1)
     grant(east, "allow bob read topic *")
-    east.admin.alter_quotas(QuotaEntity({"user": None}), {"consumer_byte_rate": 50})
+    east.admin.alter_quotas(DEFAULT_USER, RATE)
     west.follow(east)
     west.admin.fail_over_mirror("main")
 
@@ -52,6 +58,8 @@ def recreate(east):
 @with_two_sites
 def test_a_reversal_names_exactly_the_rights_that_it_changes_in_both_directions(east, west):
     fail_over_to_shared(east, west)
+    revoked = QuotaEntity({"client-id": "c", "user": None})
+    west.admin.alter_quotas(revoked, {"producer_byte_rate": None})
     for old, new in ((east, west), (west, east)):
         grant(old, "deny mallory read topic orders")
         grant(new, f"allow {new.name} read group billing")
@@ -64,17 +72,100 @@ def test_a_reversal_names_exactly_the_rights_that_it_changes_in_both_directions(
         assert warned(plan, "to add") == after - before != set()
         assert warned(plan, "rewinds") == {"billing"}
         assert warned(plan, "These topics") == {"own"}
-        assert ("from consumer_byte_rate=50 to none" in str(plan)) == (old is east)
+        assert ("from producer_byte_rate=9 to none" in str(plan)) == (old is east)
         old.admin.promote_mirror("main")
 
 
-@known_fault("A reversal cannot tell what was never copied from what was revoked.")
 @with_two_sites
 def test_a_reversal_keeps_what_the_link_declined_to_copy(east, west):
     fail_over_to_shared(east, west)
     reverse(east, west)
     assert entries("allow bob read topic *") <= {*east.state.acls}
     assert (("user", None),) in east.state.quotas
+
+
+@with_two_sites
+def test_a_kept_pattern_opens_no_topic_of_the_other_cluster_in_a_round_trip(east, west):
+    fail_over_to_shared(east, west)
+    reverse(east, west)
+    west.admin.create_topic("later", 1)
+    east.restart_mirror()
+    sleep(7)
+    assert not may(east, "bob", "later")
+    grant(west, "allow bob read topic later")
+    sleep(7)
+    east.admin.promote_mirror("main")
+    reverse(west, east)
+    for site in (east, west):
+        assert all(may(site, "bob", topic) for topic in ("orders", "later", "future"))
+        assert not may(site, "bob", "own")
+        assert not may(site, "bob", "own", Operation.DESCRIBE)
+
+
+@pytest.mark.parametrize("is_before_reversal", [True, False])
+@with_two_sites
+def test_a_revoked_right_does_not_come_back_with_its_pattern(east, west, is_before_reversal):
+    """Issue 135 of banzaicloud/koperator: rights were only ever added, and never revoked."""
+    east.admin.create_topic("payments", 1)
+    fail_over_to_shared(east, west)
+    if not is_before_reversal:
+        reverse(east, west)
+    revoke(west, "allow bob read topic orders")
+    west.admin.alter_quotas(DEFAULT_USER, {"consumer_byte_rate": 7_000_000})
+    reverse(east, west)
+    sleep(7)
+    assert {*east.state.acls} == entries("allow bob read topic payments")
+    assert east.state.quotas[(("user", None),)] == {"consumer_byte_rate": 7_000_000}
+    west.admin.alter_quotas(DEFAULT_USER, {"consumer_byte_rate": None})
+    sleep(7)
+    assert (("user", None),) not in east.state.quotas
+
+
+@with_two_sites
+def test_what_is_revoked_between_two_partial_failovers_does_not_come_back(east, west):
+    fill(east)
+    east.admin.create_topic("payments", 1)
+    west.admin.create_topic("own", 1)
+    plain = "allow ann read topic orders", "allow ann read group billing"
+    grant(east, *plain, "allow bob read topic o*", "allow cem read topic *")
+    west.follow(east)
+    west.admin.fail_over_mirror("main", ["orders"])
+    revoke(west, *plain, "allow bob read topic orders")
+    entity = QuotaEntity({"client-id": "c", "user": None})
+    west.admin.alter_quotas(entity, {"producer_byte_rate": None})
+    sleep(7)
+    west.admin.fail_over_mirror("main")
+    reverse(east, west)
+    assert {acl.principal for acl in east.state.acls} == {"User:cem"}
+    assert entries("allow cem read topic *") <= {*east.state.acls}
+    assert not east.state.quotas
+
+
+@with_two_sites
+def test_a_reversal_asks_about_a_right_that_no_denial_can_limit(east, west):
+    grant(east, "allow * read topic o*")
+    fail_over_to_shared(east, west)
+    before = {*east.state.acls}
+    for is_trial in (True, False):
+        with pytest.raises(SwitchError, match=r"never copied.*\(own\).*--exclude-topic"):
+            reverse(east, west, is_trial)
+    assert not east.state.mirror_links
+    reverse(east, west, excluded_topics=("own",))
+    assert before <= {*east.state.acls}
+
+
+@with_two_sites
+def test_a_reversal_keeps_what_the_link_could_not_read_or_left_to_an_administrator(east, west):
+    restrict_link(east)
+    grant(east, "allow ops write topic orders")
+    grant(west, "allow ops alter cluster kafka-cluster")
+    fail_over_to_shared(east, west)
+    assert not west.state.quotas
+    quotas = dict(east.state.quotas)
+    reverse(east, west)
+    sleep(7)
+    assert may(east, "ops", "orders", Operation.WRITE)
+    assert east.state.quotas == quotas
 
 
 @pytest.mark.parametrize("patterns", [(("ow*",), ()), ((), ("ow*",))])
@@ -135,7 +226,6 @@ def test_a_reversal_names_a_prefix_that_covers_only_the_new_name(east, west):
     assert entries("deny dave read topic diverged-*") <= {*east.state.acls}
 
 
-@known_fault("Only a reversal looks for such prefixes.")
 @with_two_sites
 def test_copying_anew_names_a_prefix_that_covers_only_the_new_name(east, west):
     fill(east)
@@ -145,6 +235,10 @@ def test_copying_anew_names_a_prefix_that_covers_only_the_new_name(east, west):
     west.admin.resume_mirror("main", ["orders"], copy_anew=True)
     sleep(4)
     assert warned(west.differences(), "User:dave")
+    [stopped] = west.state.topic_ids.keys() - east.state.topic_ids.keys()
+    grant(west, f"deny dave read topic {stopped}")
+    sleep(4)
+    assert not warned(west.differences(), "User:dave")
 
 
 @with_two_sites
@@ -179,7 +273,7 @@ def test_a_whole_link_is_not_promoted_while_topics_may_be_missing(east, west):
     [
         (0, "It is unknown whether"),
         (15, "It is unknown whether"),
-        pytest.param(0, "denies Write", marks=known_fault("Findings are only in memory.")),
+        (0, "denies Write"),
     ],
 )
 @with_two_sites
@@ -214,7 +308,6 @@ def test_verify_compares_the_rest_beside_a_forbidden_group(east, west):
     assert "billing" in str(found.differences)
 
 
-@known_fault("A promotion ends at the first kind of obstacle.")
 @with_two_sites
 def test_a_dry_run_names_all_obstacles(east, west):
     fill(east)
@@ -222,7 +315,7 @@ def test_a_dry_run_names_all_obstacles(east, west):
     grant(east, "deny link describe group billing")
     grant(west, "deny * write topic *")
     west.follow(east)
-    with pytest.raises(SwitchError, match="billing"):
+    with pytest.raises(SwitchError, match=r"(?s)denies Write.*billing"):
         west.admin.promote_mirror("main", validate_only=True)
 
 
@@ -270,7 +363,6 @@ def test_a_link_that_a_rebuilt_cluster_creates_can_be_reversed(east, west):
     assert reverse(west, east).continued == ("orders", "own")
 
 
-@known_fault("The old link takes the copies of this cluster's records for late writes.")
 @with_two_sites
 def test_a_rebuilt_and_promoted_cluster_has_no_late_writes(east, west):
     fail_over_to_shared(east, west)
@@ -279,6 +371,7 @@ def test_a_rebuilt_and_promoted_cluster_has_no_late_writes(east, west):
     east.admin.promote_mirror("main")
     sleep(40)
     assert "beyond the switch" not in str(west.differences())
+    assert "was promoted after this cluster" in str(west.differences())
 
 
 @with_two_sites
@@ -290,14 +383,17 @@ def test_the_dry_run_of_a_failover_names_the_denial_of_an_earlier_switch(east, w
         west.admin.fail_over_mirror("main", validate_only=True)
 
 
-@known_fault("The doctor does not look for the denial.")
 @with_two_sites
 def test_the_doctor_names_the_denial_of_an_earlier_switch(east, west):
     fill(east)
     grant(west, "deny * write topic *")
     west.follow(east)
     sleep(20)
-    assert [*west.broker.mirror.problems()]
+    [problem] = west.broker.mirror.problems()
+    assert "acl remove" in problem.remedy
+    grant(east, "deny * write topic *")
+    sleep(20)
+    assert not [*west.broker.mirror.problems()]
 
 
 def test_printed_remedies_name_the_cluster(monkeypatch, capsys):

@@ -88,6 +88,10 @@ class LinkPromotion:
     """Whether the link and all its topics are promoted."""
     topics: tuple[PromotedTopic, ...] = ()
     has_hidden_topics: bool = False
+    declined_rights: tuple[str, ...] = ()
+    """Digests of the source's ACLs that the link has not copied. A reversal keeps those ACLs."""
+    declined_settings: tuple[str, ...] = ()
+    """Digests of the quotas and group settings that the link has not copied."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -8,6 +8,7 @@ import pytest
 
 from broker.mirror.differences import Differences
 from broker.mirror.syncing import rights_plan as rights
+from broker.mirror.syncing.link_notes import marks_notes
 from broker.mirror.syncing.scope import Scope
 from controller.metadata.mirror_state import MirrorLink, MirrorSecurity
 from ottla.core.errors import ProtocolError
@@ -157,3 +158,35 @@ def test_no_step_allows_what_neither_the_source_nor_this_cluster_allowed() -> No
             assert not [name for _, name in allowed(acls) ^ before if name in others]
         unequal = {one for one in allowed(acls) ^ due if one[1] in mirror.scope.mirrored}
         assert not unequal or (unequal <= due and "DENY" in str([*found]))
+
+
+def test_a_reversal_keeps_split_patterns_but_allows_no_more_than_the_promoted_cluster() -> None:
+    def allowed(acls):
+        rules, operations = AccessRules(acls), (Operation.READ, Operation.WRITE)
+        asked = product(("User:ann", "User:bob"), operations, ("a1", "a2", "a3", "b"))
+        return {
+            (user, operation, name)
+            for user, operation, name in asked
+            if rules.decide(user, "::1", operation, ResourceType.TOPIC, name).is_allowed
+        }
+
+    actions, names = ("read topic", "all topic"), ("*", "a*", "a1", "b*")
+    words = product(("allow", "allow", "deny"), ("ann", "bob", "*"), actions, names)
+    texts, chance, kept_count = [*map(" ".join, words)], random.Random(1), 0
+    for _ in range(300):
+        east, standby = chance.sample(texts, 3), Mirror(others=["a3"])
+        west = standby.sync(*east)
+        found = Differences("rights")
+        plan = rights.plan_rights(standby.link, entries(*east), west, standby.scope, found)
+        west -= {*chance.sample(sorted(west, key=str), min(len(west), chance.randrange(2)))}
+        west |= entries(f"allow {chance.choice(['ann', 'bob'])} write topic a3")
+        link = replace(standby.link, notes=marks_notes("rights", declined=(), kept=plan.declined))
+        scope = Scope(mirrored=["a1", "a2", "a3", "b"], adopted=["a1", "a2", "b"])
+        plan, acls = rights.plan_rights(link, west, entries(*east), scope, found), entries(*east)
+        acls = acls.union(plan.added).difference(plan.removed)
+        assert allowed(acls) <= allowed(west)
+        # Only a denial that stays can make this cluster stricter.
+        assert allowed(acls) == allowed(west) or "DENY" in str(entries(*east) & acls - west)
+        assert not [*rights.plan_rights(link, west, acls, scope, found).steps()]
+        kept_count += len(plan.kept)
+    assert kept_count > 100

@@ -61,6 +61,7 @@ class Context:
         self.replicas = SimpleNamespace(maybe_partition=lambda *_: self.partition)
         self.groups, self.serve = Mock(topic=AsyncMock()), Mock()
         self.admin = Mock(create_topics=AsyncMock(return_value={}), follow=AsyncMock())
+        self.admin.put_link, self.has_authorizer = AsyncMock(), False
 
     def now_ms(self):
         return round(asyncio.get_running_loop().time() * 1000)

@@ -1,0 +1,110 @@
+"""What a link's rounds store in the link, because a switch needs it when the source is lost.
+
+    note                      content
+    findings.KIND             the latest differences, as JSON
+    declined.KIND             the marks of what the source has, and this link does not copy
+    kept.KIND                 the marks that a reversal has received from the other link
+
+KIND is `rights` or `settings`. A mark is a short digest, so the other cluster learns no names from
+it. Without marks, a reversed link could not tell what was never copied from what was revoked.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final
+
+from controller.metadata.mirror_state import MirrorLink
+from controller.metadata.rules import rules_of
+from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.levels import Level
+from ottla.core.text.typed_json import as_json, from_json
+from ottla.protocol.calls.mirror import RIGHTS, SETTINGS, Difference
+from ottla.protocol.calls.mirror_switch import LinkPromotion
+
+if TYPE_CHECKING:
+    from broker.mirror.context import MirrorContext
+
+MARKS_MAX: Final = 2_000
+FINDINGS_LENGTH_MAX: Final = 32 << 10
+ATTEMPTS_MAX: Final = 3
+CATCH_UP_MS: Final = 10_000
+
+
+def mark(*parts: object) -> str:
+    """Return the mark of an entry. The parts must be JSON values, and are part of the format."""
+    return hashlib.sha256(json.dumps(parts, sort_keys=True).encode()).hexdigest()[:16]
+
+
+def declined_marks(link: MirrorLink, kind: str) -> tuple[str, ...]:
+    return tuple(link.notes.get(f"declined.{kind}", "").split())
+
+
+def kept_marks(link: MirrorLink, kind: str) -> set[str]:
+    return {*link.notes.get(f"kept.{kind}", "").split()}
+
+
+def marks_notes(kind: str, *, declined: Iterable[str], kept: Iterable[str]) -> dict[str, str]:
+    return {
+        f"declined.{kind}": " ".join(sorted(declined)[:MARKS_MAX]),
+        f"kept.{kind}": " ".join(sorted(kept)[:MARKS_MAX]),
+    }
+
+
+def stored_findings(link: MirrorLink, kind: str) -> list[Difference]:
+    return [
+        *from_json(tuple[Difference, ...], json.loads(link.notes.get(f"findings.{kind}", "[]")))
+    ]
+
+
+def findings_note(kind: str, differences: Sequence[Difference]) -> dict[str, str]:
+    text = encode_differences(differences, FINDINGS_LENGTH_MAX) if differences else ""
+    return {f"findings.{kind}": text}
+
+
+def encode_differences(differences: Sequence[Difference], length_max: int) -> str:
+    """Return the differences that fit into `length_max` characters, as JSON."""
+    texts, length = [], 0
+    for difference in differences:
+        text = json.dumps(as_json(difference))
+        if length + len(text) > length_max // 2:
+            text = json.dumps(as_json(replace(difference, names=())))
+        if length + len(text) <= length_max:
+            texts.append(text)
+            length += len(text)
+    return f"[{','.join(texts)}]"
+
+
+def after_reversal(link: MirrorLink, other: LinkPromotion) -> MirrorLink:
+    """Return the link with the marks of the other link, and without its own earlier notes."""
+    for kind, kept in ((RIGHTS, other.declined_rights), (SETTINGS, other.declined_settings)):
+        link = _with(link, marks_notes(kind, declined=(), kept=kept) | findings_note(kind, ()))
+    return link
+
+
+async def store_notes(context: MirrorContext, link: MirrorLink, notes: Mapping[str, str]) -> None:
+    """Store the notes if they differ, unless a switch has overtaken the round that read `link`.
+
+    An empty text deletes a note. Raises ProtocolError.
+    """
+    for attempt in range(1, ATTEMPTS_MAX + 1):
+        stored = context.link(link.name)
+        is_overtaken = stored.is_promoted or stored.generation != link.generation
+        changed = _with(stored, notes)
+        if changed == stored or is_overtaken or rules_of(context.state) < Level.MIRROR_NOTES:
+            return
+        try:
+            await context.admin.put_link(changed)
+            return
+        except ProtocolError as error:
+            if error.code is not ErrorCode.INVALID_UPDATE_VERSION or attempt == ATTEMPTS_MAX:
+                raise
+        await context.controller.catch_up.wait(CATCH_UP_MS)
+
+
+def _with(link: MirrorLink, notes: Mapping[str, str]) -> MirrorLink:
+    merged = {**link.notes, **notes}
+    return replace(link, notes={name: text for name, text in merged.items() if text})
