@@ -112,6 +112,17 @@ def test_the_lost_end_of_a_file_is_restored_by_its_checksums(size, write_bytes, 
     check_repaired(logs, 0, content)
 
 
+def test_a_copy_of_the_same_size_with_other_batches_proves_nothing():
+    logs = compacted_and_copied()
+    flip(logs.disks[1], *place_of(logs.logs[1], 15, 7), mask=15 ^ 16)
+    logs.logs[1].segments[0].checksums.replace(None)
+    overwrite(logs.disks[0], *place_of(logs.logs[0], 15), bytes(61))
+    scrub(logs.logs[0])
+    damaged = ranges(logs.logs[0])
+    assert "compacted differently" in str(logs.repair(0))
+    assert ranges(logs.logs[0]) == damaged
+
+
 def test_a_copy_with_other_batches_is_refused_and_waiting_for_it_ends_with_compaction():
     logs = CopiedLogs()
     logs.add_copy(0)
