@@ -5,8 +5,9 @@ delays `__consumer_offsets`. Overdue logs come first, then the log with the high
 A pass runs in another process. Its results replace their sources one by one.
 
 If a pass fails, the log keeps the segments that were not yet replaced. A retry follows after a
-pause that grows with each failure. A log with damage is left alone until it is repaired. A pass and
-a repair exclude each other by `Rewrites.is_running`.
+pause that grows with each failure, and that ends when the topic's settings change. A log with
+damage is left alone until it is repaired. A pass and a repair exclude each other by
+`Rewrites.is_running`.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from bisect import bisect_left
 from collections.abc import AsyncGenerator, Callable, Container, Iterable, Sequence
 from contextlib import aclosing
 from functools import partial
-from typing import Protocol, TypeAlias
+from typing import NamedTuple, Protocol, TypeAlias
 
 from ottla.core.backoff import Backoff
 from ottla.core.clock import Clock, expiry_timestamp_ms
@@ -43,7 +44,8 @@ from storage.compaction.plan import (
     plan_compaction,
 )
 from storage.compaction.worker_process import WorkerProcess
-from storage.config import NEVER
+from storage.config import NEVER, LogConfig
+from storage.failing_work import Task
 from storage.log.expiry import time_of
 from storage.log.log import Log
 from storage.log.reclaiming import replace_segments
@@ -83,6 +85,14 @@ class Logs(Protocol):
     def hold(self, log: Log) -> Hold: ...
 
 
+class _Pause(NamedTuple):
+    """The pause after a failure. It lasts until `end_ms`, while the log has these settings."""
+
+    end_ms: int
+    backoff: Backoff
+    config: LogConfig
+
+
 class Compactor:
     """Compacts the logs of a broker.
 
@@ -107,13 +117,16 @@ class Compactor:
         self._workers = {is_internal: WorkerProcess() for is_internal in (True, False)}
         self._run_job = run_job
         self._limits = limits
-        self.configure(backoff_ms=backoff_ms, dedupe_buffer_bytes=dedupe_buffer_bytes)
+        self._backoff_ms = backoff_ms
+        self._dedupe_buffer_bytes = dedupe_buffer_bytes
         self.counts = WorkCounts()
         self._one_pass = {is_internal: asyncio.Lock() for is_internal in (True, False)}
-        self._paused: dict[Log, tuple[int, Backoff]] = {}  # the end (`now_ms`) and the backoff
+        self._paused: dict[Log, _Pause] = {}
 
     def configure(self, *, backoff_ms: int, dedupe_buffer_bytes: int) -> None:
         """Change the settings. They apply from the next pass and the next pause on."""
+        if dedupe_buffer_bytes != self._dedupe_buffer_bytes:
+            self._paused.clear()
         self._backoff_ms = backoff_ms
         self._dedupe_buffer_bytes = dedupe_buffer_bytes
 
@@ -133,7 +146,7 @@ class Compactor:
     def idle_ms(self) -> int:
         """Return the time until the next check of the logs, which is shorter if a retry is due."""
         now_ms = self._clock.now_ms()
-        due = [until_ms - now_ms for until_ms, _ in self._paused.values() if until_ms > now_ms]
+        due = [pause.end_ms - now_ms for pause in self._paused.values() if pause.end_ms > now_ms]
         return min([self._backoff_ms, *due])
 
     async def compact_one(self, among: Container[Log] | None = None) -> bool:
@@ -142,7 +155,11 @@ class Compactor:
 
     async def _compact_one(self, is_internal: bool, among: Container[Log] | None = None) -> bool:
         async with self._one_pass[is_internal]:
-            self._paused = {log: pause for log, pause in self._paused.items() if log.health.usable}
+            self._paused = {
+                log: pause
+                for log, pause in self._paused.items()
+                if log.health.usable and log.config == pause.config
+            }
             logs = [
                 log
                 for log in self._logs.compacted_logs()
@@ -198,13 +215,14 @@ class Compactor:
         except (OSError, DecodeError, ProtocolError) as error:
             logger.warning("compaction of %s cannot read a segment: %s", log.folder, error)
             self._pause(log)
+            self._report(log, error)
 
     def _is_ready(self, log: Log) -> bool:
         now_ms = self._clock.now_ms()
         return (
             _may_compact(log)
             and not log.rewrites.is_running
-            and (log not in self._paused or self._paused[log][0] <= now_ms)
+            and (log not in self._paused or self._paused[log].end_ms <= now_ms)
             # A log that ends below its removed deletions is an unfinished copy.
             and log.log_end_offset >= log.deletions.removed.end_offset
         )
@@ -307,11 +325,14 @@ class Compactor:
                 error,
             )
             self._pause(log)
+            if is_valid():  # a truncation is no fault, and damage has its own report
+                self._report(log, error)
             # Queued steps may still need the files. So may the next start, if a swap has failed.
             if log.health.usable and not log.writes.has_slow_steps:
                 await asyncio.to_thread(self._discard, log.folder, plan)
             return
         self._paused.pop(log, None)
+        log.directory.failing_work.note_success(Task.COMPACTION, log)
         counts = self.counts
         counts.compactions += 1
         counts.compaction_ns += int((time.monotonic() - began) * 1e9)
@@ -392,8 +413,20 @@ class Compactor:
 
     def _pause(self, log: Log) -> None:
         self.counts.compaction_failures += 1
-        _, backoff = self._paused.get(log) or (0, Backoff(_RETRY_MS_MIN, _RETRY_MS_MAX))
-        self._paused[log] = (self._clock.now_ms() + backoff.next_ms(), backoff)
+        pause = self._paused.get(log)
+        backoff = pause.backoff if pause else Backoff(_RETRY_MS_MIN, _RETRY_MS_MAX)
+        self._paused[log] = _Pause(self._clock.now_ms() + backoff.next_ms(), backoff, log.config)
+
+    def _report(self, log: Log, error: Exception) -> None:
+        now_ms = self._clock.now_ms()
+        log.directory.failing_work.note_failure(
+            Task.COMPACTION,
+            log,
+            error,
+            now_ms=now_ms,
+            retry_ms=self._paused[log].end_ms - now_ms + self._backoff_ms,
+            is_wanted=lambda: log.config.compacts,
+        )
 
 
 async def _next_outcome(

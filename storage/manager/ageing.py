@@ -10,6 +10,7 @@ from ottla.core.clock import Clock, expiry_timestamp_ms
 from ottla.core.errors import ProtocolError
 from storage.config import NEVER
 from storage.directories.directory import LogDirectory
+from storage.failing_work import Task
 from storage.log.expiry import (
     delete_old_segments,
     retention_deadline_ms,
@@ -125,13 +126,16 @@ class Ageing:
     def delete_old(self, log: Log, timestamp_ms: int) -> None:
         """Delete the segments that retention does not keep at `timestamp_ms`."""
         before, hold = log.size_bytes, self._logs.hold(log)
-        high_watermark = self._logs.high_watermark(log)
+        high_watermark, failing = self._logs.high_watermark(log), log.directory.failing_work
         try:
             log.advance_log_start(min(hold.tiered_start_offset or 0, high_watermark))
             count = delete_old_segments(log, timestamp_ms, high_watermark, hold)
         except ProtocolError as error:
             _log.warning("retention: %s", error)
+            now_ms, retry_ms = self._clock.now_ms(), self._retention_interval_ms
+            failing.note_failure(Task.RETENTION, log, error, now_ms=now_ms, retry_ms=retry_ms)
             return
+        failing.note_success(Task.RETENTION, log)
         if count:
             self._counts.segments_deleted += count
             self._counts.bytes_deleted += before - log.size_bytes

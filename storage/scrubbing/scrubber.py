@@ -23,6 +23,7 @@ from ottla.core.health.problems import Problem, ProblemKind, named
 from storage import names
 from storage.directories import marks
 from storage.directories.directory import LogDirectory
+from storage.failing_work import Task
 from storage.log.log import Log
 from storage.manager.manager import LogManager
 from storage.manager.open_logs import PartitionKey
@@ -351,9 +352,11 @@ class DirectoryScrub:
                 if await self._check_log(plan):
                     plan.failures = 0
                     return
+                self._note_outcome(plan, None)
             elif walk.topic is None:
                 await self._check_own_files()
         except (OSError, ProtocolError) as error:
+            self._note_outcome(plan, error)
             plan.failures += 1
             if plan.failures < ATTEMPTS_MAX:
                 self._next_read_ms = self._clock.now_ms() + RETRY_MS
@@ -371,6 +374,17 @@ class DirectoryScrub:
             self.current().finish(walk)
             self.changed.set()
             logger.info("scrubbed %d bytes of %s", walk.checked_bytes, self.directory.path)
+
+    def _note_outcome(self, plan: _Plan, error: Exception | None) -> None:
+        """Report on the current log at once, since the end of its pass may be days away."""
+        if not plan.keys or (log := self._logs.get_log(*plan.keys[-1])) is None:
+            return
+        failing = log.directory.failing_work
+        if error is None:
+            failing.note_success(Task.SCRUB, log)
+        else:
+            now_ms, retry_ms = self._clock.now_ms(), self._owner.interval_ms
+            failing.note_failure(Task.SCRUB, log, error, now_ms=now_ms, retry_ms=retry_ms)
 
     async def _check_log(self, plan: _Plan) -> bool:
         """Check the next piece of the current log. Returns whether more of it is left."""

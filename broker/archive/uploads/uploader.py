@@ -23,6 +23,7 @@ from storage.archive.packing import EXTENT_BYTES_MAX, Packer, Scanner, SpareBuff
 from storage.archive.store import ArchiveError, Store
 from storage.damage.log_damage import NotRepaired
 from storage.errors import DamagedBatch
+from storage.failing_work import Task
 from storage.generated.archive_pb2 import Extent
 from storage.generated.archive_pb2 import Partition as ArchivedPartition
 from storage.lookups import when_cached
@@ -190,6 +191,30 @@ class Uploader:
         try:
             partition = self._led(wanted.topic_id, wanted.index, wanted.leader_epoch)
             log = partition.usable_log
+        except ProtocolError as error:
+            return pb.RangeResult(error=error.message or error.code.name)
+        result = await self._result_of(partition, log, wanted, packers, ends_ms)
+        if result.error:
+            log.directory.failing_work.note_failure(
+                Task.UPLOAD,
+                log,
+                result.error,
+                now_ms=self._clock.now_ms(),
+                is_wanted=lambda: partition.is_leader,
+            )
+        else:
+            log.directory.failing_work.note_success(Task.UPLOAD, log)
+        return result
+
+    async def _result_of(
+        self,
+        partition: Partition,
+        log: Log,
+        wanted: pb.Range,
+        packers: tuple[Packer, Packer],
+        ends_ms: int,
+    ) -> pb.RangeResult:
+        try:
             if wanted.is_whole and _has_lost_archived_records(log, wanted):
                 return pb.RangeResult(error="its leader has lost records that the archive has")
             offset = _diverged_offset(log, wanted)

@@ -18,6 +18,7 @@ from ottla.core.errors import ErrorCode
 from ottla.record.build import build_batch
 from storage.archive.manifests import read_location
 from storage.damage.log_damage import WAIT_MS
+from storage.failing_work import LASTING_MS
 from storage.generated.archive_pb2 import Partition as Archived
 from storage.segments.slices import FRESH_MS, LogSlice
 from tests.support.archive.tiered_broker import TieredBroker, settled, write
@@ -213,6 +214,25 @@ async def test_an_upload_ends_before_damage_and_other_partitions_continue(field,
     assert ("damaged" in error, other) == (True, whole)
     await damage.repair()
     assert await upload(broker, (9, 9)) == [batches[9]]
+
+
+@in_loop
+async def test_an_upload_that_keeps_failing_is_reported_until_it_succeeds(monkeypatch):
+    def causes():
+        now_ms = broker.host.clock.now_ms() + LASTING_MS
+        return [problem.cause for problem in log.directory.failing_work.problems(now_ms)]
+
+    monkeypatch.setattr(uploader, "REPAIR_WAIT_MS", 0)
+    broker, (log,), _ = filled()
+    damage = DamagedBatchOf(log, 9)
+    await upload(broker, (9, 9))
+    await damage.found()
+    await upload(broker, (9, 9))
+    await upload(broker, (9, 9))
+    assert causes()[0].startswith("the upload to the archive keeps failing")
+    await damage.repair()
+    await upload(broker, (9, 9))
+    assert not causes()
 
 
 @in_loop
