@@ -215,7 +215,7 @@ class Fetch:
             read.offsets = (
                 partition.high_watermark,
                 partition.consumer_view.last_stable_offset,
-                partition.consumer_view.start_offset,
+                partition.consumer_view.proven_start_offset,
             )
             if read.preferred_replica is not None or read.diverging is not None:
                 read.partition = partition

@@ -7,6 +7,10 @@ may have another history. The cursor then compares before it copies again:
 2. If compaction has left no common record there, it compares ever larger ranges before it.
 3. Its first fetch at the log end names the source's leader epoch of the last copied batch, if this
    process knows it. The source then reports a truncation even if no record shows it (KIP-595).
+
+An Ottla source reports in a Fetch response only the start below which it has deleted on purpose. If
+it has lost its first segments, it refuses some offsets above that start. The cursor skips those,
+and the copy keeps what it has of them.
 """
 
 from __future__ import annotations
@@ -81,6 +85,9 @@ class Cursor:
     def __init__(self) -> None:
         self.source: Span | None = None
         """The source's offsets in the last response."""
+        self.deleted_below = 0
+        """The start offset that the source reported in the last response."""
+        self._lost: Span | None = None  # offsets that the source refuses without a deletion
         self._source_start = 0
         self._last_batch = (-1, -1)  # its end offset, and its leader epoch at the source
         self._refused_since_ms: int | None = None
@@ -129,6 +136,10 @@ class Cursor:
     def on_out_of_range(self, copy: Span, offset: int, source_start: int, now_ms: int) -> Action:
         self.on_interrupted()
         self._source_start = source_start
+        if self.source is not None and self.deleted_below <= offset < source_start:
+            self._lost = Span(self.deleted_below, source_start)
+        elif self._lost is not None and self._lost.end != source_start:
+            self._lost = None
         if copy.start < copy.end < source_start:
             raise _overtaken(copy, source_start)
         if offset < source_start or offset > copy.end:
@@ -157,6 +168,11 @@ class Cursor:
         `first_offset` is the base offset of the first batch, or None without a batch. If `had_room`
         is false, a limit on the response's size may explain a missing batch.
         """
+        self.deleted_below = source.start
+        if self._lost is not None and self._lost.start == source.start:
+            source = Span(self._lost.end, source.end)
+        else:
+            self._lost = None
         before, self.source, self._source_start = self.source, source, source.start
         if not source.end:
             self._unwritten_ms = now_ms

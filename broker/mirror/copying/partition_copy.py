@@ -161,10 +161,10 @@ class PartitionCopy:
 
     @property
     def starts_too_low(self) -> bool:
-        source, partition = self.cursor.source, self.partition
-        if source is None or not (self.is_verified and partition.is_leader):
+        partition = self.partition
+        if not (self.is_verified and partition.is_leader):
             return False
-        return source.start > partition.consumer_view.start_offset and self.may_copy()
+        return self.cursor.deleted_below > partition.consumer_view.start_offset and self.may_copy()
 
     def begin_idle(self, period: IdlePeriod) -> None:
         """Join an idle period. The next request or interruption ends the period."""
@@ -301,10 +301,10 @@ class PartitionCopy:
 
     def due_start_offset(self) -> int | None:
         """Return the offset to which the copy's start must rise to follow the source, or None."""
-        source, partition = self.cursor.source, self.partition
-        if source is None or not self.starts_too_low:
+        if not self.starts_too_low:
             return None
-        offset = min(source.start, partition.high_watermark)
+        partition = self.partition
+        offset = min(self.cursor.deleted_below, partition.high_watermark)
         return offset if offset > partition.consumer_view.start_offset else None
 
     def report(self, arriving_bytes: int) -> CopyReport:

@@ -110,6 +110,17 @@ class ConsumerView:
         return self.readable_log.log_start_offset
 
     @property
+    def proven_start_offset(self) -> int:
+        """The start offset that Fetch reports. All records below it were deleted on purpose.
+
+        A mirror deletes its copies below this offset, so a start that was lost must not raise it.
+        """
+        log = self._usable_log
+        if log.config.is_tiered and (start_offset := self.start_offset) != log.log_start_offset:
+            return start_offset
+        return log.deleted_below
+
+    @property
     def skipped_offsets(self) -> int:
         """The offsets of transaction markers and aborted records, which consumer lag omits.
 

@@ -109,6 +109,8 @@ class FakePartition:
     def start_offset(self) -> int:
         return self.log_start_offset
 
+    proven_start_offset = start_offset
+
     @property
     def readable_log(self) -> FakeLog:
         return self.usable_log

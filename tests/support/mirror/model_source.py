@@ -49,6 +49,8 @@ class ModelLog:
         self.high_watermark = None
         self.error = 0
         self.silent_offsets = range(0)
+        self.deleted_below = None
+        """If set, Fetch reports this start, like an Ottla log that has lost its first segments."""
 
     @property
     def leader_epoch(self):
@@ -90,6 +92,8 @@ class ModelLog:
     def respond(self, asked, bytes_max, is_first):
         end = self.end if self.high_watermark is None else self.high_watermark
         data, offset = PartitionData(asked.partition, 0, end, -1, self.start), asked.fetch_offset
+        if self.deleted_below is not None:
+            data.log_start_offset = self.deleted_below
         epoch_end = self.epoch_end(asked.last_fetched_epoch)
         if self.error or asked.current_leader_epoch not in (-1, self.leader_epoch):
             return PartitionData(asked.partition, self.error or ErrorCode.FENCED_LEADER_EPOCH, -1)

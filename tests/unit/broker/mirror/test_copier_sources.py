@@ -137,3 +137,36 @@ async def test_a_repeated_error_shows_until_the_copy_advances(place, error, text
         assert all(text in one for one in problems)
         await target.wait(6)
         target.assert_equal()
+
+
+@pytest.mark.parametrize("start", [5, 8], ids=["some records", "all records"])
+@pytest.mark.parametrize("policy", ["delete", "compact"])
+@on_virtual_time
+async def test_a_copy_keeps_what_its_source_has_lost_and_follows_a_deletion(policy, start):
+    log = log_of(8)
+    async with mirroring(log, settings={"cleanup.policy": policy}) as target:
+        await target.wait(1)
+        records = log.records()
+        log.start, log.deleted_below = start, 2
+        if policy == "compact":  # no record is common, so the comparison reaches the lost ones
+            log.remove(0, 8)
+        log.write()
+        await disconnect(target)
+        await target.wait()
+        report = target.report()
+        assert (target.mirrored.reason, report.problem, report.is_verified) == ("", "", True)
+        assert target.records(0) == [*records[2:], log.records()[-1]]
+
+        log.start, log.deleted_below = 8, None
+        await target.wait()
+        target.assert_equal()
+
+
+@pytest.mark.parametrize("batches", [0, 3])
+@on_virtual_time
+async def test_a_new_copy_begins_after_the_records_that_its_source_has_lost(batches):
+    log = log_of(batches, start=5)
+    log.deleted_below = 0
+    async with mirroring(log) as target:
+        await target.wait()
+        target.assert_equal()

@@ -122,7 +122,6 @@ def test_the_first_offset_of_a_mirror_is_a_deletion() -> None:
     assert (pair.leader.deleted_below, pair.partition.deleted_below) == (40, 40)
 
 
-@pytest.mark.xfail(strict=True, reason="Fetch has one start offset, and a mirror deletes below it")
 @in_loop
 async def test_a_mirror_learns_only_the_start_that_its_source_can_prove() -> None:
     source = TieredBroker()
@@ -130,6 +129,9 @@ async def test_a_mirror_learns_only_the_start_that_its_source_can_prove() -> Non
     write(partition, 8)
     lose_start(partition.usable_log, 5)
     assert (await source.fetch(7)).log_start_offset == 0
+    assert (await source.list_offset(-2)).offset == 5
+    partition.usable_log.advance_log_start(6)
+    assert (await source.fetch(7)).log_start_offset == 6
 
 
 @pytest.mark.parametrize(
