@@ -122,7 +122,11 @@ def test_the_leaders_list_names_who_sends(listed: str) -> None:
     assert pair.partition.log_end_offset == 40
 
 
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="a subscription has new credit")
+@pytest.mark.xfail(
+    strict=True,
+    raises=AssertionError,
+    reason="A move exceeds the follower's throttle by a burst at each new leader epoch",
+)
 def test_a_new_subscription_waits_for_the_followers_rate() -> None:
     """Each step of a move raises the leader epoch, so the follower subscribes again."""
     pair = Pair(records=400, rate_in=1, credit_bytes=3_000)

@@ -98,7 +98,11 @@ def test_a_topic_that_reads_its_records_refuses_damage_inside_a_frame(damage):
     assert (refusal(*DEEP_DAMAGE[damage], CHECKED) or "").startswith("INVALID_RECORD")
 
 
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="the topic does not decompress")
+@pytest.mark.xfail(
+    strict=True,
+    raises=AssertionError,
+    reason="An ordinary topic stores a faulty producer's broken frame, and consumers stop at it",
+)
 @pytest.mark.parametrize("damage", DEEP_DAMAGE)
 def test_an_ordinary_topic_refuses_damage_inside_a_frame(damage):
     assert refusal(*DEEP_DAMAGE[damage], ORDINARY)
