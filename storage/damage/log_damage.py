@@ -24,7 +24,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final, NoReturn, Protocol, TypeAlias, TypeVar
 
-from ottla.core.clock import Clock
+from ottla.core.clock import Clock, client_timestamp_ms
 from ottla.core.errors import ProtocolError
 from ottla.record.batch import BatchHeader
 from storage.config import LogConfig
@@ -50,7 +50,12 @@ _Job: TypeAlias = Callable[[], _Work]
 WAIT_MS: Final = 5_000
 """How long readers wait for a repair after damage was found. Later they fail at once."""
 PRODUCER_WAIT_MS: Final = 15_000
-"""How long a batch that may be a retry waits. This exceeds the pause between repair attempts."""
+"""How long a batch of unknown age waits. This exceeds the pause between repair attempts."""
+RETRY_WAIT_MS: Final = 600_000
+"""How long a batch that is older than the damage waits. This is twice the time for which librdkafka
+retries by default, and five times that of the Java client."""
+CLOCK_LEAD_MS_MAX: Final = 1_000
+"""A timestamp that is further in the future does not show when its batch was built."""
 SUSPICIONS_MAX: Final = 64
 """The most queued suspicions. Further suspicions are dropped, and the next read raises them again.
 """
@@ -177,7 +182,8 @@ class LogDamage:
         self._do = work
         self._recorded = manifest.damaged_offsets, manifest.replay_offset
         self._found_ms = 0
-        self._producers_wait_until_ms: int | None = None
+        self._producers_wait_since_ms: int | None = None
+        self._unreplayed_timestamp_ms = client_timestamp_ms(clock)  # all ranges are older
         self._waiters: Waiters = {}
         self._jobs: dict[Hashable, _Job] = {}
         self._task: asyncio.Task[None] | None = None
@@ -223,16 +229,23 @@ class LogDamage:
         """How much longer readers wait for a repair."""
         return max(0, WAIT_MS - self.age_ms) if self.ranges else 0
 
-    def delay_producer(self) -> bool:
-        """Whether a producer still has to wait for the repair of the unreplayed ranges.
+    def delay_producer(self, max_timestamp: int) -> bool:
+        """Whether a batch with this timestamp has to wait for the repair of the unreplayed ranges.
 
-        The first call starts the time for all producers. Before that, the replicas that have a
-        copy may have been down.
+        A retry has the timestamps of its first attempt, so a batch that is newer than the ranges
+        never waits. The first batch that waits starts the time for all producers. Before that, the
+        replicas that have a copy may have been down.
         """
+        if max_timestamp <= self._unreplayed_timestamp_ms:
+            wait_ms = RETRY_WAIT_MS
+        elif max_timestamp > client_timestamp_ms(self.clock) + CLOCK_LEAD_MS_MAX:
+            wait_ms = PRODUCER_WAIT_MS
+        else:
+            return False
         now_ms = self.clock.now_ms()
-        if self._producers_wait_until_ms is None:
-            self._producers_wait_until_ms = now_ms + PRODUCER_WAIT_MS
-        return now_ms < self._producers_wait_until_ms
+        if self._producers_wait_since_ms is None:
+            self._producers_wait_since_ms = now_ms
+        return now_ms < self._producers_wait_since_ms + wait_ms
 
     @property
     def is_busy(self) -> bool:
@@ -312,6 +325,7 @@ class LogDamage:
         for one in found:
             if one not in self.unreplayed:
                 self.unreplayed.append(one)
+                self._unreplayed_timestamp_ms = client_timestamp_ms(self.clock)
             if self.replay_offset is None or one.base_offset < self.replay_offset:
                 self.replay_offset = one.base_offset
         self.refresh(is_local=is_local)
@@ -332,7 +346,7 @@ class LogDamage:
                 "%s: offsets %d to %d are damaged: %s", self._name, first, last, new.reason
             )
             self._found_ms = self.clock.now_ms()
-            self._producers_wait_until_ms = None
+            self._producers_wait_since_ms = None
             log.directory.damage_count += is_local and new.base_offset not in self._recorded[0]
         self.ranges = ranges
         is_due = self._is_replay_due

@@ -25,7 +25,8 @@ def check_unreplayed(log: Log, batch: memoryview, *, has_followers: bool) -> Non
     The sequence check would misjudge such a retry. Before a later batch of its producer, it
     seems out of order, which is fatal for librdkafka. Otherwise it seems new, and the repair
     would make it a duplicate. It may really be new, so that case waits only for a limited time,
-    and only if another replica may have a copy.
+    only if the batch fits into the ranges after its producer's last batch, and only if another
+    replica may have a copy.
     """
     try:
         header = read_header(batch)
@@ -34,14 +35,17 @@ def check_unreplayed(log: Log, batch: memoryview, *, has_followers: bool) -> Non
     if header.producer_id < 0 or header.base_sequence < 0:
         return
     producer = log.producers.get(header.producer_id)
-    last_offset = None if producer is None else producer.last_offset
-    damage_end = max(damage.end_offset for damage in log.damage.unreplayed)
     if producer is not None and producer.has_passed(header):
         must_wait = all(kept.first_sequence != header.base_sequence for kept in producer.batches)
-    elif last_offset is None or last_offset < damage_end:
-        must_wait = has_followers and log.damage.delay_producer()
     else:
-        must_wait = False
+        last_offset = None if producer is None else producer.last_offset
+        offset_count = sum(
+            damage.end_offset - damage.base_offset
+            for damage in log.damage.unreplayed
+            if last_offset is None or last_offset < damage.end_offset
+        )
+        fits = header.last_offset_delta < offset_count
+        must_wait = fits and has_followers and log.damage.delay_producer(header.max_timestamp)
     if must_wait:
         message = "the producer's earlier batches may be among those that are being repaired"
         raise ProtocolError(ErrorCode.KAFKA_STORAGE_ERROR, message)

@@ -30,8 +30,8 @@ def no_wait_for_repairs(monkeypatch):
     monkeypatch.setattr(log_damage, "WAIT_MS", 0)
 
 
-def send(leader, sequence, acks=-1):
-    records = [(None, b"sequence %d" % sequence, (), 1_700_000_000_000)]
+def send(leader, sequence, acks=-1, *, timestamp_ms=1_700_000_000_000, count=1):
+    records = [(None, b"sequence %d" % sequence, (), timestamp_ms)] * count
     batch = build_batch(records, producer_id=7, producer_epoch=0, base_sequence=sequence)
     return leader.append(memoryview(batch), acks=acks)
 
@@ -286,7 +286,7 @@ async def test_a_batch_that_may_be_the_unread_one_waits_for_a_limited_time(tmp_p
         clock = brokers.log(1).damage.clock = ManualClock()
         clock.advance(NEVER_MS)  # the other replica may have been down for long
 
-        for wait_ms in (log_damage.PRODUCER_WAIT_MS - 1, 1):
+        for wait_ms in (log_damage.RETRY_WAIT_MS - 1, 1):
             with pytest.raises(ProtocolError, match="being repaired"):
                 send(leader, sequence)
             assert all(send(leader, earlier).duplicate for earlier in range(sequence))
@@ -303,7 +303,6 @@ async def test_no_producer_waits_for_the_only_replica(tmp_path):
         assert not send(leader, 0).duplicate
 
 
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="it looks like a new batch")
 @in_loop
 async def test_a_retry_is_not_appended_again_if_the_repair_is_late(tmp_path, monkeypatch):
     monkeypatch.setattr(log_damage, "PRODUCER_WAIT_MS", 0)
@@ -315,3 +314,28 @@ async def test_a_retry_is_not_appended_again_if_the_repair_is_late(tmp_path, mon
             send(leader, 0)
         appended = leader.log_end_offset - end_offset
     assert appended == 0
+
+
+@pytest.mark.parametrize("cause", ["it is newer", "it has more records"])
+@in_loop
+async def test_a_batch_that_cannot_be_the_unread_one_does_not_wait(tmp_path, cause):
+    async with brokers_of(tmp_path, (1, 2), batches=1) as brokers:
+        leader, damage = brokers.partition(1), brokers.log(1).damage
+        await append_unreplayed(leader)
+        if cause == "it is newer":
+            assert not send(leader, 0, timestamp_ms=damage.clock.timestamp_ms() + 1).duplicate
+        else:
+            assert not send(leader, 0, count=2).duplicate
+
+
+@in_loop
+async def test_a_batch_from_a_clock_that_is_ahead_waits_for_a_short_time(tmp_path):
+    async with brokers_of(tmp_path, (1, 2), batches=1) as brokers:
+        leader, damage = brokers.partition(1), brokers.log(1).damage
+        await append_unreplayed(leader)
+        timestamp_ms = damage.clock.timestamp_ms() + 60_000
+        clock = damage.clock = ManualClock(timestamp_ms=damage.clock.timestamp_ms())
+        with pytest.raises(ProtocolError, match="being repaired"):
+            send(leader, 0, timestamp_ms=timestamp_ms)
+        clock.advance(log_damage.PRODUCER_WAIT_MS)
+        assert not send(leader, 0, timestamp_ms=timestamp_ms).duplicate
