@@ -17,7 +17,7 @@ outside the log. Beyond the log end, only a confirmed leader returns it, since t
 gives up its position. A follower outside the ISR sends its consumers to the leader.
 
 A fetch reads only the partitions of its session that changed (fetching/fetched_partitions.py). The
-usual one never reaches this handler (network/direct_fetch.py).
+usual fetch never reaches this handler (network/direct_fetch.py).
 
 A response with fewer than `min_bytes` waits up to `max_wait_ms` (fetching/poll.py). An error ends
 the wait at once, and so can the connection's next request (network/order.py). As in Kafka, what
@@ -73,13 +73,17 @@ if TYPE_CHECKING:
     from storage.log.log import LogSlice
 
 _GROUP: Final = 32
-"""This many partitions are read in one look-up."""
+"""The number of partitions that are read in one look-up."""
 _SMALL_SESSION_MAX: Final = 256
 _REMOTE_BYTES_MAX: Final = 8 << 20
-"""Limits a response from its first downloaded records on, because they are copied into it."""
+"""The size limit of a response once it has downloaded records, which are copied into it."""
 _CHECK_MS_MAX: Final = 250
 _CHECKED_BYTES_MIN: Final = 8 << 20
-"""Once a check has reached both, the old records of further partitions wait for the next fetch."""
+"""The bytes of old records that a fetch may check however long that takes.
+
+Once a check has reached both this size and `_CHECK_MS_MAX`, the old records of further partitions
+wait for the next fetch.
+"""
 _IN_MEMORY: Final = (MessageSet, MemorySlice)
 _NEW_LEADER_CODES = frozenset({ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.FENCED_LEADER_EPOCH})
 
@@ -144,7 +148,7 @@ async def _continue(reading: Coroutine[Any, Any, Any]) -> FetchResponse:
 def fail(
     request: FetchRequest, version: int, code: ErrorCode, message: str | None
 ) -> FetchResponse:
-    """The error for the whole request. Below version 7, each partition has it too."""
+    """Return the error for the whole request and, below version 7, for each partition too."""
     response = FetchResponse(error_code=int(code))
     if version < 7:
         response.responses = [
@@ -241,7 +245,7 @@ class Fetch:
     def _backlog_bytes(
         self, partition: Partition, read: Read, bytes_max: int, at_least_one: bool
     ) -> int | None:
-        """See `Read.backlog_bytes`."""
+        """Return the value of `Read.backlog_bytes` for this read."""
         if read.records is None and at_least_one:
             return None
         offset = read.requested.fetch_offset
@@ -305,7 +309,11 @@ class Fetch:
         return reads
 
     def _is_idle(self, read: Read) -> bool:
-        """A backlog that did not fit, or that waits for a download, is below the readable end."""
+        """Whether the partition has nothing to report until it changes again.
+
+        A partition is not idle if it has a backlog that did not fit or that waits for a download,
+        because its fetch offset is then below the readable end.
+        """
         session, is_full = self.fetched
         return (
             read.error is None
@@ -361,7 +369,7 @@ class Fetch:
         return are_intact
 
     def _confirm_log_ends(self, reads: list[Read]) -> None:
-        """Withdraw each OFFSET_OUT_OF_RANGE that a successor could contradict (rule 56)."""
+        """Withdraw each OFFSET_OUT_OF_RANGE that a newer leader could contradict (rule 56)."""
         claims = [(read, *read.out_of_range_in) for read in reads if read.out_of_range_in]
         if not claims or (confirmation := self._services.confirmation) is None:
             return
@@ -381,9 +389,9 @@ class Fetch:
                 read.partition, read.error = None, ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
 
     def response(self, reads: list[Read]) -> FetchResponse:
-        """The response, without the partitions that have nothing new for the session.
+        """Create the response, without the partitions that have nothing new for the session.
 
-        It consumes `reads`, so that they are freed one by one.
+        This empties `reads`, so that the reads are freed one by one.
         """
         throttle_ms = self._reader.charge(sum(read.size for read in reads))
         if throttle_ms:
@@ -425,7 +433,7 @@ class Fetch:
                 yield one.topic, data
 
     def _throttled(self, throttle_ms: int) -> FetchResponse:
-        """An empty response with the client's pause (KIP-219). It begins no session."""
+        """Return an empty response with the throttle time (KIP-219), and begin no session."""
         if self.fetched.is_full:
             self._services.fetch_sessions.close(self.fetched.session_id)
         response = FetchResponse(throttle_time_ms=throttle_ms)
@@ -485,7 +493,7 @@ def _checked(partition: Partition, found: LogSlice) -> LogSlice:
 
 
 def _left_after(records: LogSlice | MessageSet, left: int) -> int:
-    """The bytes that a response has left after these records."""
+    """Return the bytes that a response has left after these records."""
     if type(records) is MemorySlice:
         left = min(left, _REMOTE_BYTES_MAX, budget.response_bytes_max)
     return left - records.size
