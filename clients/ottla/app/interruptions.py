@@ -7,74 +7,40 @@ of a program would change their behaviour. This module therefore reads the stack
 
 from __future__ import annotations
 
-import gc
 import signal
 import sys
-import threading
 import weakref
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 from functools import partial
 from inspect import CO_ASYNC_GENERATOR, CO_COROUTINE, CO_VARARGS
 from itertools import pairwise
 from types import FrameType
 from typing import Final
 
-from ottla.app.environment import green_threads
-
 _FINALIZE: Final = weakref.finalize.__call__.__code__
 _COPIES_LOCALS: Final = sys.version_info < (3, 13)
 _DELETED: Final = object()
 
-_phases: Final[dict[str, object]] = {}
-"""The collector's latest report for "start" and for "stop". The newer report is last."""
-_own_phases: Final = threading.local()
-"""The same reports as attributes, for the collections of each thread."""
 
+def is_interruption(caller: FrameType | None, origin: Container[FrameType]) -> bool:
+    """Return whether `caller` runs in a signal handler or a finalizer.
 
-class Origin:
-    """The place where a transaction begins. That place may itself be inside an interruption."""
-
-    def __init__(self) -> None:
-        self.frames = set(_callers(sys._getframe(1)))
-        self.collection = _current_collection()
-
-
-def watch_collections() -> None:
-    """Record when the garbage collector starts and stops. Call this once.
-
-    The callbacks are built-in functions. A Python function could receive a KeyboardInterrupt, and
-    the collector would discard that exception.
+    `origin` has the `callers` of the place where the transaction began. The search ends there,
+    because the whole transaction may run inside an interruption.
     """
-    if not green_threads():
-        gc.callbacks.extend([_phases.pop, _phases.__setitem__, partial(setattr, _own_phases)])
-
-
-def is_interruption(caller: FrameType | None, origin: Origin | None) -> bool:
-    """Return whether `caller` runs in a signal handler or finalizer that began after `origin`."""
-    collection = _current_collection()
-    if collection is not None and (origin is None or collection is not origin.collection):
-        return True
-    for frame in _callers(caller):
-        if origin is not None and frame in origin.frames:
+    for frame in callers(caller):
+        if frame in origin:
             break
         if _is_finalizer(frame) or _is_signal_handler(frame):
             return True
     return False
 
 
-def _callers(frame: FrameType | None) -> Iterator[FrameType]:
+def callers(frame: FrameType | None) -> Iterator[FrameType]:
     """Yield the frames up to the innermost coroutine. A task gets its stage when it is created."""
     while frame is not None and not frame.f_code.co_flags & (CO_COROUTINE | CO_ASYNC_GENERATOR):
         yield frame
         frame = frame.f_back
-
-
-def _current_collection() -> object | None:
-    """Return the first report of the collection that runs on this thread, or None."""
-    start = getattr(_own_phases, "start", None)
-    if start is None or start is not _phases.get("start") or [*_phases][-1] != "start":
-        return None
-    return None if green_threads() else start  # other greenlets run while a finalizer waits
 
 
 def _is_finalizer(frame: FrameType) -> bool:

@@ -22,7 +22,6 @@ from contextlib import suppress
 from typing import Any
 
 from ottla.app.environment import check_can_import
-from ottla.app.interruptions import watch_collections
 from ottla.app.staging import OTHER_PROCESS, Stage, current_stage, stage_at
 
 
@@ -85,7 +84,6 @@ def install() -> None:
     for loop in loops:
         _wrap(loop, "create_task")
         _wrap(loop, "call_soon_threadsafe")
-    watch_collections()
 
 
 def _wrap(owner: type, name: str, inside_stage: Callable[..., Any] | None = None) -> None:

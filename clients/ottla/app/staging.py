@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 import threading
 from collections.abc import Sequence
 from contextvars import ContextVar
@@ -10,7 +11,7 @@ from types import FrameType
 from typing import Final
 
 from ottla.app.errors import SendError
-from ottla.app.interruptions import Origin, is_interruption
+from ottla.app.interruptions import callers, is_interruption
 from ottla.app.listener import Listener
 from ottla.app.outputs import Output, Source
 from ottla.app.records import HeaderList
@@ -71,7 +72,7 @@ class Block(Stage):
         super().__init__(None, [])
         self.app = app
         self.outer = outer
-        self.origin: Origin | None = Origin()
+        self.origin = frozenset(callers(sys._getframe().f_back))
         self._bytes = 0
 
     def add(self, sends: Sequence[Send]) -> None:
@@ -90,7 +91,7 @@ class Block(Stage):
 
     def end(self) -> list[Output]:
         outputs = super().end()
-        self.origin = None  # its frames keep their variables alive
+        self.origin = frozenset()  # the frames keep their variables alive
         return outputs
 
     def _refusal(self) -> str:
@@ -115,7 +116,7 @@ def stage_at(caller: FrameType | None) -> Stage | None:
     stage = current_stage.get()
     if stage is None or stage is OTHER_PROCESS:
         return stage
-    origin = stage.origin if isinstance(stage, Block) else None
+    origin = stage.origin if isinstance(stage, Block) else ()
     return None if is_interruption(caller, origin) else stage
 
 

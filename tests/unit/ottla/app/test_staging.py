@@ -275,9 +275,20 @@ def in_weakref_finalizer(function):
     weakref.finalize(Wire(), function)
 
 
-def in_collected_generator(function):
-    """As in Delgan/loguru#712, the collector runs the clean-up of an unrelated cycle."""
+def in_collected_destructor(function):
+    """As in Delgan/loguru#712, the collector runs the `__del__` of an unrelated cycle."""
 
+    class Resource:
+        def __del__(self):
+            function()
+
+    cycle = [Resource()]
+    cycle.append(cycle)
+    del cycle
+    gc.collect()
+
+
+def in_collected_generator(function):
     def generator():
         try:
             yield
@@ -299,7 +310,7 @@ interruptions = pytest.mark.parametrize(
         in_handler_that_deletes_its_arguments,
         in_destructor,
         in_weakref_finalizer,
-        in_collected_generator,
+        in_collected_destructor,
     ],
 )
 
@@ -387,19 +398,17 @@ def test_ordinary_calls_that_resemble_an_interruption_join_the_transaction(app, 
     assert (wire.plain, wire.commits) == ([], [["inside"] * 3])
 
 
-def test_a_collection_on_another_thread_does_not_affect_a_transaction(app, wire):
-    collecting, sent = threading.Event(), threading.Event()
-    collector = threading.Thread(
-        target=in_collected_generator, args=(lambda: (collecting.set(), sent.wait(30)),)
-    )
-    with app.transaction():
-        gc.collect()
-        collector.start()
-        assert collecting.wait(30)
-        app.send_sync("t", "inside")
-        sent.set()
-        collector.join()
-    assert (wire.plain, wire.commits) == ([], [["inside"]])
+@pytest.mark.xfail(
+    strict=True,
+    raises=AssertionError,
+    reason="A record that an abandoned generator sends from its finally block is lost if the "
+    "garbage collector runs that block inside a transaction that aborts.",
+)
+def test_the_record_of_a_collected_generator_survives_the_transaction(app, wire):
+    with contextlib.suppress(LookupError), app.transaction():
+        in_collected_generator(lambda: app.send_sync("t", "outside"))
+        raise LookupError
+    assert wire.plain == ["outside"]
 
 
 def test_a_send_does_not_change_the_locals_of_its_caller(app, wire):
