@@ -11,9 +11,10 @@ The following then holds after any crash:
 - Compaction writes `journal.new`, syncs it, renames it over `journal` and syncs the folder. A
   crash leaves either the old file or the new one, and both are whole.
 
-A write that a full disk refuses is repeated with space from the ballast of the folder.
-If writing, syncing or replacing the file in use fails with an OSError, the journal refuses every
-further append and sync. It never retries a failed sync.
+A write that a full disk refuses is repeated with space from the ballast of the folder. If that
+is not enough, a running voter waits for space (space_wait.py).
+If writing, syncing or replacing the file in use fails with any other OSError, the journal refuses
+every further append and sync. It never retries a failed sync.
 """
 
 from __future__ import annotations
@@ -28,6 +29,7 @@ from crc32c import crc32c
 from controller.quorum import journal_format as layout
 from controller.quorum.journal_format import Header, RecordKind, refuse_newer
 from controller.quorum.remedies import damaged
+from controller.quorum.space_wait import SpaceWait
 from ottla.core.checks import check
 from ottla.core.errors import ConfigError, DecodeError
 from ottla.core.identifiers import Uuid
@@ -71,6 +73,9 @@ class Compaction:
 
     def write(self) -> None:
         """Write and sync all bodies known so far, and the preallocated zeros after them."""
+        if self.file is not None:  # the remains of an attempt on a full disk
+            self.file.close()
+            self.file = None
         if self._vfs.exists(self._path):
             self._vfs.unlink(self._path)
         content = bytearray(self.header.encode())
@@ -112,6 +117,8 @@ class Journal:
         self._broken = False
         self._checksum = 0
         self.sync_count = 0
+        self.space_wait: SpaceWait | None = None
+        """Set once the voter runs. Without it, a write to a full disk raises OSError."""
         self.synced: Synced | None = None
         """What the file must contain, or None while the file is being replaced. Any thread may read
         it.
@@ -375,7 +382,15 @@ class Journal:
             self._size = max(end, file.size())
 
     def _write(self, file: VfsFile, data: bytes | bytearray, position: int) -> None:
-        with_ballast(self._vfs, self._folder, partial(_write_at, file, bytes(data), position))
+        write = partial(_write_at, file, bytes(data), position)
+        self.with_space(partial(with_ballast, self._vfs, self._folder, write))
+
+    def with_space(self, write: Callable[[], None]) -> None:
+        """Call `write`. A running voter repeats the call while its disk is full."""
+        if self.space_wait is None:
+            write()
+        else:
+            self.space_wait.repeat(write)
 
     def _note_synced(self, checksum: int) -> None:
         self._checksum = checksum
@@ -425,7 +440,7 @@ class Journal:
 
     def _replace(self, entries: list[Entry]) -> None:
         compaction = self._new_file(entries)
-        self._guarded(lambda: with_descriptors(compaction.write))
+        self._guarded(lambda: self.with_space(lambda: with_descriptors(compaction.write)))
         self._adopt(compaction)
         self._entries = list(entries)
 
@@ -470,7 +485,9 @@ class Journal:
         self._note_synced(compaction.checksum)
 
     def _rename_into_place(self) -> None:
-        self._vfs.rename(f"{self._folder}/{NEW_FILE_NAME}", f"{self._folder}/{FILE_NAME}")
+        paths = f"{self._folder}/{NEW_FILE_NAME}", f"{self._folder}/{FILE_NAME}"
+        rename = partial(self._vfs.rename, *paths)
+        self.with_space(partial(with_ballast, self._vfs, self._folder, rename))
         with_descriptors(self._vfs.fsync_dir, self._folder)
 
 

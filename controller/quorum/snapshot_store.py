@@ -251,7 +251,9 @@ class SnapshotStore:
             return snapshot.index
         self.settle()
         self._running = None
-        with_descriptors(write_snapshot, self._vfs, self._folder, content)
+        journal.with_space(
+            lambda: with_descriptors(write_snapshot, self._vfs, self._folder, content)
+        )
         journal.replace_entries(snapshot.entries)
         state.restore(snapshot)
         self._note(snapshot.index, journal)

@@ -50,6 +50,7 @@ from controller.quorum.peers import Peers
 from controller.quorum.resignation import Resignation
 from controller.quorum.search_reports import SearchReports
 from controller.quorum.snapshot_store import SnapshotStore
+from controller.quorum.space_wait import SpaceWait, StoppedOnFullDisk
 from controller.quorum.status_calls import StatusCalls
 from controller.quorum.timings import Timings
 from controller.quorum.tls import QuorumTls
@@ -105,6 +106,7 @@ class VoterThread:
         self.files: VoterFiles
         """The voter's files. `start` sets this attribute."""
         self._resignation = Resignation()
+        self._space_wait = SpaceWait(node_id)
         self._turn = 0
         self._has_successor = False
         self.peers = Peers(node_id, voters, internal, lambda: self.published)
@@ -142,11 +144,12 @@ class VoterThread:
         return None if contact_ms is None else max(now_ms - contact_ms, 0)
 
     def problems(self) -> Iterator[Problem]:
-        """Yield the mistakes that prevent this voter from working with another voter."""
+        """Yield a full disk, and the mistakes that keep this voter apart from another voter."""
         if self._transport is not None:
             yield from dict.fromkeys(self._transport.problems())
             yield from self._auto_join.problems()
         yield from self.peers.problems()
+        yield from self._space_wait.problems()
 
     @property
     def level(self) -> int:
@@ -166,6 +169,8 @@ class VoterThread:
         return 0 if self._engine is None else self._engine.unapplied()
 
     def post(self, event: Event) -> None:
+        if isinstance(event, Stop):
+            self._space_wait.cancel()
         self._inbox.put(event)
 
     def progress(self) -> Progress:
@@ -334,6 +339,7 @@ class VoterThread:
         self._auto_join = AutoJoin(
             self._node_id, self._voters, self._join_policy, engine, self._status_calls, self.post
         )
+        journal.space_wait = self._space_wait
         return engine, transport
 
     def _as_sent(self, message: Message) -> Message:
@@ -345,6 +351,8 @@ class VoterThread:
         try:
             self._serve(engine)
             engine.shutdown()
+        except StoppedOnFullDisk:
+            _log.warning("this voter stops without closing its journal, because its disk is full")
         except BaseException as error:
             is_ours = not isinstance(error, ConfigError)
             _log.critical("this voter stops: %s", error, exc_info=is_ours)

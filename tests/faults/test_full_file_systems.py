@@ -70,7 +70,6 @@ def test_the_remedy_frees_space(tmp_path: Path, kind: str, remedy: str, stop: st
         assert "is offline" not in cluster.log(1)
 
 
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="a failed journal stops its node")
 def test_a_node_keeps_running_when_its_ballast_is_used_up(tmp_path: Path) -> None:
     disk = Tmpfs(tmp_path / "disk", 12)  # too small for a ballast
     settings: dict[str, str | int | bool] = {"metadata.log.dir": str(disk.path / "metadata")}
@@ -88,6 +87,11 @@ def test_a_node_keeps_running_when_its_ballast_is_used_up(tmp_path: Path) -> Non
                 admin.create_topic(os.urandom(100).hex(), 1, 1)
         assert "CRITICAL" not in cluster.log(1)
         assert cluster.ended == []
+        assert "metadata.log.dir of controller 1 is full" in cluster.log(1)
+        disk.clear()
+        with Admin(cluster.bootstrap, timeout_seconds=60) as admin:
+            admin.create_topic("afterwards", 1, 1)
+        cluster.send("afterwards", "a record")
 
 
 def _snapshot_without_ballast(disk: Path) -> None:

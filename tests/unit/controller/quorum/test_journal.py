@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import errno
 import random
+from concurrent.futures import ThreadPoolExecutor
 from typing import TypeAlias
 
 import pytest
 
+from controller.quorum import space_wait
 from controller.quorum.journal import FILE_NAME, Entry, Journal
 from ottla.core.errors import ConfigError, InvariantError
 from storage.vfs import OpenMode, read_file
 from tests.support.storage.memory_vfs import MemoryVfs, SimulatedCrash
+from tests.support.waiting import wait_until
 
 DIRECTORY_ID = b"directory-id-16b"
 PREALLOCATED = 8192
@@ -262,6 +265,52 @@ def test_short_writes_are_completed() -> None:
     journal.sync()
     vfs.power_cut()
     assert len(_open(vfs)) == 1
+
+
+@pytest.mark.parametrize("step", ["append", "replace", "rename"])
+def test_a_running_voter_waits_for_space(step: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(space_wait, "RETRY_SECONDS", 0)
+    vfs, entry = _disk(), (b"kept", 1, 0)
+    journal = _create(vfs)
+    journal.space_wait = space_wait.SpaceWait(1)
+    vfs.fail("rename" if step == "rename" else "write", errno.ENOSPC, times=3)
+    if step == "append":
+        journal.add(*entry)
+        journal.sync()
+    else:
+        journal.replace_entries([entry])
+    assert not list(journal.space_wait.problems())
+    vfs.power_cut()
+    assert _open(vfs)[:] == [entry]
+
+
+def test_a_waiting_voter_reports_its_disk_and_can_be_stopped() -> None:
+    vfs = _disk()
+    journal = _create(vfs)
+    wait = journal.space_wait = space_wait.SpaceWait(1)
+    vfs.fail("write", errno.ENOSPC, times=1_000)
+    journal.add(b"unwritten", 1, 0)
+    with ThreadPoolExecutor(1) as pool:
+        syncing = pool.submit(journal.sync)
+        try:
+            wait_until(lambda: any("is full" in problem.cause for problem in wait.problems()))
+            assert not syncing.done()
+        finally:
+            wait.cancel()
+    assert isinstance(syncing.exception(), space_wait.StoppedOnFullDisk)
+    assert journal.is_broken
+
+
+@pytest.mark.parametrize(("operation", "code"), [("fsync", errno.ENOSPC), ("write", errno.EIO)])
+def test_a_running_voter_repeats_no_sync_and_no_other_error(operation: str, code: int) -> None:
+    vfs = _disk()
+    journal = _create(vfs)
+    journal.space_wait = space_wait.SpaceWait(1)
+    journal.add(b"unwritten", 1, 0)
+    vfs.fail(operation, code)
+    with pytest.raises(OSError, match=f"Errno {code}"):
+        journal.sync()
+    assert journal.is_broken
 
 
 def test_a_full_disk_during_compaction_leaves_the_old_file_in_use() -> None:
