@@ -7,13 +7,16 @@ import threading
 from functools import partial
 
 import pytest
+from confluent_kafka import Consumer
 
 from ottla.app import App, stalls
 from ottla.app.engine import member
+from ottla.app.engine.departure import leave_group
+from ottla.client import Admin
 from ottla.testing import Cluster
 from tests.support.app.app_stories import Scene
 from tests.support.in_loop import in_loop
-from tests.support.waiting import WaitTimeoutError, async_wait_until
+from tests.support.waiting import WaitTimeoutError, async_wait_until, wait_until
 
 wait = partial(async_wait_until, pause_seconds=0.05)
 OFFSET_COMMIT = struct.pack(">h", 8)
@@ -157,7 +160,6 @@ async def test_a_listener_finds_a_broker_at_a_new_address(cluster):
             await app.stop()
 
 
-@pytest.mark.xfail(strict=True, raises=pytest.fail.Exception, reason="the old member never leaves")
 @in_loop
 async def test_a_listener_that_finds_a_moved_broker_does_not_wait_for_its_old_session(caplog):
     long_session = {
@@ -247,3 +249,14 @@ async def test_a_call_that_hangs_asks_for_a_restart(cluster, queue):
         released.set()
         await wait(app.alive)
     assert (app.alive(), app.ready()) == (True, False)
+
+
+@pytest.mark.parametrize("protocol", ["classic", "consumer"])
+def test_a_member_can_leave_without_its_consumer(cluster, protocol):
+    topic = cluster.fresh_topic(partitions=1)
+    settings = cluster.client_config | {"group.id": topic, "group.protocol": protocol}
+    with contextlib.closing(Consumer(settings)) as consumer, Admin(cluster.bootstrap) as admin:
+        consumer.subscribe([topic])
+        wait_until(lambda: consumer.poll(0.05) or consumer.assignment())
+        leave_group(settings, consumer.memberid())
+        assert not admin.describe_group(topic).members

@@ -57,11 +57,16 @@ def address_of(connection: Mapping[str, Any], security: Security) -> RegistryAdd
 
     This blocks. Raises NoRegistryError if the brokers report that they have no registry.
     """
+    with admin_of(connection, security) as admin:
+        return find_registry(admin.cluster)
+
+
+def admin_of(connection: Mapping[str, Any], security: Security) -> Admin:
+    """Return Ottla's own client for the cluster that librdkafka's settings name."""
     bootstrap = ",".join(
         one.strip().rpartition("://")[2] for one in connection["bootstrap.servers"].split(",")
     )
-    with Admin(bootstrap, timeout_seconds=_SECONDS_MAX, security=security) as admin:
-        return find_registry(admin.cluster)
+    return Admin(bootstrap, timeout_seconds=_SECONDS_MAX, security=security)
 
 
 def security_of(connection: Mapping[str, Any]) -> Security:

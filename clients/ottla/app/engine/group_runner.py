@@ -11,7 +11,7 @@ from typing import Final
 from confluent_kafka import KafkaException
 
 from ottla.app.calls import Caller
-from ottla.app.engine.member import DamagedBatch
+from ottla.app.engine.member import BrokersMoved, DamagedBatch
 from ottla.app.engine.origin import Origin
 from ottla.app.engine.session import STUCK_SECONDS, Session
 from ottla.app.interfaces import Services
@@ -126,11 +126,13 @@ class GroupRunner:
         try:
             while True:
                 opened_at = time.monotonic()
-                self._report(await asyncio.shield(session.failure))
+                self._report(error := await asyncio.shield(session.failure))
                 if time.monotonic() - opened_at > _BACKOFF_MS_MAX / 1000:
                     backoff.reset()
                 await session.finish(STUCK_SECONDS)
                 await self._close()
+                if isinstance(error, BrokersMoved):
+                    await session.leave_through_bootstrap()
                 await asyncio.sleep(backoff.next_seconds())
                 session = await self._open()
         finally:

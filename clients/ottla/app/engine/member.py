@@ -157,6 +157,7 @@ class Member:
             self._admin, self._consumer, listener.group, 2 * self.hold_seconds_max
         )
         self._connection = connection
+        self._settings = settings
         self._origin = origin
         self._has_patterns = bool(listener.patterns)
         self._topics: list[str] = []
@@ -252,6 +253,13 @@ class Member:
     def close(self) -> None:
         """Begin to leave the group, without a commit."""
         self._is_closing = True
+
+    async def leave_through_bootstrap(self) -> None:
+        """Leave the group after `close`, if the consumer has not reached the coordinator."""
+        from ottla.app.engine.departure import leave_group  # a slow import that few apps need
+
+        if self._member_id:
+            await asyncio.to_thread(leave_group, self._settings, self._member_id)
 
     def _commit(self, offsets: list[TopicPartition]) -> None:
         self._check_membership()

@@ -137,6 +137,11 @@ class Session:
             ends.append(asyncio.wrap_future(self._member.closed))
         await asyncio.wait(ends, timeout=_CLOSE_SECONDS)
 
+    async def leave_through_bootstrap(self) -> None:
+        """Leave the group after `close`, if the brokers have moved."""
+        if self._member is not None:
+            await self._member.leave_through_bootstrap()
+
     def on_assigned(self, bookmarks: dict[Partition, Bookmark]) -> None:
         if bookmarks and not self._is_ending:
             logger.info("listener %s reads %s", self._listener.name, _names(list(bookmarks)))
