@@ -244,7 +244,11 @@ def test_a_running_service_finishes_one_test_before_the_next_begins(cluster):
         assert values(cluster.records("invoices")) == ["present"]
 
 
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="Only a commit shows the progress.")
+@pytest.mark.xfail(
+    strict=True,
+    raises=AssertionError,
+    reason="A test can check too early, because its service commits a record before handling it.",
+)
 def test_a_service_that_commits_before_it_handles_a_record_has_not_caught_up(cluster):
     gate = threading.Event()
     early = {"enable.auto.commit": True, "auto.commit.interval.ms": 50}
@@ -259,7 +263,11 @@ def test_a_service_that_commits_before_it_handles_a_record_has_not_caught_up(clu
             gate.set()
 
 
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="A test's records begin by offset.")
+@pytest.mark.xfail(
+    strict=True,
+    raises=AssertionError,
+    reason="A test sees a record that an earlier test produced but did not flush.",
+)
 def test_a_record_that_an_earlier_test_did_not_flush_is_hidden(cluster):
     producer = confluent_kafka.Producer(cluster.client_config | {"linger.ms": 100_000})
     producer.produce("orders", "earlier")

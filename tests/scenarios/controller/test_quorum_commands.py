@@ -121,7 +121,11 @@ def test_a_controller_that_lost_its_disk_is_taken_back(tmp_path: Path) -> None:
             assert after[lost] not in (None, before[lost])
 
 
-@pytest.mark.xfail(strict=True, raises=pytest.fail.Exception, reason="the time is not recorded")
+@pytest.mark.xfail(
+    strict=True,
+    raises=pytest.fail.Exception,
+    reason="An operator cannot see when a dead or lagging voter was last caught up.",
+)
 def test_a_dead_voter_shows_when_it_was_last_caught_up():
     with Cluster(brokers=3) as cluster, Admin(cluster.bootstrap) as admin:
         follower = min(set(cluster.node_ids) - {cluster.controller()})
