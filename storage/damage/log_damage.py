@@ -229,16 +229,17 @@ class LogDamage:
         """How much longer readers wait for a repair."""
         return max(0, WAIT_MS - self.age_ms) if self.ranges else 0
 
-    def delay_producer(self, max_timestamp: int) -> bool:
+    def delay_producer(self, max_timestamp: int | None) -> bool:
         """Whether a batch with this timestamp has to wait for the repair of the unreplayed ranges.
 
         A retry has the timestamps of its first attempt, so a batch that is newer than the ranges
         never waits. The first batch that waits starts the time for all producers. Before that, the
-        replicas that have a copy may have been down.
+        replicas that have a copy may have been down. None means that the batch's age is unknown.
         """
-        if max_timestamp <= self._unreplayed_timestamp_ms:
+        latest_ms = client_timestamp_ms(self.clock) + CLOCK_LEAD_MS_MAX
+        if max_timestamp is not None and max_timestamp <= self._unreplayed_timestamp_ms:
             wait_ms = RETRY_WAIT_MS
-        elif max_timestamp > client_timestamp_ms(self.clock) + CLOCK_LEAD_MS_MAX:
+        elif max_timestamp is None or max_timestamp > latest_ms:
             wait_ms = PRODUCER_WAIT_MS
         else:
             return False

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.record.batch import patch_offset_and_epoch, read_header
+from storage.producers.state import DERIVED_ID_MIN
 
 if TYPE_CHECKING:
     from storage.log.log import Log
@@ -45,7 +46,9 @@ def check_unreplayed(log: Log, batch: memoryview, *, has_followers: bool) -> Non
             if last_offset is None or last_offset < damage.end_offset
         )
         fits = header.last_offset_delta < offset_count
-        must_wait = fits and has_followers and log.damage.delay_producer(header.max_timestamp)
+        # The HTTP API builds the batch anew for a retry, so its timestamps show no age.
+        max_timestamp = None if header.producer_id >= DERIVED_ID_MIN else header.max_timestamp
+        must_wait = fits and has_followers and log.damage.delay_producer(max_timestamp)
     if must_wait:
         message = "the producer's earlier batches may be among those that are being repaired"
         raise ProtocolError(ErrorCode.KAFKA_STORAGE_ERROR, message)

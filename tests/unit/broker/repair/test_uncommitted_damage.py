@@ -15,6 +15,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.record.build import build_batch
 from storage.damage import log_damage
 from storage.producers.replayer import Unreplayed
+from storage.producers.state import DERIVED_ID_MIN
 from storage.segments.cut_files import Keeper
 from tests.support.broker.replication_harness import TOPIC_ID, produce, wait_written
 from tests.support.in_loop import in_loop
@@ -30,9 +31,9 @@ def no_wait_for_repairs(monkeypatch):
     monkeypatch.setattr(log_damage, "WAIT_MS", 0)
 
 
-def send(leader, sequence, acks=-1, *, timestamp_ms=1_700_000_000_000, count=1):
+def send(leader, sequence, acks=-1, *, timestamp_ms=1_700_000_000_000, count=1, producer_id=7):
     records = [(None, b"sequence %d" % sequence, (), timestamp_ms)] * count
-    batch = build_batch(records, producer_id=7, producer_epoch=0, base_sequence=sequence)
+    batch = build_batch(records, producer_id=producer_id, producer_epoch=0, base_sequence=sequence)
     return leader.append(memoryview(batch), acks=acks)
 
 
@@ -328,14 +329,17 @@ async def test_a_batch_that_cannot_be_the_unread_one_does_not_wait(tmp_path, cau
             assert not send(leader, 0, count=2).duplicate
 
 
+@pytest.mark.parametrize(
+    ("lead_ms", "producer_id"), [(60_000, 7), (1, DERIVED_ID_MIN)], ids=["clock ahead", "HTTP"]
+)
 @in_loop
-async def test_a_batch_from_a_clock_that_is_ahead_waits_for_a_short_time(tmp_path):
+async def test_a_batch_of_unknown_age_waits_for_a_short_time(tmp_path, lead_ms, producer_id):
     async with brokers_of(tmp_path, (1, 2), batches=1) as brokers:
         leader, damage = brokers.partition(1), brokers.log(1).damage
         await append_unreplayed(leader)
-        timestamp_ms = damage.clock.timestamp_ms() + 60_000
+        fields = {"timestamp_ms": damage.clock.timestamp_ms() + lead_ms, "producer_id": producer_id}
         clock = damage.clock = ManualClock(timestamp_ms=damage.clock.timestamp_ms())
         with pytest.raises(ProtocolError, match="being repaired"):
-            send(leader, 0, timestamp_ms=timestamp_ms)
+            send(leader, 0, **fields)
         clock.advance(log_damage.PRODUCER_WAIT_MS)
-        assert not send(leader, 0, timestamp_ms=timestamp_ms).duplicate
+        assert not send(leader, 0, **fields).duplicate
