@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
 from broker.generated.repair_pb2 import DAMAGED, EMPTY, UNAVAILABLE, Copy
-from broker.repair.copies import cut, is_gap
+from broker.repair.copies import cut, has_given_up, is_gap
 from broker.repair.originals import Originals
 from broker.repair.sources import (
     ARCHIVE,
@@ -22,10 +22,8 @@ from broker.repair.sources import (
 )
 from broker.repair.status import RangeState, RepairCounts
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.record.batch import iter_headers
 from storage.repair.by_checksum import damaged_blocks, restore
 from storage.repair.ranges import SegmentTooLarge, damaged_bytes, repair, with_needed_markers
-from storage.segments.placeholders import is_given_up
 
 if TYPE_CHECKING:
     from storage.damage.log_damage import Damage
@@ -242,8 +240,8 @@ class Attempt:
         batches fill all bytes of the range.
         """
         damage = self._damage
-        empty = [copy.batches for _, _, copy in self._pieces if copy.outcome == EMPTY]
-        if any(is_given_up(header) for data in empty for _, header in iter_headers(data)):
+        empty = [copy for _, _, copy in self._pieces if copy.outcome == EMPTY]
+        if any(map(has_given_up, empty)):
             return True
         is_whole = (base_offset, end_offset) == (damage.base_offset, damage.end_offset)
         return bool(empty) and not (is_whole and 0 < len(batches) == damage.size)

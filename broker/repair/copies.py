@@ -93,6 +93,13 @@ def cut(data: bytes, base_offset: int, end_offset: int, *, compacts: bool) -> Co
     return Copy(outcome=outcome, end_offset=end_offset, batches=b"".join(parts), reason=reason)
 
 
+def has_given_up(copy: Copy) -> bool:
+    """Whether an operator has given up offsets of the copy. Other EMPTY copies are only gaps."""
+    return copy.outcome == EMPTY and any(
+        is_given_up(header) for _, header in iter_headers(copy.batches)
+    )
+
+
 def check_received(copy: Copy, read: Read) -> None:
     """Raise DecodeError unless `copy` is a valid response to `read`."""
     if not read.base_offset < copy.end_offset <= read.end_offset:

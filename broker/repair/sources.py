@@ -16,6 +16,7 @@ from broker.repair.copies import (
     check_received,
     epoch_ends,
     find_originals,
+    has_given_up,
     missing,
     unavailable,
 )
@@ -246,9 +247,13 @@ def _read_of(log: Log, base_offset: int, end_offset: int) -> Read:
 
 
 async def _judged(copy: Copy, read: Read, log: Log, damage: Damage) -> Copy:
-    """Refuse a copy that could bring back what compaction has removed from `log`."""
+    """Refuse a copy that could bring back what compaction has removed from `log`.
+
+    The gaps of such a copy are refused too. Writing them would cost the segment its checksums.
+    """
     is_unproven = copy.outcome == UNAVAILABLE and bool(copy.batches)
-    if copy.outcome != INTACT and not is_unproven:
+    is_gap = copy.outcome == EMPTY and not await asyncio.to_thread(has_given_up, copy)
+    if not (copy.outcome == INTACT or is_unproven or is_gap):
         return copy
     if (originals := await originals_in(copy.batches, log, damage)) is not None:
         return Copy(

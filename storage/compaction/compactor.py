@@ -300,10 +300,13 @@ class Compactor:
             outcome = await self._take_outcomes(log, job, segments, is_valid)
             if isinstance(outcome, Damaged):
                 source = log.segment_at(outcome.base_offset)
-                if outcome.is_foreign and source in segments and is_valid():
-                    log.rewrites.set_aside(source, outcome.message)
+                changes = source.changes
                 log.damage.suspect(outcome.base_offset, outcome.end_offset)
                 await log.damage.settled()
+                # The checksums of blocks may have found a smaller cause than a foreign file.
+                is_unexplained = outcome.is_foreign and source.is_unchanged(changes)
+                if is_unexplained and source in segments and is_valid():
+                    log.rewrites.set_aside(source, outcome.message)
                 if log.damage.ranges:  # many repairs in a row must not lengthen the pause
                     self._paused.pop(log, None)
                 raise OSError(outcome.message)

@@ -121,6 +121,7 @@ def test_a_copy_of_the_same_size_with_other_batches_proves_nothing():
     damaged = ranges(logs.logs[0])
     assert "compacted differently" in str(logs.repair(0))
     assert ranges(logs.logs[0]) == damaged
+    logs.check_no_loss_is_reported(0)
 
 
 def test_a_copy_with_other_batches_is_refused_and_waiting_for_it_ends_with_compaction():
