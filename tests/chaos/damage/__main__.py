@@ -20,6 +20,7 @@ from pathlib import Path
 
 from tests.benchmark.recorded import record_campaign
 from tests.chaos.damage import results
+from tests.chaos.damage.compacted import CompactedRepetition
 from tests.chaos.damage.machines import Machines
 from tests.chaos.damage.plan import Fault, Plan
 from tests.chaos.damage.repetition import Repetition
@@ -66,13 +67,14 @@ def main() -> int:
 
 
 def _repeat(fault: Fault, numbers: list[int]) -> Iterator[results.Result]:
+    repetition = CompactedRepetition if fault is Fault.COMPACTED else Repetition
     while numbers:
         folder = Path(tempfile.mkdtemp(prefix="ottla-damage-"))
         problems: list[str] = []
         with Machines(folder, fault) as cluster:
             while numbers and not problems:
                 began_at = time.monotonic()
-                result = Repetition(cluster, Plan(fault, numbers.pop(0))).run()
+                result = repetition(cluster, Plan(fault, numbers.pop(0))).run()
                 took = time.monotonic() - began_at
                 print(f"{fault} {result.number}, {took:.0f} s", *result.story, sep="; ", flush=True)
                 problems = result.problems

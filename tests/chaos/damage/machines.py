@@ -24,6 +24,8 @@ SETTINGS: dict[str, SettingValue] = {
     "log.retention.check.interval.ms": 500,
     "ottla.log.min.free.bytes": 1 << 20,
     "offsets.topic.num.partitions": 1,
+    "transaction.state.log.num.partitions": 1,
+    "log.cleaner.backoff.ms": 500,
 }
 
 

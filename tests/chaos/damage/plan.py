@@ -14,6 +14,7 @@ class Fault(StrEnum):
     SNAPSHOT = "snapshot"
     POWER = "power"
     CLOCK = "clock"
+    COMPACTED = "compacted"
 
 
 class Outage(StrEnum):
@@ -68,6 +69,22 @@ class Plan:
     @property
     def loses_checkpoints(self) -> bool:
         return self.number % 5 in (1, 3)
+
+    @property
+    def ends_compaction(self) -> bool:
+        """Whether a compacted topic gets `cleanup.policy=delete` before the damage.
+
+        Eight repetitions have all combinations of this and the next two properties.
+        """
+        return not self.number & 1
+
+    @property
+    def moves_replica(self) -> bool:
+        return not self.number & 2
+
+    @property
+    def has_open_transaction(self) -> bool:
+        return not self.number & 4
 
     @property
     def snapshot_folders(self) -> tuple[str, ...]:

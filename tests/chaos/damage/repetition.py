@@ -81,6 +81,8 @@ class Repetition:
                 self._cut_power_and_pause()
             case Fault.CLOCK:
                 self._jump_clocks()
+            case Fault.COMPACTED:
+                raise ValueError("this fault needs a CompactedRepetition")
             case other:
                 assert_never(other)
 
