@@ -58,7 +58,8 @@ class TopicAdmin:
     ) -> list[TopicResult]:
         settled: list[TopicResult] = []
         command = pb.Command(create_topics=pb.CreateTopics(validate_only=validate_only))
-        messages = command.create_topics.topics  # in place: a constructor copies all in one step
+        # Fill the command in place, because a constructor would copy all topics in one step.
+        messages = command.create_topics.topics
         for topic in paced(topics):
             try:
                 if topic.undelete is None:
@@ -81,10 +82,13 @@ class TopicAdmin:
         ]
 
     def _check_configs(self, topic: pb.NewTopic) -> None:
-        """The metadata log also stores refused commands, and a refused value may be a password."""
+        """Raise INVALID_CONFIG for an invalid setting, before the command leaves this broker.
+
+        The metadata log also stores refused commands, and a refused value may be a password.
+        """
         for name, value in topic.configs.items():
             if (fault := topic_config_fault(name, value)) is not None:
-                # As in the controller, a fault of the name comes first.
+                # As in the controller, an invalid name is reported before an invalid setting.
                 known = self._cache.state.topic_ids
                 TopicNames([topic.name] if topic.name in known else []).check_new(topic.name)
                 raise ProtocolError(ErrorCode.INVALID_CONFIG, fault)
@@ -155,7 +159,10 @@ class TopicAdmin:
         ]
 
     async def _delete(self, topics: list[pb.TopicName], timeout_ms: int) -> list[pb.TopicResult]:
-        """After a lost response, a topic that has gone since the call began counts as deleted."""
+        """Send one command that deletes the topics, and return a result for each.
+
+        After a lost response, a topic that has disappeared since the call began counts as deleted.
+        """
         state = self._cache.state
         ids = (one.topic_id for one in topics if one.topic_id in state.topics)
         gone = {topic_id: state.topics[topic_id].name for topic_id in ids}
@@ -192,7 +199,7 @@ class TopicAdmin:
             for wanted, result in zip(messages, outcome.result.topics, strict=True):
                 topic = self._cache.state.topic_named(wanted.name)
                 if topic is not None and len(topic.partitions) == wanted.count:
-                    result.error_code = 0  # an earlier attempt did it
+                    result.error_code = 0  # an earlier attempt added the partitions
         return [self._result(result, {}) for result in paced(outcome.result.topics)]
 
     async def _execute(
@@ -222,10 +229,10 @@ class TopicAdmin:
 
 
 def _new_topic_message(topic: NewTopic, topic_id: Uuid) -> pb.NewTopic:
-    """Return the topic as a part of the command.
+    """Return the message that describes the topic in a CreateTopics command.
 
-    INVALID_REPLICA_ASSIGNMENT if the assignment leaves out partitions. INVALID_CONFIG if a setting
-    has no value, or one that is too long.
+    Raises INVALID_REPLICA_ASSIGNMENT if the assignment leaves out partitions. Raises INVALID_CONFIG
+    if a setting has no value, or a value that is too long.
     """
     missing = [name for name, value in topic.configs.items() if value is None]
     if missing:

@@ -1,4 +1,4 @@
-"""Changes what the metadata says about the archive (controller/decisions/archive_commands.py)."""
+"""Changes the metadata about the archive (controller/decisions/archive_commands.py)."""
 
 from __future__ import annotations
 
@@ -20,11 +20,13 @@ TIMEOUT_MS: Final = 15_000
 
 
 class ArchiveAdmin:
-    """Every call may be repeated. When it returns, this broker has applied the change, unless it is
-    cut off from the controller.
+    """Sends the commands about the archive to the controller.
 
-    All raise ProtocolError: UNSUPPORTED_VERSION below level 27, and REQUEST_TIMED_OUT if the
-    outcome is unknown.
+    Every call may be repeated. When a call returns, this broker has applied the change, unless it
+    is cut off from the controller.
+
+    Every call raises UNSUPPORTED_VERSION below level 27, and REQUEST_TIMED_OUT if the outcome is
+    unknown.
     """
 
     def __init__(self, commands: Commands, cache: MetadataCache) -> None:
@@ -34,8 +36,8 @@ class ArchiveAdmin:
     async def commit(self, generation: int, manifest_key: str) -> None:
         """Make a manifest the head, in place of the preceding generation.
 
-        INVALID_UPDATE_VERSION if the head is another one. It may be a successor of this manifest,
-        if the response to the first attempt was lost.
+        Raises INVALID_UPDATE_VERSION if the head is another manifest. If the response to the first
+        attempt was lost, that head may be a successor of this manifest.
         """
         message = pb.CommitManifest(
             head=pb.ArchiveHead(generation=generation, manifest_key=manifest_key),
@@ -56,10 +58,10 @@ class ArchiveAdmin:
     async def restore_topics(
         self, topics: Sequence[RestoredTopic], next_producer_id: int, *, validate_only: bool = False
     ) -> None:
-        """Create the topics with their restores. The codes are those of CreateTopics.
+        """Create the topics with their restores. The error codes are those of CreateTopics.
 
-        One refused topic refuses all. Many topics need several commands: all are validated first,
-        and a repeated call continues after a failure between them.
+        If one topic is refused, all are refused. Many topics need several commands, which are all
+        validated first. After a failure between two commands, a repeated call continues the work.
         """
         parts = [_restore_message(part, next_producer_id) for part in _parts(topics)]
         for is_validation in (True,) if validate_only else (True, False):
@@ -73,7 +75,10 @@ class ArchiveAdmin:
             await self._execute(pb.Command(finish_restores=message), TIMEOUT_MS)
 
     async def release(self, topic_ids: Sequence[Uuid]) -> None:
-        """Remove restores, so that retention applies. INVALID_REQUEST if one is not finished."""
+        """Remove the topics' restores, so that retention applies.
+
+        Raises INVALID_REQUEST if a restore is not finished.
+        """
         for part in in_parts(topic_ids):
             message = pb.RestoredTopics(topic_ids=part)
             await self._execute(pb.Command(release_restores=message), TIMEOUT_MS)
@@ -87,7 +92,7 @@ class ArchiveAdmin:
 
 
 def _parts(topics: Sequence[RestoredTopic]) -> Iterator[list[RestoredTopic]]:
-    """At least one part, and each within the limits of one command."""
+    """Split the topics into one or more parts, each within the limits of one command."""
     part: list[RestoredTopic] = []
     partition_count = 0
     for topic in topics:

@@ -75,8 +75,11 @@ _STOP_STATES: Final = {
     StopState.UNCLEAN: pb.STOP_STATE_UNCLEAN,
 }
 DUPLICATE_MS_MAX: Final = 15_000
-"""Longer than the usual leases, after which a dead predecessor is fenced. A second process must
-not wait for ever: it would get the id when the first one restarts."""
+"""How long a broker retries its registration while a live process has the same id.
+
+This is longer than the usual leases, after which a dead predecessor is fenced. A second process
+must not wait forever, because it would get the id when the first process restarts.
+"""
 REFUSED_PAUSE_MS: Final = 250
 
 
@@ -173,7 +176,8 @@ class ControllerClient:
         self.is_full: Callable[[], bool] = lambda: False
         """Whether no log directory can store records. New partitions then avoid this broker."""
         self.unreachable_brokers: Callable[[], frozenset[int]] = frozenset
-        """The brokers that this one cannot follow. Its partitions do not return to them."""
+        """Returns the brokers that this broker cannot follow. Its partitions do not return to them.
+        """
         self.confirmation: ConfirmationListener | None = None
         self._disks_wanted = asyncio.Event()
         cache.subscribe(self._on_delta)
@@ -184,7 +188,8 @@ class ControllerClient:
         return self._session is not None and self._session.caught_up
 
     def problems(self) -> Iterator[Problem]:
-        """Why this broker has no controller, which partitions wait, and which clocks differ."""
+        """Report why this broker has no controller, which partitions wait, and which
+        clocks differ."""
         if self._refusal is not None and not self.caught_up:
             yield self._refusal
         yield from self._locator.problems()
@@ -207,9 +212,11 @@ class ControllerClient:
     # ---- running
 
     async def run(self, *, waits_for_id: bool = False) -> None:
-        """Run until cancelled. `waits_for_id`: as long as another process has this broker's id.
+        """Run until cancelled.
 
-        Superseded; another ConfigError if this node cannot be part of the cluster.
+        With `waits_for_id`, the registration is retried for as long as another process has this
+        broker's id. Raises Superseded if the controller has dropped this incarnation's
+        registration, and another ConfigError if this node cannot be part of the cluster.
         """
         try:
             with single_error():
@@ -335,7 +342,10 @@ class ControllerClient:
             self._disks_wanted.set()
 
     async def _report_disks(self) -> None:
-        """A disk that hangs stops this task, but no heartbeat."""
+        """Measure and report the disks whenever the controller asks.
+
+        A disk that hangs blocks this task, but not the heartbeats.
+        """
         while True:
             await self._disks_wanted.wait()
             self._disks_wanted.clear()
@@ -385,9 +395,9 @@ class ControllerClient:
     async def create_topics(
         self, topics: Sequence[NewTopic], *, validate_only: bool = False, timeout_ms: int
     ) -> list[TopicResult]:
-        """Return one result per topic, each with its own error code.
+        """Create the topics and return one result per topic, each with its own error code.
 
-        ProtocolError REQUEST_TIMED_OUT if no controller responds.
+        Raises REQUEST_TIMED_OUT if no controller responds.
         """
         results = await self._admin.create_topics(
             topics, validate_only=validate_only, timeout_ms=timeout_ms
@@ -411,7 +421,10 @@ class ControllerClient:
         return results
 
     def must_draw_producer_ids(self) -> bool:
-        """Whether the next block needs a new range. Blocks from before must not be used then."""
+        """Whether the next block of producer ids needs a new range.
+
+        If so, earlier blocks must not be used.
+        """
         can_draw = rules_of(self._cache.state) >= Level.PRODUCER_ID_RANGES
         return can_draw and not self._has_drawn_producer_ids
 
@@ -432,20 +445,21 @@ class ControllerClient:
         return response.result.first_producer_id, response.result.producer_id_count
 
     async def note_missed_markers(self, markers: Sequence[MissedMarker]) -> None:
-        """Store markers for partitions of deleted topics. REQUEST_TIMED_OUT."""
+        """Store markers for partitions of deleted topics. May raise REQUEST_TIMED_OUT."""
         for part in in_parts(markers):
             noted = pb.NoteMissedMarkers(markers=map(missed_marker_message, part))
             command = pb.Command(note_missed_markers=noted)
             await self.commands.execute(command, MISSED_MARKERS_MS, wait_for_brokers=True)
 
     async def controlled_shutdown(self, timeout_ms: int) -> bool:
-        """Move this broker's leaderships to other brokers; True once every live broker knows.
+        """Move this broker's leaderships to other brokers. Returns True once every live broker
+        knows.
 
         Never raises, because the broker stops even without a controller (SAFETY.md, rule 14). In
         that case the call returns False after at most `timeout_ms`.
         """
         if self.broker_epoch is None:
-            return True  # it never led anything
+            return True  # an unregistered broker leads no partition
         if not timeout_ms:
             return False  # the operator has turned the handover off
         command = pb.Command(

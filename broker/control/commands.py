@@ -30,12 +30,15 @@ Item = TypeVar("Item")
 _AGAIN = frozenset({ErrorCode.NOT_CONTROLLER, ErrorCode.THROTTLING_QUOTA_EXCEEDED})
 _TIMED_OUT: Final = "no active controller responded in time; the command may still take effect"
 PART_ITEMS_MAX: Final = 1_000
-"""Larger requests are split, because the quorum does nothing else while it decides a command."""
+"""The most items in one command.
+
+Larger requests are split, because the quorum does nothing else while it decides a command.
+"""
 _MARGIN_MS = 500
-"""The broker waits this much longer than the controller, whose own timeout error says more."""
+"""The broker waits this much longer than the controller, whose timeout error has more detail."""
 WAIT_MS_MAX: Final = 120_000
 DECISION_MS: Final = 10_000
-"""For a command with a time-out of 0. It outlasts a failover of the controller."""
+"""How long a command with a timeout of 0 waits. This outlasts a failover of the controller."""
 _GRACE_MS: Final = 1_000
 """The broker waits this much longer than the controller, which reports one error per partition."""
 
@@ -46,7 +49,7 @@ _has_client_left: ContextVar[Callable[[], bool]] = ContextVar("has_client_left",
 
 @dataclass(frozen=True, slots=True)
 class CommandOutcome:
-    """A response. `repeated` says that an earlier attempt may already have applied the command."""
+    """The controller's response. If `repeated`, an earlier attempt may have applied the command."""
 
     response: pb.ExecuteResponse
     repeated: bool
@@ -99,14 +102,18 @@ class Commands:
         seen: pb.MetadataPosition | None = None,
         done_if: ErrorCode | None = None,
     ) -> CommandOutcome:
-        """Return the controller's response. `topic_ids` and `seen` accompany a registration.
-        After a lost response, the error `done_if` means that an earlier attempt succeeded.
+        """Send a command and return the controller's response.
 
-        A time-out of 0 skips the wait for the brokers, but not the controller's decision (KIP-4).
-        In the background, the command could fail unseen, or follow the client's next request.
+        `topic_ids` and `seen` accompany a registration. After a lost response, the error `done_if`
+        means that an earlier attempt succeeded.
 
-        ProtocolError: the controller refuses the whole command, the command exceeds a bound
-        (controller/decisions/bounds.py), or no controller responds in time (REQUEST_TIMED_OUT).
+        A timeout of 0 skips the wait for the brokers, but not for the controller's decision
+        (KIP-4). In the background, the command could fail unseen, or follow the client's next
+        request.
+
+        Raises ProtocolError if the controller refuses the whole command, if the command exceeds a
+        bound (controller/decisions/bounds.py), or if no controller responds in time
+        (REQUEST_TIMED_OUT).
         """
         check_bounds(command)
         deadline_ms = self._clock.now_ms() + decision_ms(timeout_ms)
@@ -179,8 +186,11 @@ def in_parts(items: Sequence[Item]) -> Iterator[Sequence[Item]]:
 async def _attempt(
     controller: KnownController, request: pb.ExecuteRequest, timeout_ms: int
 ) -> pb.ExecuteResponse | None:
-    """Send the request once. None: the outcome is unknown, as no response came or the session with
-    the controller ended."""
+    """Send the request once, and return the response.
+
+    Returns None if the outcome is unknown, because no response arrived or the session with the
+    controller ended.
+    """
 
     async def call() -> pb.ExecuteResponse | None:
         try:
@@ -199,14 +209,14 @@ async def _attempt(
     return None
 
 
-# What the handlers that forward requests to the controller have in common.
+# Helpers for the handlers that forward requests to the controller.
 #
-# The controller validates the requests, because only there do two racing requests meet. The broker
-# only finds names that occur twice in one request, and limits the wait.
+# The controller validates the requests, because only the controller sees both of two racing
+# requests. The broker only finds names that occur twice in one request, and limits the wait.
 
 
 def repeated(names: Iterable[str]) -> frozenset[str]:
-    """The names that occur more than once."""
+    """Return the names that occur more than once."""
     return frozenset(name for name, count in Counter(paced(names)).items() if count > 1)
 
 

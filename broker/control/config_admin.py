@@ -49,9 +49,10 @@ QuotaChanges: TypeAlias = Mapping[str, float | None]
 
 
 class ConfigAdmin:
-    """Administration of settings, features and quotas.
+    """Changes the settings of topics, brokers, groups and subscriptions.
 
-    `topic_defaults` maps names of topic settings to this node's defaults."""
+    `topic_defaults` maps names of topic settings to this node's defaults.
+    """
 
     def __init__(
         self, commands: Commands, cache: MetadataCache, topic_defaults: Mapping[str, str]
@@ -72,8 +73,9 @@ class ConfigAdmin:
     ) -> None:
         """Apply all changes to the settings of one resource, or none.
 
-        `replace_all` removes the resource's other settings. ProtocolError: the controller refuses
-        the change (controller/decisions/config_commands.py), or REQUEST_TIMED_OUT.
+        `replace_all` removes the resource's other settings. Raises ProtocolError if the controller
+        refuses the change (controller/decisions/config_commands.py) or does not respond in time
+        (REQUEST_TIMED_OUT).
         """
         command = pb.Command(
             alter_configs=pb.AlterConfigs(
@@ -121,11 +123,11 @@ class ConfigAdmin:
         return ""
 
 
-# Changes the levels of features on behalf of this broker's clients.
-
-
 class FeatureAdmin:
-    """`update` returns once every live broker has applied the levels, or at the timeout."""
+    """Changes the levels of features on behalf of this broker's clients.
+
+    `update` returns once every live broker has applied the levels, or at the timeout.
+    """
 
     def __init__(self, commands: Commands, cache: MetadataCache) -> None:
         self._commands = commands
@@ -136,7 +138,7 @@ class FeatureAdmin:
     ) -> None:
         """Apply all changes, or none. Each is (name, level, whether it is a downgrade).
 
-        ProtocolError INVALID_UPDATE_VERSION, INVALID_REQUEST, REQUEST_TIMED_OUT.
+        Raises INVALID_UPDATE_VERSION, INVALID_REQUEST or REQUEST_TIMED_OUT.
         """
         self._check_following(wanted)
         for name, level, _ in wanted:
@@ -180,11 +182,11 @@ class FeatureAdmin:
                 )
 
 
-# Changes quotas on behalf of this broker's clients.
-
-
 class QuotaAdmin:
-    """`alter` returns once every live broker has applied the change, or at the timeout."""
+    """Changes quotas on behalf of this broker's clients.
+
+    `alter` returns once every live broker has applied the change, or at the timeout.
+    """
 
     def __init__(self, commands: Commands, cache: MetadataCache) -> None:
         self._commands = commands
@@ -197,9 +199,13 @@ class QuotaAdmin:
         validate_only: bool,
         timeout_ms: int,
     ) -> list[tuple[ErrorCode, str | None]]:
-        """Return (code, message) for each entity, in their order; REQUEST_TIMED_OUT."""
+        """Change quotas, and return (code, message) for each entity, in order.
+
+        May raise REQUEST_TIMED_OUT.
+        """
         command = pb.Command(alter_quotas=pb.AlterQuotas(validate_only=validate_only))
-        for entity, changes in wanted:  # in place: a constructor copies all in one step
+        # Fill the command in place, because a constructor would copy all entities in one step.
+        for entity, changes in wanted:
             command.alter_quotas.entities.add(
                 entity=quota_entity_message(entity),
                 changes=[

@@ -53,7 +53,7 @@ class DirectoryReports:
         self._send = send
         self._changed = asyncio.Event()
         self._unsent: set[tuple[Uuid, int]] = set()
-        """The logs of the reports that may be on their way."""
+        """The logs whose reports may be in flight."""
         self._was_enabled = False
 
     @property
@@ -87,7 +87,7 @@ class DirectoryReports:
     # ---- reports
 
     async def run(self) -> None:
-        """Run until cancelled. Start it before any log is opened."""
+        """Report changes until cancelled. Start this task before any log is opened."""
         self._logs.placement = self
         self._cache.subscribe(self._on_delta)
         backoff = Backoff(PAUSE_MS_MIN, PAUSE_MS_MAX)

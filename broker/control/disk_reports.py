@@ -28,7 +28,11 @@ async def measure_disks(
     cache: MetadataCache,
     needed: Mapping[tuple[Uuid, int], pb.NeededReplicas],
 ) -> pb.DiskReport:
-    """Logs are measured before disks. Bytes that arrive in between then count twice, not never."""
+    """Return a report of the logs' sizes and the disks' free space.
+
+    Logs are measured before disks. Bytes that arrive in between then count twice, and are not
+    missed.
+    """
     report = pb.DiskReport()
     names_directories = rules_of(cache.state) >= Level.DIRECTORIES
 
@@ -62,7 +66,11 @@ async def measure_disks(
 async def _measure_directory(
     logs: LogManager, directory: LogDirectory, file_systems: list[str]
 ) -> pb.DiskSpace:
-    """`file_systems` has one name for each earlier directory, and receives that of this one."""
+    """Return the space and health of one log directory.
+
+    `file_systems` names the file system of each earlier directory. This call appends the name for
+    `directory`.
+    """
     space = pb.DiskSpace(
         directory_id=directory.directory_id, reserve_bytes=directory.free_space.reserve
     )

@@ -1,4 +1,4 @@
-"""The errors of a broker's dealings with the controller that callers tell apart."""
+"""The errors in a broker's link to the controller that callers must distinguish."""
 
 from __future__ import annotations
 

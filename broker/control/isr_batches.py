@@ -18,9 +18,12 @@ from ottla.core.errors import ErrorCode, ProtocolError
 logger = logging.getLogger(__name__)
 
 BATCH_MAX: Final = 250
-"""The quorum's thread decides a request in one step, and sends no heartbeat meanwhile."""
+"""The most ISR changes in one request.
+
+The quorum's thread decides a request in one step, and sends no heartbeat meanwhile.
+"""
 WAITING_MAX: Final = 200_000
-"""Changes that may wait. A leader has at most one per partition under way."""
+"""The most ISR changes that may wait. A leader has at most one per partition under way."""
 METADATA_MS_MAX: Final = 2_000
 
 Send = Callable[[pb.AlterPartitions], Awaitable[control_pb2.ExecuteResponse]]
@@ -34,7 +37,8 @@ class IsrBatches:
     decided. Otherwise a leader could adopt the new ISR before it learns that min.insync.replicas
     was raised. It would then advance the high watermark with too few replicas.
 
-    `send` sends a batch to the controller; ProtocolError if that fails."""
+    `send` sends a batch to the controller, and raises ProtocolError if that fails.
+    """
 
     def __init__(self, cache: MetadataCache, send: Send) -> None:
         self._cache = cache
@@ -43,7 +47,7 @@ class IsrBatches:
         self._wanted = asyncio.Event()
 
     async def alter(self, proposal: IsrProposal) -> PartitionMetadata:
-        """Return the changed partition. ProtocolError: the error from the controller.
+        """Propose an ISR change and return the changed partition, or raise the controller's error.
 
         After REQUEST_TIMED_OUT the change may have been applied nevertheless.
         """
@@ -98,7 +102,7 @@ class IsrBatches:
             else:
                 changed.append(partition_from_message(result.partition))
                 future.set_result(changed[-1])
-        if changed:  # in one line, because a line costs more than a change
+        if changed:  # Log all changes in one line, because logging a line costs more than a change.
             logger.info("%s", "; ".join(map(self._described, changed)))
 
     def _described(self, partition: PartitionMetadata) -> str:

@@ -37,46 +37,53 @@ class KnownController:
     address: str
     stub: ControlAsyncStub
     lost: asyncio.Event
-    """Set when the session with it has ended. Pending commands are then sent to the next one."""
+    """Set when the session with this controller has ended.
+
+    Pending commands are then sent to the next controller.
+    """
 
 
 WARN_SECONDS: Final = 10.0
-"""A search that takes longer is a problem."""
+"""A search for the active controller that takes longer than this is reported as a problem."""
 FOREIGN_SECONDS: Final = 300.0
 """How long a foreign controller is reported. A broker with a session does not ask again."""
 COMPARE_MS_MAX: Final = 500
 """How long a silent controller delays the restart of a broker."""
 RENEWAL_SECONDS: Final = 1.0
-"""A younger channel is not replaced."""
+"""A channel that is younger than this is not replaced."""
 PING_MS_MAX: Final = 10_000
-"""A controller responds to pings on its event loop, which may be slow. The session decides sooner
-whether the controller is silent, and gRPC must not close the connection before that."""
+"""How long gRPC waits for a controller's response to a ping.
+
+A controller responds to pings on its event loop, which may be slow. The session decides sooner
+whether the controller is silent, and gRPC must not close the connection before that.
+"""
 TOLD_MAX: Final = 15
-"""Voters that are accepted from one controller's response. A quorum has no more."""
+"""The most voters that are accepted from one controller's response. No quorum is larger."""
 
 OpenChannel: TypeAlias = Callable[[str], grpc.aio.Channel]
 """Opens a channel to host:port."""
 
 
 def open_channel(credentials: grpc.ChannelCredentials | None) -> OpenChannel:
-    """Return a function that opens channels with these credentials; None: plaintext."""
+    """Return a function that opens channels with these credentials, or in plaintext without any."""
     return lambda address: channels.open_channel(address, credentials, PING_MS_MAX)
 
 
 class Locator:
-    """Finds the active controller: asks all controllers at once and takes the first that is active.
+    """Finds the active controller: asks all controllers at once and uses the first that is active.
 
-    Each controller is asked again and again on its own, so that a slow or silent one delays
+    Each controller is asked repeatedly and independently, so that a slow or silent one delays
     nothing. The settings name some controllers, and each controller names the voters that were
     added by command. A controller that was replaced may not know it yet and still claim to be
     active. A controller whose epoch is below the highest known one is therefore ignored.
 
-    So is a controller of another cluster, since addresses are reused (SAFETY.md, rule 23). Only a
-    broker that has never met its own cluster, and finds another one at every address, has wrong
-    settings.
+    A controller of another cluster is ignored too, since addresses are reused (SAFETY.md, rule 23).
+    The settings count as wrong only if the broker has never reached its own cluster, and finds
+    another cluster at every address.
 
     Each request names `broker_id`, so that the voters learn which of them this broker reaches.
-    `close` closes the channels."""
+    `close` closes the channels.
+    """
 
     def __init__(
         self,
@@ -98,11 +105,13 @@ class Locator:
         self._foreign: dict[str, tuple[str, float]] = {}
         """By address: the cluster id of a foreign controller, and when it responded last."""
         self._outdated: tuple[str, int, int] | None = None
-        """In this search: the address and epoch of an active controller, and the lowest epoch."""
+        """The address and epoch of an outdated controller in this search, and the lowest valid
+        epoch.
+        """
         self._searching_since: float | None = None
 
     def problems(self) -> Iterator[Problem]:
-        """Name foreign controllers, and why a long search finds no active controller."""
+        """Report foreign controllers, and why a long search finds no active controller."""
         now = asyncio.get_running_loop().time()
         for address, (cluster_id, seen_at) in self._foreign.items():
             if now - seen_at < FOREIGN_SECONDS:
@@ -136,7 +145,8 @@ class Locator:
     async def find(self, controller_epoch_min: int) -> KnownController:
         """Ask until a controller is active with an epoch of at least `controller_epoch_min`.
 
-        ConfigError if all controllers belong to another cluster, and always did.
+        Raises ConfigError if all controllers belong to another cluster, and this broker has never
+        reached its own.
         """
         for address in [*self._channels]:
             self._maybe_retire(address)
@@ -173,8 +183,11 @@ class Locator:
         return max([found, *others], key=lambda one: (one.controller_epoch, -one.node_id))
 
     async def has_successor(self, controller: KnownController) -> bool:
-        """Ask the other controllers until one is active with a higher epoch. False if they cannot
-        be asked. The channel to `controller` stays open for its session."""
+        """Ask the other controllers until one is active with a higher epoch, then return True.
+
+        Returns False if no other controller is known. The channel to `controller` stays open for
+        its session.
+        """
         if not self._addresses(but=controller.address):
             return False
         await self._find(controller.controller_epoch + 1, but=controller.address)

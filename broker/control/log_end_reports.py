@@ -33,8 +33,11 @@ RETRY_MS = 300
 
 
 class LogEndReports:
-    """Reports the log ends of one broker. `send` sends a report; ProtocolError if that fails.
-    `has_new_directory`: no earlier process has used one of the log directories."""
+    """Reports the log ends of one broker.
+
+    `send` sends a report, and raises ProtocolError if that fails. `has_new_directory` is true if
+    the broker has a log directory that no earlier process has used.
+    """
 
     def __init__(
         self,
@@ -51,10 +54,10 @@ class LogEndReports:
         self._send = send
         self._wanted: set[PartitionId] = set()
         self._leaderless: set[PartitionId] = set()
-        """Partitions with a replica here that wait, or waited, for log ends."""
+        """The partitions with a replica on this broker that wait, or waited, for log ends."""
         self._has_new_directory = has_new_directory
         self._maybe_missing: set[PartitionId] = set()
-        """Below level 27: last-known replicas whose log may be in a missing directory."""
+        """The last-known replicas whose log may be in a missing directory. Used below level 27."""
         self._wake = asyncio.Event()
         cache.subscribe(self._on_delta)
 
@@ -78,7 +81,7 @@ class LogEndReports:
             self._wake.set()
 
     def problems(self) -> Iterator[Problem]:
-        """Name the partitions that wait for missing directories."""
+        """Report the partitions that wait for missing directories."""
         state = self._cache.state
         names: list[str] = []
         broker_ids: set[int] = set()

@@ -57,19 +57,21 @@ from storage.process.slicing import Steps, each, finish
 
 @dataclass(slots=True)
 class MetadataDelta:
-    """What changed. After a `snapshot` everything may have changed, so the sets name everything.
+    """Describes one change of the metadata.
 
-    `deleted` then names the topics that the image had before and that the snapshot does not have.
+    After a `snapshot` everything may have changed, so the sets name everything. `deleted` then
+    names the topics that the image had before and that the snapshot does not have.
     """
 
     topics: set[Uuid] = field(default_factory=set)
     """Topics that are new or have a changed partition."""
     partitions: list[PartitionMetadata] = field(default_factory=list)
-    """The values of new and changed partitions, oldest first. None belongs to a deleted topic."""
+    """The values of new and changed partitions, oldest first. Deleted topics are left out."""
     deleted: dict[Uuid, str] = field(default_factory=dict)
     """The names of deleted topics by topic id. The same delta may undelete them."""
     purged: dict[Uuid, str] = field(default_factory=dict)
-    """The same for topics that could be undeleted before, and cannot now."""
+    """The names, by topic id, of the deleted topics that this change makes impossible to undelete.
+    """
     is_name_reused: bool = False
     """Whether the former name of a topic belongs to another topic."""
     undeleted: bool = False
@@ -85,17 +87,17 @@ class MetadataDelta:
     quotas: bool = False
     """Whether any quota changed."""
     acls: list[AclAdded | AclRemoved] = field(default_factory=list)
-    """The changes of access control entries, in their order. Also after a snapshot."""
+    """The changes of access control entries, in their order. A snapshot also fills this list."""
     tokens: set[str] = field(default_factory=set)
     """The ids of delegation tokens that are new, renewed or removed. Empty after a snapshot."""
     token_owners: set[str] = field(default_factory=set)
-    """The owners of removed delegation tokens. Also after a snapshot."""
+    """The owners of removed delegation tokens. A snapshot also fills this set."""
     accounts: set[str] = field(default_factory=set)
-    """The principals whose groups or cut-off changed. Also after a snapshot."""
+    """The principals whose groups or cut-off changed. A snapshot also fills this set."""
     cut_off: set[str] = field(default_factory=set)
-    """Those of them that were cut off, even if that is lifted already."""
+    """The principals in `accounts` that were cut off, even if the cut-off is already lifted."""
     old_passwords: set[str] = field(default_factory=set)
-    """The names of users whose password was replaced or removed. Also after a snapshot."""
+    """The users whose password was replaced or removed. A snapshot also fills this set."""
     snapshot: bool = False
 
     def __post_init__(self) -> None:
@@ -121,7 +123,8 @@ class MetadataCache:
 
     def __init__(self) -> None:
         self.state = ClusterState()
-        """A snapshot replaces this object: read the attribute again after every await."""
+        """The current image. A snapshot replaces it, so read the attribute again after every await.
+        """
         self.offset = 0
         """The image contains everything up to this offset; 0 before the first metadata arrives."""
         self.controller_epoch = 0
@@ -150,7 +153,7 @@ class MetadataCache:
         return unsubscribe
 
     async def wait_offset(self, offset: int, timeout_ms: int) -> None:
-        """Wait until the image contains `offset`; REQUEST_TIMED_OUT after `timeout_ms`."""
+        """Wait until the image contains `offset`. Raises REQUEST_TIMED_OUT after `timeout_ms`."""
         if self.applied_offset >= offset:
             return
         future = asyncio.get_running_loop().create_future()
@@ -177,11 +180,11 @@ class MetadataCache:
             )
 
     def apply(self, records: Iterable[Record], offset: int, controller_epoch: int) -> None:
-        """`apply_in_steps`, without a pause."""
+        """Apply the records up to `offset` at once, without the pauses of `apply_in_steps`."""
         finish(self.apply_in_steps([*records], offset, controller_epoch))
 
     def install(self, state: ClusterState, offset: int, controller_epoch: int) -> None:
-        """`install_in_steps`, without a pause."""
+        """Replace the image by a snapshot at once, without the pauses of `install_in_steps`."""
         finish(self.install_in_steps(state, offset, controller_epoch))
 
     def apply_in_steps(
@@ -228,7 +231,7 @@ class MetadataCache:
 
 
 def _difference(before: ClusterState, after: ClusterState) -> Steps[MetadataDelta]:
-    """The delta of a snapshot."""
+    """Return the delta between the image `before` and the snapshot `after`."""
     delta = MetadataDelta(snapshot=True, mirrors=bool(before.mirror_links or after.mirror_links))
     delta.brokers.update(after.brokers, before.brokers)
     delta.configs.update(after.configs, before.configs)
@@ -277,7 +280,8 @@ def _difference(before: ClusterState, after: ClusterState) -> Steps[MetadataDelt
     yield from each(before.topics.values(), note_old_topic, OBJECTS_PER_STEP)
     yield from each(after.acls, note_new_acl, RECORDS_PER_STEP)
     yield from each(before.acls, note_old_acl, RECORDS_PER_STEP)
-    delta.acls += denials  # last, so that no step exposes an old entry that they overruled
+    # Remove DENY entries last, so that no step exposes an old entry that they overruled.
+    delta.acls += denials
     return delta
 
 
@@ -366,7 +370,10 @@ class CatchUp:
         """The number of the latest command whose offset the image has reached."""
 
     async def wait(self, timeout_ms: int) -> None:
-        """Return once the image has all changes from before this call. Errors: `time_limit`."""
+        """Return once the image has all changes from before this call.
+
+        Raises the errors of `time_limit`.
+        """
         sent_before = self._sent
         too_slow = (
             "this broker did not receive the current metadata from the active controller in "

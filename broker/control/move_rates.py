@@ -22,10 +22,11 @@ def has_own_throttle(partition: PartitionMetadata) -> bool:
 
 
 class MoveRates:
-    """The limits follow from the partitions' metadata, so nothing is left behind when a move ends.
+    """Derives this broker's replication rate limits from the moves in the partitions' metadata.
 
-    A broker has one throttle for each direction. Its moves share the lowest of their rates.
-    `on_change` is called when a limit may have changed.
+    No limit is therefore left behind when a move ends. A broker has one throttle for each
+    direction, and its moves share the lowest of their rates. `on_change` is called when a limit may
+    have changed.
     """
 
     def __init__(self, node_id: int, cache: MetadataCache, on_change: Callable[[], None]) -> None:
@@ -36,7 +37,7 @@ class MoveRates:
         cache.subscribe(self._on_delta)
 
     def rate_out(self, own_rate: int, healing_rate: int) -> int:
-        """`own_rate` is the broker's setting."""
+        """Return the rate limit for sending. `own_rate` is the broker's setting."""
         return _lowest({*self._sending.values()}, own_rate, healing_rate)
 
     def rate_in(self, own_rate: int, healing_rate: int) -> int:
@@ -68,7 +69,10 @@ class MoveRates:
 
 
 def _lowest(move_rates: Collection[int | None], own_rate: int, healing_rate: int) -> int:
-    """A rate that a user has set for the broker takes precedence over that of healing."""
+    """Return the lowest rate that applies.
+
+    A rate that a user has set for the broker takes precedence over the rate of healing.
+    """
     if None in move_rates and own_rate == LONG_MAX:
         own_rate = healing_rate
     return min([own_rate, *(rate for rate in move_rates if rate is not None)])

@@ -23,7 +23,7 @@ from storage.process.slicing import paced
 OWN_METADATA_MS: Final = 2_000
 PROOF_MS_MAX: Final = 3_000
 PartitionNames = Sequence[tuple[str, int]]
-"""(topic, partition index) of each."""
+"""Partitions, each as (topic, partition index)."""
 
 
 class PartitionAdmin:
@@ -54,8 +54,11 @@ class PartitionAdmin:
         return results
 
     async def _until_released(self, names: Iterable[tuple[str, int]]) -> None:
-        """In Kafka, a cancellation or a removal of replicas has ended when its response arrives.
-        This wait keeps that true for small logs, whose proof is quick."""
+        """Wait until none of the partitions waits for the verifier of its move.
+
+        In Kafka, a cancellation or a removal of replicas has ended when its response arrives. This
+        wait keeps that true for small logs, whose proof is quick.
+        """
         for topic, index in paced(names):
             while self._awaits_verifier(topic, index):
                 await self._cache.wait_offset(self._cache.offset + 1, PROOF_MS_MAX)
@@ -120,13 +123,13 @@ class PartitionAdmin:
         if outcome.repeated:
             for result in outcome.result.partitions:
                 if result.error_code == ErrorCode.ELECTION_NOT_NEEDED:
-                    result.error_code = 0  # an earlier attempt did it
+                    result.error_code = 0  # an earlier attempt elected the leader
         return _results(outcome)
 
     async def unregister_broker(self, broker_id: int, timeout_ms: int) -> None:
         """Remove the registration of a stopped broker.
 
-        ProtocolError BROKER_ID_NOT_REGISTERED, INVALID_REQUEST, REQUEST_TIMED_OUT.
+        Raises BROKER_ID_NOT_REGISTERED, INVALID_REQUEST or REQUEST_TIMED_OUT.
         """
         command = pb.Command(unregister_broker=pb.UnregisterBroker(broker_id=broker_id))
         is_known = broker_id in self._cache.state.brokers

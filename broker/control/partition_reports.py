@@ -93,7 +93,10 @@ class PartitionReports:
         )
 
     async def report_directories(self, changes: Sequence[pb.DirectoryChange]) -> None:
-        """Return once this broker's metadata has the changes. Raises ProtocolError."""
+        """Report the logs' directories, and return once this broker's metadata has the changes.
+
+        Raises ProtocolError if the report fails.
+        """
         report = pb.ReportDirectories(
             broker_id=self._broker_id, broker_epoch=self._broker_epoch(), partitions=changes
         )

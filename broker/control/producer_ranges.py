@@ -30,19 +30,22 @@ _STEPS_AFTER_A_RESTORE_POINT: Final = 16
 
 
 def draw(next_producer_id: int, rng: Random) -> int:
-    """A new value for the controller's counter, at or above `next_producer_id`."""
+    """Return a random new value for the controller's counter, at or above `next_producer_id`."""
     start = max(next_producer_id, DRAWN_ID_MIN)
     return start + rng.randrange(_step_max(start))
 
 
 def end_of_history(next_producer_id: int) -> int:
-    """Above the ids that a cluster has probably issued since a restore point with this counter."""
+    """Return an id above all that a cluster has probably issued since a restore point.
+
+    `next_producer_id` is the counter at that restore point.
+    """
     start = max(next_producer_id, DRAWN_ID_MIN)
     return start + _STEPS_AFTER_A_RESTORE_POINT * _step_max(start)
 
 
 def draw_after_history(next_producer_id: int) -> int:
-    """The counter of a cluster that continues a restore point with this counter."""
+    """Return the counter for a cluster that continues from a restore point with this counter."""
     return draw(end_of_history(next_producer_id), SystemRandom())
 
 

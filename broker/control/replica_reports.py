@@ -22,7 +22,7 @@ logger = logging.getLogger(__name__)
 
 BATCH_MAX: Final = 1_000
 LOOK_MS: Final = 500
-"""How often both sides are compared if `changed` is not set."""
+"""How often the replicas' states are compared with the metadata if `changed` is not set."""
 PAUSE_MS_MIN: Final = 100
 PAUSE_MS_MAX: Final = 5_000
 METADATA_MS_MAX: Final = 2_000
@@ -48,9 +48,8 @@ class ReplicaReports:
     state of its replicas and the applied metadata. A report that gets lost is therefore repeated,
     and reports stop when both sides agree.
 
-    The code that changes a replica's state sets `changed`.
-
-    `send` sends a report; ProtocolError if that fails.
+    The code that changes a replica's state sets `changed`. `send` sends a report, and raises
+    ProtocolError if that fails.
     """
 
     def __init__(

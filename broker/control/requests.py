@@ -32,7 +32,7 @@ class BrokerIdentity:
     cluster_id: str
     broker_id: int
     incarnation_id: Uuid
-    """Each process chooses a new one."""
+    """The id of this incarnation. Each process chooses a new id."""
     endpoints: tuple[Endpoint, ...]
     """The addresses that clients receive."""
     internal_host: str
@@ -57,7 +57,7 @@ class IsrProposal(Protocol):
     def partition_epoch(self) -> int: ...
     @property
     def isr(self) -> tuple[tuple[int, int], ...]:
-        """(broker id, broker epoch) of every member."""
+        """The (broker id, broker epoch) of every member of the proposed ISR."""
         ...
 
 
@@ -72,7 +72,7 @@ class LogPosition:
     log_end_offset: int
     directory_id: Uuid = b""
     is_unreadable: bool = False
-    """The log is damaged and cannot be opened. It is then reported like an empty one."""
+    """Whether the log is too damaged to open. Such a log is reported like an empty log."""
 
 
 class ReplicaState(Enum):
@@ -109,7 +109,7 @@ class NewTopic:
     assignments: Mapping[int, Sequence[int]] | None = None
     configs: Mapping[str, str | None] = field(default_factory=dict)
     undelete: Undelete | None = None
-    """The deleted topic that gets `name`. The other fields do not count then."""
+    """The deleted topic to bring back under `name`. If it is set, the other fields are ignored."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,13 +118,13 @@ class RestoredTopic:
 
     name: str
     topic_id: Uuid
-    """No topic of the cluster has had it. A repeated request finds its own topic by it."""
+    """An id that no topic of the cluster has had. A repeated request finds its topic by this id."""
     partition_count: int
     replication_factor: int
-    """-1 means the default."""
+    """The number of replicas, or -1 for the default."""
     configs: Mapping[str, str]
     leader_epoch: int
-    """The first one. It is above those of all restored batches."""
+    """The topic's first leader epoch, which is above the epochs of all restored batches."""
     manifest_key: str
     source_topic_id: Uuid
     is_download: bool

@@ -43,11 +43,11 @@ class AclResult(NamedTuple):
 
 
 class AclAdmin:
-    """`create` and `delete` return once every live broker has applied the change, or at the
-    timeout.
+    """Creates and deletes access control entries.
 
-    Both return a result for each item, in their order. If a request is split and only a part of it
-    fails, only the items of this part have its error.
+    `create` and `delete` return once every live broker has applied the change, or at the timeout.
+    Both return a result for each item, in order. If a request is split and only one part fails,
+    only the items of that part have the error.
     """
 
     def __init__(self, commands: Commands, cache: MetadataCache) -> None:
@@ -55,7 +55,7 @@ class AclAdmin:
         self._cache = cache
 
     async def create(self, acls: Sequence[Acl], timeout_ms: int) -> list[AclResult]:
-        """Add entries. One that exists already is a success."""
+        """Add entries. Adding an entry that already exists succeeds."""
         results: list[AclResult] = []
         for part in in_parts(acls):
             command = pb.CreateAcls(acls=map(acl_message, part))
@@ -94,7 +94,7 @@ class AclAdmin:
 def _parts(filters: Sequence[AclFilter], entries: int) -> Iterator[Sequence[AclFilter]]:
     """Split filters so that each part is compared with at most COMPARISONS_MAX entries.
 
-    A part has at least one filter. One that selects a single entry is not compared with others.
+    A part has at least one filter. A filter that names a single entry counts as one comparison.
     """
     part: list[AclFilter] = []
     comparisons = 0
@@ -109,12 +109,12 @@ def _parts(filters: Sequence[AclFilter], entries: int) -> Iterator[Sequence[AclF
         yield part
 
 
-# Changes the SCRAM credentials of users on behalf of this broker's clients.
-
-
 class UserAdmin:
-    """`alter` returns once every live broker has applied the change, or at the timeout. From then
-    on, the old credential authenticates nobody."""
+    """Changes the SCRAM credentials of users on behalf of this broker's clients.
+
+    `alter` returns once every live broker has applied the change, or at the timeout. From then on,
+    the old credential authenticates nobody.
+    """
 
     def __init__(self, commands: Commands, cache: MetadataCache) -> None:
         self._commands = commands
@@ -123,9 +123,9 @@ class UserAdmin:
     async def alter(
         self, wanted: Credentials, timeout_ms: int
     ) -> dict[str, tuple[ErrorCode, str | None]]:
-        """Return (code, message) for each user; REQUEST_TIMED_OUT.
+        """Change credentials, and return (code, message) for each user.
 
-        The changes of one user succeed together, or none does.
+        The changes of one user succeed together, or none does. May raise REQUEST_TIMED_OUT.
         """
         alteration = pb.AlterScramCredentials()
         for user, mechanism, credential in paced(wanted):
@@ -143,14 +143,14 @@ class UserAdmin:
             missing = self._missing(alteration)
             for user, (code, _) in results.items():
                 if code == ErrorCode.RESOURCE_NOT_FOUND and user not in missing:
-                    results[user] = (ErrorCode.NONE, None)  # an earlier attempt did it
+                    results[user] = (ErrorCode.NONE, None)  # an earlier attempt succeeded
         return results
 
     async def alter_account(self, change: pb.AlterAccount, timeout_ms: int) -> list[int]:
-        """Return the registered brokers that have not confirmed the change.
+        """Change an account, and return the registered brokers that have not confirmed the change.
 
-        ProtocolError: the change is refused (controller/decisions/account_commands.py), or
-        REQUEST_TIMED_OUT.
+        Raises ProtocolError if the controller refuses the change
+        (controller/decisions/account_commands.py) or does not respond in time (REQUEST_TIMED_OUT).
         """
         outcome = await self._commands.execute(
             pb.Command(alter_account=change), timeout_ms, wait_for_brokers=True
@@ -160,7 +160,7 @@ class UserAdmin:
         return [*outcome.response.unconfirmed_broker_ids]
 
     def _missing(self, alteration: pb.AlterScramCredentials) -> set[str]:
-        """The users for whom the cluster does not have all that the command wanted."""
+        """Return the users for whom the metadata lacks some change of the command."""
         known = {
             (user, int(mechanism)): credential
             for (user, mechanism), credential in self._cache.state.scram_credentials.items()
@@ -175,7 +175,7 @@ class UserAdmin:
 def _results(
     alteration: pb.AlterScramCredentials, outcome: CommandOutcome
 ) -> dict[str, tuple[ErrorCode, str | None]]:
-    """All items of a user have the same result."""
+    """Return (code, message) by user. All items of a user have the same result."""
     users = [one.user for one in alteration.upsertions] + [one.user for one in alteration.deletions]
     return {
         user: (ErrorCode(result.error_code), result.message or None)
@@ -183,14 +183,12 @@ def _results(
     }
 
 
-# Creates, renews and expires delegation tokens on behalf of this broker's clients.
-
-
 class TokenAdmin:
-    """Each call returns once every live broker has applied the change, or at the timeout.
+    """Creates, renews and expires delegation tokens on behalf of this broker's clients.
 
-    ProtocolError: the controller refuses the change (controller/decisions/token_commands.py), or
-    REQUEST_TIMED_OUT.
+    Each call returns once every live broker has applied the change, or at the timeout. It raises
+    ProtocolError if the controller refuses the change (controller/decisions/token_commands.py) or
+    does not respond in time (REQUEST_TIMED_OUT).
     """
 
     def __init__(self, commands: Commands, cache: MetadataCache, rng: random.Random) -> None:
@@ -220,7 +218,7 @@ class TokenAdmin:
         return token_from_message(result)
 
     async def renew(self, token_id: str, principal: str, period_ms: int, timeout_ms: int) -> int:
-        """Return the new expiry, in wall time."""
+        """Renew a token and return its new expiry, in wall time."""
         command = pb.RenewDelegationToken(
             token_id=token_id, principal=principal, period_ms=period_ms
         )
@@ -228,7 +226,8 @@ class TokenAdmin:
         return result.expiry_timestamp_ms
 
     async def expire(self, token_id: str, principal: str, period_ms: int, timeout_ms: int) -> int:
-        """Return the new expiry, in wall time. A negative period removes the token."""
+        """Change a token's expiry and return it, in wall time. A negative period removes
+        the token."""
         command = pb.ExpireDelegationToken(
             token_id=token_id, principal=principal, period_ms=period_ms
         )

@@ -30,7 +30,7 @@ logger = logging.getLogger(__name__)
 
 Call = grpc.aio.StreamStreamCall[pb.SessionRequest, pb.SessionResponse]
 RECORDS_MAX: Final = 10_000_000
-"""Records in one change or snapshot. If a controller sends more, the broker ends the session."""
+"""The most records in one change or snapshot. If a controller sends more, the session ends."""
 OVERDUE_MS: Final = 250
 """The response to a heartbeat is overdue if it is this late."""
 LONG_MESSAGE_MS_MAX: Final = 600_000
@@ -49,8 +49,8 @@ class MetadataReceiver:
     def receive(self, message: pb.SessionResponse) -> Steps[bool]:
         """Process one message and return whether the cache has a new offset.
 
-        STALE_CONTROLLER_EPOCH if the message is older than the cache. INVALID_REGISTRATION if the
-        cluster has a level that this release does not support.
+        Raises STALE_CONTROLLER_EPOCH if the message is older than the cache. Raises
+        INVALID_REGISTRATION if the cluster has a level that this release does not support.
         """
         if message.snapshot_start:
             self._records.clear()
@@ -81,7 +81,7 @@ class MetadataReceiver:
 
 
 class ConfirmationListener(Protocol):
-    """broker.confirmation.confirmation.Confirmation."""
+    """The methods of broker.confirmation.confirmation.Confirmation that a session calls."""
 
     def on_heartbeat(self) -> int: ...
     def on_applied(self, response: pb.SessionResponse) -> None: ...
@@ -150,8 +150,9 @@ class ControlSession:
     async def run(self) -> ProtocolError:
         """Run the session and return the reason why it ended.
 
-        NETWORK_EXCEPTION (the stream was reset or silent), NOT_CONTROLLER, STALE_CONTROLLER_EPOCH,
-        STALE_BROKER_EPOCH, INCONSISTENT_CLUSTER_ID, INVALID_REGISTRATION, INVALID_REQUEST.
+        The error code is NETWORK_EXCEPTION (the stream was reset or silent), NOT_CONTROLLER,
+        STALE_CONTROLLER_EPOCH, STALE_BROKER_EPOCH, INCONSISTENT_CLUSTER_ID, INVALID_REGISTRATION or
+        INVALID_REQUEST.
         """
         call: Call = self._controller.stub.Session()
         async with asyncio.TaskGroup() as group:
@@ -197,7 +198,10 @@ class ControlSession:
                         await self._beat_now.wait()
 
     def _padding(self) -> bytes:
-        """Return no padding on a long line, where each further packet risks a long silence."""
+        """Return the padding for a heartbeat.
+
+        There is none on a long-distance link, where each further packet risks a long silence.
+        """
         has_successors = rules_of(self._cache.state) >= Level.SUCCESSORS
         return HEARTBEAT_PADDING if has_successors and not distance.is_far() else b""
 

@@ -17,14 +17,17 @@ if TYPE_CHECKING:
     from storage.directories.folders import DivergedFolders
 
 FOLDERS_MAX: Final = 100
-"""Listed for each log directory. The last one stands for the others too."""
+"""The most folders listed for each log directory. The last entry counts the unlisted folders."""
 LOOK_MS: Final = 2_000
 
 
 class SetAsideReports:
-    """The controller must know a folder before the replica that replaces it is in sync, since that
-    replica may then leave (SAFETY.md, rule 60). So `untold` is sent with the report that the
-    replica works again, and a broker that starts is not ready while anything is untold.
+    """Builds the report of the set-aside folders that the controller does not know yet.
+
+    The controller must know a folder before the replica that replaces it is in sync, since that
+    replica may then leave (SAFETY.md, rule 60). The result of `untold` is therefore sent with the
+    report that the replica works again. A starting broker is not ready while a folder is
+    unreported.
     """
 
     def __init__(self, broker_id: int, cache: MetadataCache, folders: DivergedFolders) -> None:
@@ -40,7 +43,7 @@ class SetAsideReports:
                 await asyncio.to_thread(self._folders.forget_removed)
 
     def untold(self) -> pb.SetAsideReport | None:
-        """The report that the applied metadata lacks, if any."""
+        """Return the report of the folders, or None if the applied metadata needs no update."""
         state = self._cache.state
         broker = state.brokers.get(self._broker_id)
         if broker is None or rules_of(state) < Level.SET_ASIDE_FOLDERS:

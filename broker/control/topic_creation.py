@@ -40,7 +40,10 @@ class TopicCreation:
         self.mirrored: Reserved | None = None
         """Returns the names that a mirror link will create."""
         self.size = (-1, -1)
-        """The partitions and replicas of a topic of `create`. -1: the controller's default."""
+        """The partition count and replication factor that `create` uses.
+
+        -1 selects the controller's default.
+        """
         self.declared: dict[str, NewTopic] = {}
         """Topics that the node is about to create. `create` uses these instead of `size`."""
         self._running: dict[str, asyncio.Future[None]] = {}
@@ -63,7 +66,7 @@ class TopicCreation:
     async def create_topics(
         self, controller: ControllerClient, topics: Iterable[NewTopic], client: str
     ) -> dict[str, ProtocolError]:
-        """Like `create`, but return an error for every topic that this call did not create.
+        """Create the topics, and return an error for every topic that this call did not create.
 
         The error is TOPIC_ALREADY_EXISTS also if another request was creating the topic.
         """

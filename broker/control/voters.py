@@ -25,7 +25,7 @@ Response = TypeVar(
 )
 
 _MARGIN_MS: Final = 2_000
-"""The broker waits this much longer than the controller, whose own timeout error says more."""
+"""The broker waits this much longer than the controller, whose timeout error has more detail."""
 
 
 class VoterAdmin:
@@ -42,7 +42,7 @@ class VoterAdmin:
         self._clock = clock
 
     async def describe(self, timeout_ms: int) -> pb.DescribeQuorumResponse:
-        """Return the quorum and its voters. ProtocolError REQUEST_TIMED_OUT."""
+        """Return the quorum and its voters. May raise REQUEST_TIMED_OUT."""
 
         async def ask(controller: KnownController, left_ms: int) -> pb.DescribeQuorumResponse:
             request = pb.DescribeQuorumRequest(cluster_id=self._cluster_id, timeout_ms=left_ms)
@@ -60,7 +60,7 @@ class VoterAdmin:
         internal: Address | None,
         timeout_ms: int,
     ) -> None:
-        """Add a voter. ProtocolError DUPLICATE_VOTER, INVALID_REQUEST, REQUEST_TIMED_OUT."""
+        """Add a voter. Raises DUPLICATE_VOTER, INVALID_REQUEST or REQUEST_TIMED_OUT."""
         node = pb.QuorumNode(node_id=node_id, raft=pb.QuorumAddress(host=raft[0], port=raft[1]))
         if internal is not None:
             node.internal.CopyFrom(pb.QuorumAddress(host=internal[0], port=internal[1]))
@@ -80,7 +80,7 @@ class VoterAdmin:
         _check(response.error_code, response.message)
 
     async def remove(self, node_id: int, directory_id: Uuid | None, timeout_ms: int) -> None:
-        """Remove a voter. ProtocolError VOTER_NOT_FOUND, INVALID_REQUEST, REQUEST_TIMED_OUT."""
+        """Remove a voter. Raises VOTER_NOT_FOUND, INVALID_REQUEST or REQUEST_TIMED_OUT."""
 
         async def ask(controller: KnownController, left_ms: int) -> pb.ChangeVotersResponse:
             request = pb.RemoveVoterRequest(
@@ -99,7 +99,7 @@ class VoterAdmin:
     async def unregister(self, node_id: int, timeout_ms: int) -> None:
         """Forget a removed voter. Needs level 26 of metadata.version.
 
-        ProtocolError CONTROLLER_ID_NOT_REGISTERED, INVALID_REQUEST, REQUEST_TIMED_OUT.
+        Raises CONTROLLER_ID_NOT_REGISTERED, INVALID_REQUEST or REQUEST_TIMED_OUT.
         """
 
         async def ask(controller: KnownController, left_ms: int) -> pb.ChangeVotersResponse:
@@ -114,7 +114,7 @@ class VoterAdmin:
         _check(response.error_code, response.message)
 
     async def confirm_clock(self, jump_ms: int, timeout_ms: int) -> None:
-        """Accept a jump of time. ProtocolError INVALID_REQUEST, REQUEST_TIMED_OUT."""
+        """Accept a jump of time. Raises INVALID_REQUEST or REQUEST_TIMED_OUT."""
 
         async def ask(controller: KnownController, left_ms: int) -> pb.ChangeVotersResponse:
             request = pb.ConfirmClockRequest(cluster_id=self._cluster_id, jump_ms=jump_ms)
@@ -124,7 +124,7 @@ class VoterAdmin:
         _check(response.error_code, response.message)
 
     async def describe_healing(self, timeout_ms: int) -> str:
-        """Return the status of healing as JSON. Needs level 28. ProtocolError REQUEST_TIMED_OUT."""
+        """Return the status of healing as JSON. Needs level 28. May raise REQUEST_TIMED_OUT."""
 
         async def ask(controller: KnownController, left_ms: int) -> pb.DescribeHealingResponse:
             request = pb.DescribeHealingRequest(cluster_id=self._cluster_id)
@@ -137,7 +137,10 @@ class VoterAdmin:
     async def call_mover(
         self, action: str, arguments_json: str, *, validate_only: bool, timeout_ms: int
     ) -> str:
-        """Return the result of a call of the family `moves`. Needs level 29. ProtocolError."""
+        """Run a call of the family `moves` on the controller, and return its result as JSON.
+
+        Needs level 29. Raises ProtocolError if the call fails.
+        """
         request = pb.CallMoverRequest(
             cluster_id=self._cluster_id,
             action=action,
