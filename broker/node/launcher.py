@@ -32,7 +32,7 @@ _MODULES: Final = (
     "broker.node.roles.controller",
 )
 _LATE_MODULES: Final = ("encodings.idna", "grpc._channel", "grpc._server")
-"""Libraries import these at their first use. Other versions may not have them."""
+"""Modules that libraries import at first use. Other library versions may not have them."""
 _REQUEST_BYTES_MAX: Final = 64 * 1024
 
 
@@ -50,7 +50,7 @@ def prepare_to_fork(*, rare_handlers: bool = True) -> None:
 
 
 def _load_server(*, rare_handlers: bool = True) -> None:
-    """Do once what each node would otherwise do."""
+    """Import the server once, so that the forked nodes need not import it."""
     with cached_dataclasses("node"):
         for name in _MODULES:
             import_module(name)
@@ -92,7 +92,9 @@ class _Launcher:
         raise SystemExit(0)
 
     def close(self) -> None:
-        """Leave nothing of the launcher in a node."""
+        """Close the launcher's sockets and reset its signal handling, so that a node inherits
+        neither.
+        """
         signal.set_wakeup_fd(-1)
         signal.signal(signal.SIGCHLD, signal.SIG_DFL)
         for one in (self._requests, self._signals, self._wakeup, *self._reports.values()):
@@ -121,8 +123,10 @@ class _Launcher:
                 os.close(descriptor)
 
     def _prepare(self, *, is_alone: bool) -> None:
-        """Load the handlers of rare APIs only if several nodes share them. A single node loads
-        them itself after its start, as it does without a launcher."""
+        """Load the handlers of rare APIs, but only if several nodes share them.
+
+        A single node loads them after its start, as it does without a launcher.
+        """
         if not self._has_rare_handlers and (self._has_forked or not is_alone):
             prepare_to_fork()
             self._has_rare_handlers = True

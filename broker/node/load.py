@@ -24,15 +24,21 @@ from storage.process.memory_use import Cgroup, cgroups_of
 PERIOD_SECONDS: Final = 10
 NAMED_MAX: Final = 10
 _KEPT_MAX: Final = 50
-"""Clients of one period."""
+"""The most clients that are kept for one period."""
 _NAMED_SHARE_MIN: Final = 0.01
-"""Otherwise every short-lived client of a quiet broker would create a series in Prometheus."""
+"""The smallest share of the broker's time for which a client is reported by name.
+
+Without this limit, every short-lived client of a quiet broker would create a series in Prometheus.
+"""
 _SCHEDULER: Final = Path(PROCESS_FOLDER, "thread-self/schedstat")
 
 
 @dataclass(frozen=True, slots=True)
 class Reading:
-    """Counters in seconds. None: the system does not report it, or the file cannot be opened."""
+    """The CPU counters at one moment, in seconds.
+
+    A value is None if the system does not report it, or if its file cannot be opened.
+    """
 
     now: float
     running: float
@@ -44,7 +50,10 @@ class Reading:
 
 
 class CpuReader:
-    """Call `read` on the loop's thread. Its files are in the kernel's memory, and never block."""
+    """Reads the CPU counters. Call `read` on the loop's thread.
+
+    The files that it reads are in the kernel's memory, and never block.
+    """
 
     def __init__(self, lag: LoopLag, cgroups: Sequence[Cgroup] | None = None) -> None:
         self._lag = lag
@@ -110,7 +119,10 @@ class LoadWatch:
 
 
 def _quota(cgroup: Cgroup) -> tuple[float, float] | None:
-    """The cores that a cgroup may use, and the CPU seconds that it has used."""
+    """Return the cores that a cgroup may use and the CPU seconds that it has used.
+
+    Returns None if the cgroup has no quota.
+    """
     if cgroup.version == 1:
         limits, usage, unit = ["cpu.cfs_quota_us", "cpu.cfs_period_us"], "cpuacct.usage", 1e9
     else:

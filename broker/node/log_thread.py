@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 EVENTS_MAX: Final = 10_000
-"""So many events may wait. Further ones are dropped, and the log reports how many."""
+"""The most log events that may wait. Further events are dropped, and the log reports how many."""
 FLUSH_SECONDS_MAX: Final = 2.0
 
 

@@ -35,11 +35,11 @@ ID_STEP: Final = 1_000
 _LISTENERS: Final = ("listeners", "advertised.listeners")
 _ADDRESSES: Final = ("internal.listener", "advertised.internal.listener", "http.listener")
 _FOLDER: Final = re.compile(r"node\.([0-9]+)")
-"""Without a hyphen, because node-1001 is the folder of a partition."""
+"""The name of a further broker's folder. It has no hyphen, because node-1001 names a partition."""
 
 
 def brokers_of(node: Loaded[NodeSettings], count: int) -> list[Loaded[NodeSettings]]:
-    """The settings of `count` brokers. ConfigError if they cannot run together."""
+    """Return the settings of `count` brokers. Raises ConfigError if they cannot run together."""
     if not 1 <= count <= BROKERS_MAX:
         raise ConfigError(f"--brokers must be between 1 and {BROKERS_MAX}, not {count}")
     if not node.settings.identity.is_broker:
@@ -59,7 +59,7 @@ def _broker(node: Loaded[NodeSettings], number: int) -> Loaded[NodeSettings]:
     node_id = node.settings.node_id + ID_STEP * number
     own: dict[str, Any] = {}
     if not given["broker.rack"]:
-        # Not the host name, which a container changes, and which machines may share.
+        # The host name is unsuitable: a container changes it, and machines may share it.
         own["broker.rack"] = f"machine-{node.settings.node_id}"
     if number:
         own["node.id"] = node_id

@@ -45,19 +45,20 @@ COLLECT_MS: Final = 60_000
 """Python starts a full collection by the number of new objects, which takes hours in a quiet node.
 But a closed TLS connection is a reference cycle with few objects and half a MiB of buffers."""
 COLLECT_SHARE: Final = 500
-"""These collections stop the node for at most this fraction of its time, or ten times as much
-while memory is short."""
+"""Full collections stop the node for at most 1/COLLECT_SHARE of its time, or ten times as much
+while memory is short.
+"""
 
 
 class Clients(Protocol):
-    """broker.api.network.listener.Server."""
+    """The methods of broker.api.network.listener.Server that the memory watch calls."""
 
     def fit_to_memory(self) -> None: ...
     async def shed(self, wanted_bytes: int) -> int: ...
 
 
 class MemoryWatch:
-    """Sets the attributes of `budget`."""
+    """Measures the node's memory use, updates `budget`, and frees memory when it is short."""
 
     def __init__(self, settings: MemorySettings, budget: MemoryBudget, clock: Clock) -> None:
         self._settings = settings
@@ -67,10 +68,12 @@ class MemoryWatch:
         self._container: tuple[memory_use.Cgroup, int] | None = None
         self._children: list[int] = []
         self._limit_bytes = UNLIMITED
-        """Of the container or the setting, whichever leaves less."""
+        """The limit of the container or of the setting, whichever leaves less memory free."""
         self._is_of_container = False
         self._survey_ms = self._free_caches_ms = self._trim_ms = self._reported_ms = clock.now_ms()
-        """When each is due, and until when the last shortage is reported."""
+        """When the next survey, emptying of caches and trim are due, and until when the last
+        shortage is reported.
+        """
         self._trimmed_bytes = memory_use.process_bytes(os.getpid())
         self._collected_ms, self._collection_ms = clock.now_ms(), 0
         """When the last full collection began, and how long it took."""
@@ -86,11 +89,12 @@ class MemoryWatch:
                 await asyncio.sleep((MEASURE_MS if is_limited else SURVEY_MS) / 1000)
                 if checking is None or checking.done():
                     checking = tasks.create_task(self.check())
-                else:  # a check takes several turns, and those are long when many clients are busy
+                # A check takes several loop turns, which are long when many clients are busy.
+                else:
                     self._measure()
 
     async def check(self) -> None:
-        """Measure once, and act. The first call sets the limit."""
+        """Measure once, and free memory if necessary. The first call sets the limit."""
         budget, now_ms = self._budget, self._clock.now_ms()
         if now_ms >= self._survey_ms:
             await self._survey()
@@ -180,7 +184,10 @@ class MemoryWatch:
             self._end_child_above(wanted_bytes // 4)
 
     def _end_child_above(self, size_bytes: int) -> bool:
-        """Kubernetes lets the kernel kill all processes of a container, so the node acts first."""
+        """Kill the largest child process if it exceeds `size_bytes`, and return whether it did.
+
+        Kubernetes lets the kernel kill all processes of a container, so the node acts first.
+        """
         children = _children()  # an id of the last survey may belong to another process by now
         size, pid = max(((memory_use.process_bytes(one), one) for one in children), default=(0, 0))
         if size <= size_bytes:

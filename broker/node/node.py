@@ -32,18 +32,20 @@ _SERVER_GRACE_SECONDS = 0.2
 
 
 class Node:
-    """One node: its components put together, started in order and drained in reverse.
+    """One node. It starts its components in order, and stops them in reverse.
 
-    Start: the HTTP listener serves, folders and journal are opened, the internal listener serves, a
-    controller joins the quorum, a broker registers (rule 1: a new incarnation), marks its folders
-    as running, takes up its replicas, is unfenced, and only then opens its client listeners.
+    At the start, the HTTP listener serves first. Then the folders and the journal are opened, the
+    internal listener serves, and a controller joins the quorum. A broker registers as a new
+    incarnation (rule 1), marks its folders as running and opens its replicas. It opens its client
+    listeners only after it is unfenced.
 
-    Stop (SIGTERM), each step bounded, also without a quorum (rule 14): leaders move to other
-    brokers, client connections drain, logs are flushed and marked as cleanly stopped, the quorum is
-    left.
+    At SIGTERM, leaders move to other brokers and client connections drain. Then the logs are
+    flushed and marked as cleanly stopped, and a controller leaves the quorum. Each step has a time
+    limit, even without a quorum (rule 14).
 
-    `join`: a controller without metadata waits to be added to the quorum.
-    `first_users` is called if a controller prepares the folder of a new cluster."""
+    With `join`, a controller without metadata waits to be added to the quorum.
+    `first_users` is called if a controller prepares the folder of a new cluster.
+    """
 
     def __init__(
         self,
@@ -76,8 +78,11 @@ class Node:
     async def run(
         self, stop: asyncio.Event, beside: Sequence[Coroutine[Any, Any, None]] = ()
     ) -> None:
-        """Serve until `stop` is set. ConfigError in one sentence for what cannot be served with;
-        whatever else ends a component ends the node. The work in `beside` ends with the node."""
+        """Serve until `stop` is set. The coroutines in `beside` end with the node.
+
+        Raises a ConfigError of one sentence if the node cannot serve as it is configured. Any other
+        failure of a component also ends the node.
+        """
         try:
             async with asyncio.TaskGroup() as group:
                 for work in beside:

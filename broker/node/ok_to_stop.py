@@ -3,11 +3,12 @@
     200 {"status": "ok to stop", "replicas": 12, "warnings": ["…", …]}
     503 {"status": "wait", "replicas": 12, "warnings": […], "reasons": ["…", …]}
 
-`warnings` are obstacles against which waiting does not help. `replicas` is the number of replicas
-that this broker should have; null on a controller, and while the metadata may be outdated. The
+`warnings` are obstacles that waiting does not remove. `replicas` is the number of replicas that
+this broker should have. It is null on a controller, and while the metadata may be outdated. The
 route needs no credentials, so it names no topic, and does its work at most twice a second.
 
-The brokers of a machine stop together, so a hook asks each, and none counts on the others.
+The brokers of a machine stop together. A hook therefore asks each of them, and none of them relies
+on the others.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ _PARTITIONS_PER_TURN: Final = 1_000
 
 
 class OkToStop:
-    """The roles of the node set `metadata` and `voters`."""
+    """Decides whether the node may stop now. The roles of the node set `metadata` and `voters`."""
 
     def __init__(self, node_id: int, readiness: Readiness) -> None:
         self.metadata: Callable[[], ClusterState | None] | None = None
@@ -41,7 +42,7 @@ class OkToStop:
         """When the last decision began, and its response."""
 
     async def respond(self, _: HttpRequest) -> HttpResponse:
-        """Requests share a decision, but only one that began after they arrived."""
+        """Respond with a decision that began after the request arrived. Requests may share it."""
         now = asyncio.get_running_loop().time
         arrived = now()
         async with self._lock:

@@ -1,4 +1,4 @@
-"""Sends to the log what would bypass it, since a collector may expect only JSON."""
+"""Sends stray output to the log, because a log collector may expect only JSON."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def seems_to_want_json(path: str) -> bool:
 
 
 def log_uncaught_exceptions() -> None:
-    """Make one event of each traceback that Python would print."""
+    """Log each traceback that Python would print as one event."""
 
     def of_thread(failed: threading.ExceptHookArgs) -> None:
         name = "?" if failed.thread is None else failed.thread.name
@@ -49,7 +49,7 @@ def log_uncaught_exceptions() -> None:
 def log_grpc_output() -> None:
     """Log the lines that gRPC's C++ code writes to descriptor 2, if GRPC_VERBOSITY turns them on.
 
-    Otherwise the descriptor stays as it is, because a pipe loses the last words of a crash.
+    Otherwise the descriptor is left unchanged, because a pipe loses the last output of a crash.
     """
     handler = logging.getLogger().handlers[0]
     is_silent = os.environ.get("GRPC_VERBOSITY", "NONE").upper() == "NONE"

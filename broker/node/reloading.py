@@ -42,7 +42,7 @@ RELOADED: Final = frozenset(
         broker_configs.DEAD_LETTER_TOPIC_PREFIX.name,
     }
 )
-"""A broker's components follow these through `LiveSettings`. All others need a restart."""
+"""The settings that a broker applies at a reload, through `LiveSettings`. Others need a restart."""
 
 
 def watch_sighup() -> asyncio.Event:
@@ -67,7 +67,7 @@ def reloaded(running: NodeSettings, read: Callable[[], NodeSettings]) -> NodeSet
     try:
         wanted = read()
         validate(wanted)
-    except Exception as error:  # no file may end a node that runs
+    except Exception as error:  # a bad settings file must not end a running node
         is_unforeseen = not isinstance(error, ConfigError)
         logger.error("reload failed, so the old settings stay: %s", error, exc_info=is_unforeseen)
         return running

@@ -61,7 +61,11 @@ class Stopped:
 
 
 class Supervisor:
-    """The process must have no other thread. It waits for signals, so that none interrupts it."""
+    """Forks the brokers of a machine, restarts them and stops them.
+
+    The process must have no other thread. It blocks signals and waits for them, so that no signal
+    interrupts its work.
+    """
 
     def __init__(self, node_ids: Sequence[int], notify: Notify | None = None) -> None:
         self._first_id = node_ids[0]
@@ -80,7 +84,8 @@ class Supervisor:
         self._has_reloaded = False
 
     def run(self) -> Forked | Stopped:
-        """Returns Forked in each broker's process, and Stopped in this one."""
+        """Supervise the brokers. Returns Forked in a broker's process, and Stopped in
+        this process."""
         signal.signal(signal.SIGCHLD, lambda *_: None)  # macOS discards it without a handler
         signal.pthread_sigmask(signal.SIG_BLOCK, _SIGNALS)
         received = signal.SIGALRM
@@ -134,7 +139,7 @@ class Supervisor:
             self._send(line)
 
     def _report(self, node_id: int, lines: str) -> bool:
-        """Called in the process of a broker."""
+        """Send a broker's status lines to the supervisor. Runs in the broker's process."""
         try:
             self._reports[1].send(
                 f"{node_id}\n{lines}".encode(errors="replace"), socket.MSG_DONTWAIT
@@ -170,7 +175,10 @@ class Supervisor:
         signal.pthread_sigmask(signal.SIG_UNBLOCK, {*_SIGNALS} - {signal.SIGHUP})
 
     def _reap(self) -> None:
-        """The first process of a container also inherits the children of a killed broker."""
+        """Collect the exit codes of ended children, and ignore those that are not brokers.
+
+        The first process of a container also inherits the children of a killed broker.
+        """
         with contextlib.suppress(ChildProcessError):
             while (ended := os.waitpid(-1, os.WNOHANG))[0]:
                 if ended[0] in self._running:

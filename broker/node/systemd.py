@@ -33,7 +33,10 @@ Notify: TypeAlias = Callable[[str], bool]
 
 
 def service_manager() -> Notify | None:
-    """None if no manager listens. Removes the variable, so that child processes send nothing."""
+    """Return a function that notifies the service manager, or None if no manager listens.
+
+    Removes NOTIFY_SOCKET from the environment, so that child processes send nothing.
+    """
     name = os.environ.pop("NOTIFY_SOCKET", "")
     if not name.startswith(("/", "@")):
         return None
@@ -72,7 +75,10 @@ class ServiceState:
         """Whether the manager has received READY since the start or the last reload."""
 
     def update(self, status: str, now: float, *, serves: bool, waits: bool) -> None:
-        """`waits`: the node cannot continue without a controller."""
+        """Send the status if it has changed, and READY or a timeout extension if one is due.
+
+        `waits` is true if the node cannot continue without a controller.
+        """
         if not waits:
             self._worked_at = now
         self._has_started |= serves or now - self._worked_at >= WAIT_SECONDS

@@ -209,7 +209,7 @@ def export(config: ConfigOption = None, data: DataOption = None) -> None:
 
 
 def _nodes(config: Sequence[str] | None, data: Path | None) -> tuple[Nodes, bool]:
-    """The named nodes, and whether they are a cluster of `ottla up`."""
+    """Return the named nodes, and whether they are a cluster of `ottla up`."""
     from broker.node.recovery.nodes import check_user, configured_nodes, local_nodes
 
     if config and data is not None:

@@ -95,7 +95,9 @@ class CopyWriter:
             await asyncio.to_thread(self._write, self._cache.state.copy(), offset)
 
     async def scrub(self, directory: LogDirectory) -> list[str]:
-        """Write the files anew that are damaged on the disk, and return their paths. OSError."""
+        """Rewrite the files that are damaged on the disk, and return their paths. May raise
+        OSError.
+        """
         if damaged := await asyncio.to_thread(self._find_damage, directory.path):
             await self.write_changes()
             self._changed.set()  # repeats a write that has failed
@@ -155,7 +157,8 @@ class CopyWriter:
         if state.controller_epoch < inherited.controller_epoch or offset < inherited.offset:
             return False
         if _has_unknown_topics(inherited, state):
-            # Not renamed: if the disk is full, the directory must not end without a copy.
+            # Copy instead of renaming, so that a full disk does not leave the directory without a
+            # copy.
             replace_file(self._vfs, os.path.join(path, PREVIOUS_NAME), inherited.encode())
         del self._inherited[path]
         return True

@@ -55,8 +55,11 @@ class FoundLog:
 
 @dataclass(frozen=True, slots=True)
 class Inventory:
-    """`broker_epoch` and `controller_epoch` are the highest in the directories' marks. `faults`
-    has a sentence for each file or folder that cannot be used."""
+    """What the log directories of one stopped broker contain.
+
+    `broker_epoch` and `controller_epoch` are the highest values in the directories' marks. `faults`
+    has a sentence for each file or folder that cannot be used.
+    """
 
     cluster_id: str
     node_id: int
@@ -69,10 +72,10 @@ class Inventory:
 
 
 def take_inventory(vfs: Vfs, directories: Sequence[str]) -> Inventory | None:
-    """Read the log directories of one broker. None: no broker has used any. Changes nothing.
+    """Read the log directories of one broker, without changing them.
 
-    Raises ConfigError if they belong to different nodes or to a newer release, and OSError if the
-    disk fails.
+    Returns None if no broker has used any of them. Raises ConfigError if they belong to different
+    nodes or to a newer release, and OSError if the disk fails.
     """
     metas = {path: meta for path in directories if (meta := marks.read_meta(vfs, path))}
     if not metas:
@@ -122,7 +125,7 @@ def _read_log(vfs: Vfs, folder: LogFolder, topic_id: Uuid) -> FoundLog:
 
 
 def _last_segment(vfs: Vfs, folder: str) -> str | None:
-    """The path, without its suffix, of the last segment that is not empty."""
+    """Return the path, without its suffix, of the last segment that is not empty."""
     for name in reversed(vfs.listdir(folder)):
         if names.base_offset_of(name) is not None:
             path = os.path.join(folder, name)
@@ -133,7 +136,7 @@ def _last_segment(vfs: Vfs, folder: str) -> str | None:
 
 
 def _last_indexed(vfs: Vfs, segment: str) -> int:
-    """The last position in the offset index of a segment, or 0."""
+    """Return the last position in the offset index of a segment, or 0."""
     if not vfs.exists(segment + names.INDEX_SUFFIX):
         return 0
     with closing(vfs.open(segment + names.INDEX_SUFFIX, OpenMode.READ)) as file:
@@ -145,13 +148,16 @@ def _last_indexed(vfs: Vfs, segment: str) -> int:
 
 
 def _highest(batches: Batches, position: int) -> tuple[int, int, int] | None:
-    """The highest (leader epoch, producer id, timestamp) of the intact batches from `position`."""
+    """Return the highest (leader epoch, producer id, timestamp) from `position` on.
+
+    Only intact batches count. The epoch and the timestamp are those of the last batch.
+    """
     last: BatchHeader | None = None
     producer_id = -1
     for _, found in batches.walk(position, resolves=True):
         if isinstance(found, BatchHeader):
             last = found
-            if found.producer_id < MIRRORED_ID_MIN:  # no controller allocates a higher one
+            if found.producer_id < MIRRORED_ID_MIN:  # no controller allocates a higher id
                 producer_id = max(producer_id, found.producer_id)
         elif position and last is None:
             break  # the index may be wrong
@@ -173,8 +179,10 @@ def export_line(inventory: Inventory) -> str:
 
 
 def parse_lines(text: str, source: str) -> list[Inventory]:
-    """The inventories in the text of the file `source`. Raises ConfigError if it has none, or
-    anything else."""
+    """Return the inventories in the text of the file `source`.
+
+    Raises ConfigError if the text has no inventory, or contains anything else.
+    """
     try:
         found = [_parse(line, source) for line in text.splitlines() if line.strip()]
         if not found:

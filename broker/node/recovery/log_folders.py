@@ -10,14 +10,17 @@ from storage import names
 from storage.vfs import Vfs
 
 RECOVERED: Final = ".recovered."
-"""Part of the new name of a topic whose own name another topic has."""
+"""The text that is added to a topic's name if another topic has that name."""
 
 _ASIDE: Final = re.compile(rf"(.+)\.[0-9a-f]{{32}}({names.STRAY_ENDING}|{names.KEPT_ENDING})")
 
 
 class LogFolder(NamedTuple):
-    """`is_stray`: the folder is set aside, or kept for an undeletion. Its name may then lack the
-    end of a long `topic`."""
+    """The folder of one log.
+
+    `is_stray` is true if the folder is set aside, or kept for an undeletion. The folder's name may
+    then lack the end of a long `topic`.
+    """
 
     path: str
     topic: str
@@ -26,7 +29,7 @@ class LogFolder(NamedTuple):
 
 
 def log_folders(vfs: Vfs, directory: str) -> list[LogFolder]:
-    """The logs in use and the stray logs, by their names alone."""
+    """Return the folders of the logs in use and of the stray logs, judged by their names alone."""
     found = []
     for name in vfs.listdir(directory):
         stray = _ASIDE.fullmatch(name)

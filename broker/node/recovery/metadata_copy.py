@@ -44,7 +44,7 @@ _CRC: Final = struct.Struct("<I")
 
 @dataclass(frozen=True, slots=True)
 class MetadataCopy:
-    """One copy. `snapshot` is decoded only on request, since a start needs only the header."""
+    """One copy of the metadata. `snapshot` is decoded on request: a start needs only the header."""
 
     controller_epoch: int
     offset: int
@@ -60,7 +60,7 @@ class MetadataCopy:
         return cls(state.controller_epoch, offset, timestamp_ms, encode_snapshot(state, offset))
 
     def state(self) -> ClusterState:
-        """Raises ConfigError if a newer release wrote the metadata."""
+        """Decode the metadata. Raises ConfigError if a newer release wrote it."""
         return decode_snapshot(self.snapshot)[0]
 
     def encode(self) -> bytes:
@@ -70,7 +70,10 @@ class MetadataCopy:
 
     @classmethod
     def decode(cls, content: bytes, path: str) -> MetadataCopy:
-        """Raises DecodeError if `content` is damaged, and NewerFormat for a later version."""
+        """Decode the content of a copy's file.
+
+        Raises DecodeError if `content` is damaged, and NewerFormat for a later version.
+        """
         end = len(content) - _CRC.size
         if end < _HEADER.size or _CRC.unpack_from(content, end)[0] != crc32c(content[:end]):
             raise DecodeError(f"{path} fails its checksum")
@@ -83,14 +86,16 @@ class MetadataCopy:
 
 
 def read_copy(vfs: Vfs, directory: str, name: str = COPY_NAME) -> MetadataCopy | None:
-    """The copy in a log directory, or None. Raises as `MetadataCopy.decode` does."""
+    """Return the copy in a log directory, or None. Raises the errors of `MetadataCopy.decode`."""
     path = os.path.join(directory, name)
     return MetadataCopy.decode(read_file(vfs, path), path) if vfs.exists(path) else None
 
 
 def read_quorum_mark(vfs: Vfs, directory: str) -> int:
-    """The lowest controller epoch that the broker of this directory may follow; 0 without a
-    mark."""
+    """Return the lowest controller epoch that the broker of this directory may follow.
+
+    Returns 0 if the directory has no mark.
+    """
     path = os.path.join(directory, QUORUM_MARK_NAME)
     text = read_file(vfs, path).strip() if vfs.exists(path) else b""
     return int(text) if text.isdigit() and len(text) < 11 else 0

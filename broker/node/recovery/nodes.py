@@ -38,8 +38,10 @@ class Nodes:
 
 
 def configured_nodes(files: Sequence[str]) -> Nodes:
-    """The nodes of settings files, or without files the node of the environment. Only the first
-    controller becomes a voter."""
+    """Return the nodes of the settings files, or the node of the environment if there are no files.
+
+    Only the first controller becomes a voter.
+    """
     all_settings = [load_node_settings(file, dict(os.environ)).settings for file in files or [""]]
     folders: list[NodeFolders] = []
     for settings in all_settings:
@@ -53,7 +55,7 @@ def configured_nodes(files: Sequence[str]) -> Nodes:
 
 
 def local_nodes(data: Path) -> Nodes:
-    """The nodes of a cluster of `ottla up`. All its controllers become voters."""
+    """Return the nodes of a cluster of `ottla up`. All its controllers become voters."""
     cluster = existing_cluster(data)
     folders = []
     for node in cluster.plan.nodes:
@@ -61,7 +63,7 @@ def local_nodes(data: Path) -> Nodes:
         text = to_toml(cluster.plan.node_settings(node, folder))
         found = _folders_of(load(NodeSettings, text=text, file_name=str(data)).settings)
         log_dirs = [str(path) for path in cluster.log_directories(node.node_id)]
-        # Without addresses, as founders are: `ottla up --port` may change them.
+        # Like the first voters, these store no addresses: `ottla up --port` may change them.
         folders.append(replace(found, log_dirs=log_dirs, raft=None, internal=None))
     users = credentials(ADMINISTRATOR, str(data / PASSWORD_FILE)) if cluster.plan.secure else ()
     return Nodes(cluster.plan.cluster_id, folders, users)

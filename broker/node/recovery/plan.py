@@ -52,7 +52,7 @@ _TIMESTAMP_MAX: Final = 253_402_300_799_000
 
 @dataclass(frozen=True, slots=True)
 class Source:
-    """Metadata of the lost quorum. `name` says where it is, for people."""
+    """Metadata of the lost quorum. `name` describes its location to the operator."""
 
     name: str
     state: ClusterState
@@ -65,16 +65,21 @@ class Choices:
     """What the operator has decided."""
 
     lost_brokers: frozenset[int] = frozenset()
-    """No partition waits for these, unless it has no other replica."""
+    """The brokers whose disks are lost. A partition waits for them only if it has no other replica.
+    """
     preferred_topics: frozenset[Uuid] = frozenset()
-    """These keep their name if another topic has it too."""
+    """The topics that keep their name if another topic has the same name."""
     users: Sequence[ScramCredentialChanged] = ()
-    """These are added, unless the metadata has them."""
+    """The users to add, unless the metadata already has them."""
 
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """The new quorum begins with `state`, in `term` and at `index`. The rest explains it."""
+    """The plan of a recovery.
+
+    The new quorum begins with `state`, in `term` and at `index`. The other fields explain the plan
+    to the operator.
+    """
 
     state: ClusterState
     term: int
@@ -95,9 +100,9 @@ def plan_recovery(
     timestamp_ms: int,
     broker_ids: Collection[int] = (),
 ) -> Plan:
-    """Plan from the brokers' `inventories`, and `from_voters` also from the named `voters`.
+    """Plan a recovery from the brokers' `inventories` and, if `from_voters`, from `voters`.
 
-    `broker_ids` are brokers that exist, whatever the metadata says. Raises ConfigError if the
+    `broker_ids` are brokers that exist, even if the metadata lacks them. Raises ConfigError if the
     inputs contradict each other.
     """
     _check_inputs(cluster_id, inventories, voters)
@@ -166,8 +171,11 @@ def _copies(cluster_id: str, inventories: Sequence[Inventory]) -> Iterator[Sourc
 
 
 def _newest_first(sources: list[Source], inventories: Sequence[Inventory]) -> list[Source]:
-    """The positions of two quorums cannot be compared. So a quorum that was formatted after the
-    loss, and does not know the brokers' data, comes last, even if an empty broker has joined it."""
+    """Sort the sources so that the newest metadata comes first.
+
+    The positions of two quorums cannot be compared. A quorum that was formatted after the loss, and
+    does not know the brokers' data, therefore comes last, even if an empty broker has joined it.
+    """
     with_logs = [inventory for inventory in inventories if inventory.logs] or inventories
     directory_ids = {one for inventory in with_logs for one in inventory.directory_ids}
     topic_ids = {log.topic_id for inventory in inventories for log in inventory.logs}
@@ -240,9 +248,10 @@ def _registrations(
 def _topics(
     newest: ClusterState, topics: Sequence[RecoveredTopic], timestamp_ms: int
 ) -> Iterator[Record]:
-    """The records that replace the topics of the newest metadata.
+    """Yield the records that replace the topics of the newest metadata.
 
-    A deleted topic gets its whole time for an undeletion again: it may have been undeleted since.
+    The time in which a deleted topic can be undeleted starts again, because the topic may have been
+    undeleted after this metadata.
     """
     yield from map(TopicRemoved, newest.topics)
     for topic in topics:
@@ -262,8 +271,11 @@ def _topics(
 
 
 def _mirrors(newest: ClusterState, topics: Sequence[RecoveredTopic]) -> Iterator[Record]:
-    """Links are paused, since their topics may have been promoted after this metadata. A link must
-    not find a source for a topic that has received another name."""
+    """Yield the records that pause all mirror links and stop the mirroring of renamed topics.
+
+    A link's topics may have been promoted after this metadata. A link must not find a source for a
+    topic that has received another name.
+    """
     yield from (replace(link, is_paused=True) for link in newest.mirror_links.values())
     for topic in topics:
         known = newest.topics.get(topic.topic_id) or newest.deleted_topics.get(topic.topic_id)

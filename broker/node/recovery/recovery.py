@@ -26,8 +26,11 @@ from storage.vfs import Vfs
 
 @dataclass(frozen=True, slots=True)
 class NodeFolders:
-    """The folders of one node. If it has `metadata_dir`, it becomes a voter of the new quorum, at
-    the addresses `raft` and `internal`. None means the address in the other nodes' settings."""
+    """The folders of one node.
+
+    A node with a `metadata_dir` becomes a voter of the new quorum, at the addresses `raft` and
+    `internal`. If an address is None, the address in the other nodes' settings applies.
+    """
 
     vfs: Vfs
     node_id: int
@@ -68,8 +71,10 @@ def _lock(vfs: Vfs, path: str, locks: contextlib.ExitStack) -> bool:
 
 
 def inventory_of(node: NodeFolders) -> Inventory | None:
-    """The inventory of a node's log directories, or None if they are empty. Raises ConfigError if
-    they belong to another node."""
+    """Return the inventory of a node's log directories, or None if they are empty.
+
+    Raises ConfigError if they belong to another node.
+    """
     inventory = take_inventory(node.vfs, node.log_dirs)
     if inventory is not None and inventory.node_id != node.node_id:
         raise ConfigError(
@@ -88,10 +93,11 @@ def read_plan(
     exported: Sequence[Inventory] = (),
     choices: Choices | None = None,
 ) -> Plan:
-    """Plan the recovery of `stopped` nodes. Changes nothing.
+    """Plan the recovery of `stopped` nodes, without changing anything.
 
-    `from_voters`: from a surviving controller, else from the brokers alone. `exported` are the
-    inventories of other machines. Raises ConfigError if there is nothing to recover from.
+    With `from_voters`, the plan uses a surviving controller. Otherwise it uses only the brokers.
+    `exported` are the inventories of other machines. Raises ConfigError if there is nothing to
+    recover from.
     """
     inventories = [found for node in nodes if (found := inventory_of(node)) is not None]
     here = {inventory.node_id for inventory in inventories}
@@ -121,7 +127,7 @@ def read_plan(
 def _read_voters(
     cluster_id: str, nodes: Sequence[NodeFolders]
 ) -> tuple[list[tuple[str, StoredVoter]], list[str]]:
-    """The metadata of the controllers, by name, and why the others have none that helps."""
+    """Return each controller's name and metadata, and why any controller has no usable metadata."""
     voters, faults = [], []
     for node in nodes:
         if (folder := node.metadata_dir) is None:

@@ -13,11 +13,11 @@ from controller.metadata.state import INTERNAL_TOPICS
 from ottla.core.identifiers import uuid_text
 
 PARTITIONS_SHOWN_MAX: Final = 10
-"""Of one topic."""
+"""The most partitions of one topic that are listed by name."""
 
 
 def actions(plan: Plan, voter_ids: Sequence[int]) -> Iterator[str]:
-    """What the recovery does, in sentences."""
+    """Yield sentences that describe what the recovery does."""
     state, source = plan.state, plan.source
     if len(voter_ids) == 1:
         yield f"Controller {voter_ids[0]} becomes a quorum of one, in term {plan.term}."
@@ -68,7 +68,7 @@ def _topic_actions(topic: RecoveredTopic) -> Iterator[str]:
 
 
 def risks(plan: Plan) -> Iterator[str]:
-    """What may be lost, and what the operator can do about it."""
+    """Yield sentences that describe what may be lost, and what the operator can do about it."""
     if plan.source is None:
         yield (
             "No broker has a copy of the metadata. Settings, users, rights and quotas are lost, "

@@ -43,8 +43,10 @@ def return_logs_once(
 def return_logs(
     vfs: Vfs, directories: Sequence[LogDirectory], state: ClusterState, node_id: int
 ) -> None:
-    """Rename the folders of the partitions that wait for this broker's log. A directory whose disk
-    fails goes offline, so that no empty log takes the place of one of its logs."""
+    """Rename the folders of the partitions that wait for this broker's log.
+
+    A directory whose disk fails goes offline, so that no empty log replaces one of its logs.
+    """
     wanted = {
         (topic.topic_id, partition.index): topic.name
         for topic in state.topics.values()
@@ -78,7 +80,10 @@ def return_logs(
 def _renames(
     vfs: Vfs, found: Mapping[_Partition, list[LogFolder]], wanted: Mapping[_Partition, str]
 ) -> list[tuple[LogFolder, str]]:
-    """(folder, new topic name). Logs that give up their name come first: others may need it."""
+    """Return (folder, new topic name) for each log to rename.
+
+    Logs that give up their name come first, because other logs may need that name.
+    """
     renames = []
     for key, folders in found.items():
         if any(one.path.endswith(names.KEPT_ENDING) for one in folders):

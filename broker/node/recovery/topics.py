@@ -24,16 +24,20 @@ from ottla.core.identifiers import Uuid
 from ottla.core.levels import Level
 
 LEADER_EPOCH_STEP: Final = 100_000
-"""Distance to the highest known epoch. Clients and unread logs may know later ones."""
+"""How far a recovery raises the highest known epoch. Clients and unread logs may know later epochs.
+"""
 LEADER_EPOCH_MAX: Final = 1 << 30
-"""Exclusive. No checksum covers the epoch in a batch, so a higher one counts as damage."""
+"""The exclusive upper bound of a valid leader epoch.
+
+No checksum covers the epoch in a batch, so a higher epoch counts as damage.
+"""
 KEEP_EVERYTHING: Final = {"cleanup.policy": "delete", "retention.ms": "-1", "retention.bytes": "-1"}
 _NAME_PART_MAX: Final = 200
 
 
 @dataclass(slots=True)
 class RecoveredTopic:
-    """One topic while it is planned. `known` are its partitions in the metadata, if any has it."""
+    """One topic in a plan. `known` are its partitions in the metadata, if any metadata has it."""
 
     topic_id: Uuid
     name: str
@@ -43,7 +47,7 @@ class RecoveredTopic:
     is_newest: bool = False
     """Whether the newest metadata has the topic."""
     logs: list[tuple[int, FoundLog]] = field(default_factory=list)
-    """Each with the id of its broker."""
+    """The topic's logs, each with the id of its broker."""
     undeleted_partition_count: int = 0
     earlier_name: str | None = None
     partitions: tuple[PartitionMetadata, ...] = ()
@@ -57,14 +61,17 @@ class RecoveredTopic:
         return any(log.has_records for _, log in self.logs)
 
     def brokers(self, *, stray: bool) -> set[int]:
-        """The brokers with stray logs of the topic, or with logs in use."""
+        """Return the brokers with stray logs of the topic if `stray`, and else with logs in use."""
         return {broker_id for broker_id, log in self.logs if log.is_stray == stray}
 
 
 @dataclass(frozen=True, slots=True)
 class Brokers:
-    """`read` brokers have an inventory of all their log directories. The others are `unread` if
-    their logs are expected back, else `lost`."""
+    """The brokers of the cluster, grouped by whether their logs were read.
+
+    `read` brokers have an inventory of all their log directories. The others are `unread` if their
+    logs are expected back, and otherwise `lost`.
+    """
 
     read: frozenset[int]
     unread: frozenset[int]
@@ -77,7 +84,10 @@ def recover_topics(
     brokers: Brokers,
     preferred: Collection[Uuid],
 ) -> list[RecoveredTopic]:
-    """`states` begins with the newest metadata. A `preferred` topic gets its own name."""
+    """Return the topics of the recovered cluster.
+
+    `states` begins with the newest metadata. A `preferred` topic keeps or regains its own name.
+    """
     by_name: dict[str, list[RecoveredTopic]] = {}
     for topic in _collect(states, inventories, brokers):
         if topic.topic_id in preferred and topic.name.endswith(_suffix(topic)):
@@ -146,7 +156,9 @@ def _collect(
 def _share_name(
     topics: list[RecoveredTopic], brokers: Brokers, preferred: Collection[Uuid]
 ) -> list[RecoveredTopic]:
-    """Of the topics with one name, one keeps it. The others get a new one if they may have records.
+    """Choose which of several topics with the same name keeps the name.
+
+    The others get a new name if they may have records, and are dropped otherwise.
 
     The topic that more brokers use is the later one: a broker that was away keeps a deleted topic.
     But if the brokers set a topic aside as a whole, and its successor is empty, clients have only
@@ -229,8 +241,11 @@ def _partitions(
 
 
 def _holders(logs: Sequence[tuple[int, FoundLog]], replicas: Collection[int]) -> set[int]:
-    """The brokers whose logs count. A stray log on a broker that is no replica has moved away, if
-    a log in use is as recent."""
+    """Return the brokers whose logs count.
+
+    A stray log on a broker that is not a replica counts as moved away if a log in use is at least
+    as recent.
+    """
     in_use = [log.leader_epoch for _, log in logs if log.has_records and not log.is_stray]
     return {
         broker_id
@@ -242,7 +257,10 @@ def _holders(logs: Sequence[tuple[int, FoundLog]], replicas: Collection[int]) ->
 
 
 def without_leader(partition: PartitionMetadata, awaited: Sequence[int] = ()) -> PartitionMetadata:
-    """The partition with higher epochs. It waits for the logs of `awaited`, or of all replicas."""
+    """Return the partition without a leader, and with higher epochs.
+
+    It waits for the logs of `awaited`, or of all replicas if `awaited` is empty.
+    """
     return replace(
         partition,
         isr=(),

@@ -60,7 +60,8 @@ class BrokerRole:
 
     @asynccontextmanager
     async def logs(self) -> AsyncIterator[LogManager]:
-        """The record logs; on leaving they are flushed and marked as cleanly stopped."""
+        """Open the record logs. When the block ends, flush them and mark them as
+        cleanly stopped."""
         settings = self._parts.settings
 
         def open_logs() -> LogManager:
@@ -98,7 +99,8 @@ class BrokerRole:
         settings = self._parts.settings
         cache = self._cache
         cache.controller_epoch = self._copies.controller_epoch_min
-        # Before the replicas subscribe: they would create empty logs in place of those that return.
+        # Subscribe before the replicas do, which would create empty logs in place of the returning
+        # logs.
         return_logs_once(self._parts.vfs, logs.directories, cache, settings.node_id)
         broker = Broker(settings, logs, cache, self._parts.clock, tls)
         internal.proof.states.append(lambda: cache.state)
@@ -225,7 +227,7 @@ class BrokerRole:
         self._parts.metrics.add_broker(broker, logs, server, compaction, self._parts.clock)
         self._parts.on_broker(RunningBroker(broker, logs, server, cleaner))
         await server.start()
-        # What it is elected for once it is unfenced, it must be able to serve.
+        # Once unfenced, the broker may be elected, so its replicas must be open first.
         if not await _until(broker.replicas.opened, stop):
             await server.close()
             return
@@ -255,7 +257,8 @@ class BrokerRole:
             await broker.archive.flush()
         timeout_ms = self._parts.settings.control.shutdown_ms_max
         handed_over = await broker.client.controlled_shutdown(timeout_ms)
-        # Without a quorum the other brokers are stopping too: nobody will confirm what waits.
+        # Without a quorum, the other brokers are stopping too, so waiting requests will not be
+        # confirmed.
         await server.close(None if handed_over else LONELY_DRAIN_MS_MAX)
 
     def _watch_load(self, group: asyncio.TaskGroup, services: BrokerServices) -> None:
@@ -291,7 +294,7 @@ class BrokerRole:
         parts.start(group, scrubber.run(broker.replicas.opened))
 
     def _listeners(self, group: asyncio.TaskGroup, services: BrokerServices) -> list[Listener]:
-        """The listeners for clients. Their certificates and keys are renewed."""
+        """Return the listeners for clients, and start renewing their certificates and keys."""
         opened = open_listeners(
             self._parts.settings.client_listeners(),
             Credentials(services.metadata, services.tokens),
@@ -325,13 +328,16 @@ class BrokerRole:
 
 
 def _on_refusals(server: Server) -> None:
-    """Let each consumer fetch again, and pass the gate with all partitions of its session."""
+    """Make each consumer fetch again, so that the gate checks all partitions of its session."""
     resolved.invalidate()
     server.end_waits()
 
 
 def _on_isolation(server: Server, broker: Broker) -> None:
-    """The isolation begins or ends. The requests that wait at its beginning would wait in vain."""
+    """Close the clients' connections shortly after the broker becomes isolated.
+
+    Their waiting requests would never complete. Does nothing when the isolation ends.
+    """
     if not broker.confirmation.is_isolated:
         return
     # The delay lets the requests in the gate, and each consumer's next fetch, get their referral.
@@ -340,7 +346,7 @@ def _on_isolation(server: Server, broker: Broker) -> None:
 
 
 async def _until(event: asyncio.Event, stop: asyncio.Event) -> bool:
-    """Wait for `event`; False when `stop` came first."""
+    """Wait for `event` or `stop`. Returns False if `stop` is set."""
     waits = [asyncio.ensure_future(event.wait()), asyncio.ensure_future(stop.wait())]
     try:
         await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)

@@ -45,8 +45,9 @@ FOLDER_CHECK_SECONDS = 3.0
 class ControllerRole:
     """The role of a controller: its voter of the quorum, its metadata folder, and its service.
 
-    `join`: a controller without metadata waits to be added to the quorum.
-    `first_users` is called if the controller prepares the folder of a new cluster."""
+    With `join`, a controller without metadata waits to be added to the quorum.
+    `first_users` is called if the controller prepares the folder of a new cluster.
+    """
 
     def __init__(
         self, parts: NodeParts, *, initialize: bool, join: bool, first_users: FirstUsers | None
@@ -62,7 +63,8 @@ class ControllerRole:
         return len(self._parts.settings.addresses.voters()) == 1
 
     def check_folder(self) -> None:
-        """ConfigError: a newer version wrote the metadata folder, or it cannot be written to."""
+        """Raise ConfigError if a newer release wrote the metadata folder, or if it is
+        not writable."""
         folder = self._parts.settings.identity.metadata_log_dir
         with self._explaining(folder):
             refuse_newer_folder(folder, self._parts.vfs)
@@ -76,9 +78,10 @@ class ControllerRole:
         *,
         has_broker_data: bool,
     ) -> AsyncIterator[None]:
-        """This node's voter of the quorum, and the controller's service on `internal`.
+        """Run this node's voter, and the controller's service on `internal`, until the block ends.
 
-        `has_broker_data`: the broker of this node has been part of a cluster."""
+        `has_broker_data` is true if the broker of this node has been part of a cluster.
+        """
         settings = self._parts.settings
         voters = settings.addresses.voters()
         folder = settings.identity.metadata_log_dir
@@ -142,7 +145,10 @@ class ControllerRole:
     def _join_policy(
         self, users: list[metadata_pb2.ScramCredentialRecord], has_broker_data: bool
     ) -> tuple[JoinPolicy, list[metadata_pb2.ScramCredentialRecord]]:
-        """Whether a new cluster may be created, and its users. `users` are those of --format."""
+        """Return whether a new cluster may be created, and that cluster's first users.
+
+        `users` are the users that --format has stored.
+        """
         if has_broker_data:
             return JoinPolicy("has data of an existing cluster in its log.dirs"), users
         if self._join:
@@ -155,8 +161,10 @@ class ControllerRole:
         return JoinPolicy(), users
 
     async def _watch_folder(self, folder: str) -> None:
-        """Keep the ballast filled, and report a removed folder. Writes to a removed journal
-        succeed, so the quorum itself notices nothing."""
+        """Keep the ballast file filled, and report a removed folder.
+
+        Writes to a removed journal succeed, so the quorum itself notices nothing.
+        """
         problem = Problem(
             ProblemKind.METADATA_REMOVED,
             f"the files of {folder} were removed, so this controller cannot start again",
@@ -238,7 +246,7 @@ class ControllerRole:
 
     @contextlib.contextmanager
     def _explaining(self, folder: str) -> Iterator[None]:
-        """Raise the faults of opening the folder as ConfigError, with a remedy that fits."""
+        """Turn errors from opening the folder into a ConfigError with a fitting remedy."""
         try:
             yield
         except DamagedVoter as error:

@@ -45,7 +45,8 @@ class NodeParts:
     def __init__(self, settings: NodeSettings) -> None:
         self.settings = settings
         self.was_superseded = False
-        """Whether this process has served as the node before, until another one got its id."""
+        """Whether this process served as the node before, until another process got the node's id.
+        """
         self.clock: Clock = ClusterClock(SystemClock())
         self.vfs = OsVfs()
         self.memory = MemoryWatch(settings.memory, budget, self.clock)
@@ -58,13 +59,13 @@ class NodeParts:
         self.on_broker: Callable[[RunningBroker], None] = lambda broker: None
         """Called once, before the broker serves clients."""
         self.scrub_voter: Callable[[], Awaitable[None]] | None = None
-        """Set if the node is a controller."""
+        """Scrubs the voter's files. It is None unless the node is a controller."""
         self.admits_call: Admits | None = None
-        """For the internal listener. Only a test sets it."""
+        """Decides which calls the internal listener accepts. Only a test sets it."""
         self.watch_handlers: Callable[[Sequence[Handler]], Sequence[Handler]] = lambda found: found
         """Returns the handlers that the broker uses. Only a test sets it."""
         self.has_controller: Callable[[], bool] = lambda: True
-        """False while a role that has started finds no active controller."""
+        """Returns False while a role that has started finds no active controller."""
         self.on_reload: Callable[[NodeSettings], None] = lambda settings: None
         self._tasks: list[asyncio.Task[None]] = []
 
@@ -85,7 +86,7 @@ class NodeParts:
             task.cancel()
 
     async def end_tasks(self) -> None:
-        """Cancel the tasks and wait for their ends, whatever these are."""
+        """Cancel the tasks and wait until they end, ignoring their results and errors."""
         self.cancel_tasks()
         if self._tasks:
             await asyncio.wait(self._tasks)

@@ -35,7 +35,10 @@ class TimeFile:
         self._path = f"{folder}/{NAME}"
 
     def load(self) -> ClusterTime | None:
-        """None without a file. A damaged one confirms no time at all. Blocks."""
+        """Return the stored time, or None if there is no file. Blocks.
+
+        A damaged file results in time 0, which confirms no time at all.
+        """
         try:
             data = read_file(self._vfs, self._path)
             time = ClusterTime(*_FIELDS.unpack_from(data))
@@ -49,7 +52,7 @@ class TimeFile:
         return ClusterTime(0)
 
     def save(self, time: ClusterTime) -> None:
-        """Blocks."""
+        """Write the time to the file, and only log a failure. Blocks."""
         try:
             replace_file(self._vfs, self._path, _encode(time))
         except OSError as error:
@@ -62,7 +65,8 @@ class TimeFile:
             time = keeper.time
             if time and (saved is None or abs(time.timestamp_ms - saved.timestamp_ms) >= SAVE_MS):
                 await asyncio.to_thread(self.save, saved := time)
-            # The first process of a new cluster may be a short one.
+            # Poll faster until the first save: the first process of a new cluster may be
+            # short-lived.
             await asyncio.sleep(_POLL_SECONDS if saved else _POLL_SECONDS / 20)
 
 

@@ -1,7 +1,7 @@
-"""When a controller checks its files (controller/quorum/voter_files.py).
+"""Schedules the checks of a controller's files (controller/quorum/voter_files.py).
 
 The files are small, so a check each minute costs little. It needs no stored position, and no
-command has to reach a controller that is no broker.
+command has to reach a controller that is not also a broker.
 """
 
 from __future__ import annotations
@@ -20,7 +20,10 @@ if TYPE_CHECKING:
     from controller.quorum.voter_files import VoterFiles
 
 STATE_NAME: Final = "voter.damage"
-"""Written only after damage. Not `scrub.state`: a log directory may be the same folder."""
+"""The file that records damage. It is written only after damage is found.
+
+The name is not `scrub.state`, because a log directory may be the same folder.
+"""
 INTERVAL_MS_MAX: Final = 60_000
 REWRITE_MS_MAX: Final = 10_000
 POLL_MS: Final = 50
@@ -38,7 +41,7 @@ class VoterScrub:
         self._error = ""
 
     async def run(self, interval_ms: int) -> None:
-        """Run until cancelled. An interval of 0 turns the checks off, but for those on request."""
+        """Scrub periodically until cancelled. With an interval of 0, only requested scrubs run."""
         while True:
             async with self._lock:
                 await self._load()  # an operator may have deleted the file
@@ -51,7 +54,8 @@ class VoterScrub:
                     self._error = str(error)
 
     async def scrub(self) -> None:
-        """Check the files, and wait until they are repaired. OSError if either fails."""
+        """Check the files, and wait until they are repaired. Raises OSError if either
+        step fails."""
         async with self._lock:
             if damaged := await asyncio.to_thread(self._files.scrub):
                 await self._load()

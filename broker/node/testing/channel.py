@@ -54,7 +54,7 @@ when the command is first used."""
 
 
 async def run_command(node: ControlledNode, name: str, arguments: Mapping[str, Any]) -> Any:
-    """Return the result of a command. OttlaError: the table does not have it."""
+    """Run a command and return its result. Raises OttlaError if COMMANDS does not have it."""
     if name not in COMMANDS:
         raise OttlaError(
             f"there is no command {name!r}; install the same version of ottla and ottla-server"
@@ -65,7 +65,7 @@ async def run_command(node: ControlledNode, name: str, arguments: Mapping[str, A
 
 
 def identify(node: ControlledNode) -> int:
-    """The id of the node."""
+    """Return the id of the node."""
     return node.parts.settings.node_id
 
 
@@ -73,7 +73,7 @@ def identify(node: ControlledNode) -> int:
 async def controlled(parts: NodeParts, folder: Path) -> AsyncIterator[None]:
     """Apply the kept commands, and serve the test until the block ends.
 
-    ConfigError: `folder` is missing, or other users have access to it.
+    Raises ConfigError if `folder` is missing, or if other users have access to it.
     """
     node = ControlledNode(parts, folder)
     channel = _Channel(node)

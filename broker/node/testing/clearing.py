@@ -34,7 +34,7 @@ from ottla.protocol.extensions.deleted_topics import deleted_name
 
 
 def read_users(node: ControlledNode) -> list[str]:
-    """The salted credentials of all users, for `clear_metadata`."""
+    """Return the salted credentials of all users, for `clear_metadata`."""
     known = broker_of(node).broker.services.metadata.state.scram_credentials
     return [
         scram_credential_message(*key, credential).SerializeToString().hex()
@@ -43,7 +43,7 @@ def read_users(node: ControlledNode) -> list[str]:
 
 
 def hold_clients(node: ControlledNode, on: bool) -> None:
-    """A kept command: see holding.py."""
+    """Start or stop delaying the requests of clients (holding.py). This is a kept command."""
     node.hold.turn(on=on)
 
 
@@ -81,7 +81,7 @@ async def renew_topics(node: ControlledNode, names: Sequence[str]) -> list[str]:
 async def clear_metadata(
     node: ControlledNode, keep_topics: Sequence[str], users: Sequence[str]
 ) -> None:
-    """Run in one node. Returns when all brokers have applied the changes."""
+    """Reset the metadata, and return when all brokers have applied the changes. Run in one node."""
     broker = broker_of(node).broker
     kept = {*keep_topics, node.parts.settings.audit.topic or ""}
     async with bounded("clear the metadata"):
@@ -128,7 +128,7 @@ async def _purge(broker: Broker, is_wanted: Callable[[Uuid], bool]) -> None:
 
 
 async def _delete_mirrors(broker: Broker) -> None:
-    """Their topics become ordinary ones."""
+    """Delete all mirror links. Their topics become ordinary topics."""
     while links := broker.services.metadata.state.mirror_links:
         link = replace(next(iter(links.values())), is_promoted=True)
         context = (await broker.mirror.load()).context

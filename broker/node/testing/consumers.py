@@ -20,7 +20,7 @@ _REPLICATION_SECONDS_MAX: Final = 2.0
 
 
 def end_offsets(node: ControlledNode) -> list[tuple[str, str, int, int]]:
-    """The topic, topic id, index and end offset of each replica. It needs no leader."""
+    """Return the topic, topic id, index and high watermark of each replica. Needs no leader."""
     if node.running is None:
         return []
     broker = node.running.broker
@@ -34,7 +34,7 @@ def end_offsets(node: ControlledNode) -> list[tuple[str, str, int, int]]:
 
 
 def fingerprint(node: ControlledNode) -> list[int]:
-    """Numbers that change with the metadata, with each record, and when a member disconnects."""
+    """Return numbers that change with the metadata, each record, and a member's disconnect."""
     if node.running is None:
         return []
     broker = node.running.broker
@@ -48,9 +48,9 @@ def fingerprint(node: ControlledNode) -> list[int]:
 
 
 def recent_fetches(node: ControlledNode, age_ms_max: int) -> list[tuple[str, str, int]]:
-    """The client id, topic and index of each partition of each recently used fetch session.
+    """Return (client id, topic, index) for each partition of each recently used fetch session.
 
-    It leaves out a fetch beyond the end of a log, whose consumer has yet to find its position.
+    A fetch beyond the end of a log is left out, because its consumer has yet to find its position.
     """
     if node.running is None:
         return []
@@ -66,12 +66,12 @@ def recent_fetches(node: ControlledNode, age_ms_max: int) -> list[tuple[str, str
 
 
 def fetching_clients(node: ControlledNode) -> list[str]:
-    """The client id of each open connection that has sent a fetch."""
+    """Return the client id of each open connection that has sent a fetch."""
     return [session.client_id or "" for session in _consumer_connections(node)]
 
 
 def connected_members(node: ControlledNode) -> dict[str, int]:
-    """For each group, how many connections its members use."""
+    """Return, for each group, how many connections its members use."""
     sessions = [] if node.running is None else node.running.server.sessions()
     used = {
         (group_id, one.connection_id) for group_id, _, one in node.members.with_sessions(sessions)
@@ -80,7 +80,7 @@ def connected_members(node: ControlledNode) -> dict[str, int]:
 
 
 def topics_in_use(node: ControlledNode) -> list[str]:
-    """The topics in which a connected consumer may have a position."""
+    """Return the topics in which a connected consumer may have a position."""
     if node.running is None:
         return []
     # A client may leave its fetch session open when it ends.
@@ -102,7 +102,7 @@ def _consumer_connections(node: ControlledNode) -> list[Session]:
 
 
 def _fetched(broker: Broker) -> Iterator[tuple[FetchSession, str, FetchedPartition]]:
-    """Each partition of each fetch session, with the name of its topic."""
+    """Yield each partition of each fetch session, with the name of its topic."""
     names = {topic_id: name for name, topic_id in broker.services.metadata.state.topic_ids.items()}
     for sessions in broker.services.fetch_sessions.by_fetcher().values():
         for session in sessions:
@@ -111,14 +111,14 @@ def _fetched(broker: Broker) -> Iterator[tuple[FetchSession, str, FetchedPartiti
 
 
 async def complete_transactions(node: ControlledNode) -> None:
-    """A producer's commit returns before the markers are written. Wait for them."""
+    """Wait until transaction markers are written. A producer's commit returns before that."""
     if node.running is not None:
         async with bounded("write the markers of transactions"):
             await until_completed(node.running.broker)
 
 
 async def wait_replicated(node: ControlledNode) -> None:
-    """A send with acks=1 returns before consumers can read its record. Wait for that, briefly."""
+    """Wait briefly until consumers can read all records. A send with acks=1 returns earlier."""
     if node.running is None:
         return
     led = [one for one in node.running.broker.replicas.partitions if one.is_leader]

@@ -31,7 +31,8 @@ if TYPE_CHECKING:
     from broker.node.roles.parts import RunningBroker
 
 MEMBERS_MAX: Final = 100_000
-"""Beyond it, the member that has been silent longest counts as disconnected."""
+"""The most members that are tracked. Beyond this, the longest silent member counts as disconnected.
+"""
 _OF_MEMBERS: Final = frozenset(
     {
         ApiKey.JOIN_GROUP,
@@ -44,7 +45,7 @@ _OF_MEMBERS: Final = frozenset(
 )
 _LOOK_UPS: Final = frozenset({ApiKey.METADATA, ApiKey.LIST_OFFSETS})
 TOPICS_MAX: Final = 10_000
-"""So many names are noted for one connection."""
+"""The most topic names that are noted for one connection."""
 T = TypeVar("T")
 
 
@@ -67,14 +68,14 @@ class Members:
             self._connection_ids.popitem(last=False)
 
     def connected(self, sessions: Iterable[Session]) -> dict[str, set[str]]:
-        """The ids of the members that use one of `sessions`, by group id."""
+        """Return the ids of the members that use one of `sessions`, by group id."""
         found: dict[str, set[str]] = {}
         for group_id, member_id, _ in self.with_sessions(sessions):
             found.setdefault(group_id, set()).add(member_id)
         return found
 
     def with_sessions(self, sessions: Iterable[Session]) -> Iterator[tuple[str, str, Session]]:
-        """The group id, member id and session of the same members."""
+        """Yield (group id, member id, session) for each member that uses one of `sessions`."""
         by_id = {session.connection_id: session for session in sessions}
         for (group_id, member_id), connection_id in self._connection_ids.items():
             if connection_id in by_id:
@@ -127,7 +128,7 @@ class _Watched(RareHandler):
 
 
 class LockClock(SystemClock):
-    """Monotonic time includes all jumps, so that locks expire. It never goes back.
+    """A clock whose monotonic time includes all jumps, so that locks expire. It never goes back.
 
     Wall time stays real, because share partitions compare it with the timestamps of records.
     """
@@ -150,7 +151,7 @@ class ControlledNode:
         self.parts = parts
         self.folder = folder
         self.running: RunningBroker | None = None
-        """None until the broker has registered. It is set before clients are served."""
+        """The broker's parts, or None until it has registered. Set before clients are served."""
         self._waiting: list[Callable[[RunningBroker], None]] = []
         self._states: dict[object, Any] = {}
         parts.on_broker = self._note_broker
@@ -163,7 +164,10 @@ class ControlledNode:
         parts.watch_handlers = self._watch
 
     def state(self, kind: Callable[[ControlledNode], T]) -> T:
-        """The node's only `kind`, in which a command keeps its state. The first call creates it."""
+        """Return the node's only instance of `kind`, in which a command keeps its state.
+
+        The first call creates the instance.
+        """
         if kind not in self._states:
             self._states[kind] = kind(self)
         found: T = self._states[kind]

@@ -82,7 +82,7 @@ class Request:
         return error_response(self.spec, self.body, self.version, code, message)
 
     def topics(self, only: str | None) -> set[Entity]:
-        """The names and ids of the request's topics. With `only`, those of that topic alone."""
+        """Return the names and ids of the request's topics, or just those of the topic `only`."""
         key, body, known = self.spec.api_key, self.body, self.services.metadata.state.topic_ids
         named = entities(body, self.version)
         found = {topic for kind in TOPIC_ENTITIES for topic in named.get(kind, ())}
@@ -96,9 +96,10 @@ class Request:
 def failure(
     request: Request, code: ErrorCode, topic: str | None
 ) -> Callable[[], Reply[Response]] | None:
-    """A function that serves `request` with the error, in place of the handler.
+    """Return a function that serves `request` with the error, in place of the handler.
 
-    None: the request does not concern `topic`, or its response has no place for an error.
+    Returns None if the request does not concern `topic`, or if its response has no place for an
+    error.
     """
     key, topics = request.spec.api_key, request.topics(topic)
     if topic is not None and not topics:
@@ -148,7 +149,10 @@ def _by_topic(request: Request, code: ErrorCode, topics: set[Entity]) -> Reply[R
 
 
 def _note_refused_batches(request: Request, code: ErrorCode) -> None:
-    """Without this, the second batch of a new producer could overtake its failed first one."""
+    """Record the request's batches as refused.
+
+    Otherwise the second batch of a new producer could overtake its failed first batch.
+    """
     refused, now_ms = request.services.refused_batches, request.services.clock.now_ms()
     for topic in request.body.topic_data:
         for data in topic.partition_data:
@@ -156,7 +160,7 @@ def _note_refused_batches(request: Request, code: ErrorCode) -> None:
 
 
 def _fetch(request: Request, code: ErrorCode, topics: set[Entity]) -> Reply[Response]:
-    """The handler runs, so that the client's fetch session stays valid."""
+    """Fail `topics` in a Fetch. The handler runs, so that the fetch session stays valid."""
     services = copy.copy(request.services)
     services.replicas = cast(Any, _FailingReplicas(request, code, topics))
     return replace(request, services=services).handle()
@@ -182,7 +186,10 @@ class _FailingReplicas:
 
 
 async def _metadata(request: Request, code: ErrorCode, topics: set[Entity]) -> Response:
-    """The handler runs, because clients discard a response without brokers."""
+    """Fail `topics` in a Metadata response.
+
+    The handler runs, because clients discard a response without brokers.
+    """
     body = replace(request.body, allow_auto_topic_creation=False)
     result = replace(request, body=body).handle()
     if isinstance(result, Awaitable):

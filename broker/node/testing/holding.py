@@ -29,11 +29,11 @@ HELD_APIS: Final = frozenset(
     }
 )
 _HELD_SECONDS_MAX: Final = 120.0
-"""Longer than a reset may take."""
+"""The longest time that a request is delayed. It is longer than a reset may take."""
 
 
 class Hold:
-    """While it is on, requests wait before their handler runs."""
+    """A switch that makes requests wait before their handler runs."""
 
     def __init__(self) -> None:
         self._ended = asyncio.Event()

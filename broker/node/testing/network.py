@@ -72,7 +72,10 @@ def install(node: ControlledNode, replace: Callable[[Any, str, Any], None] = set
 
 
 class _CutPeer(Peer):
-    """While it is cut, it drops messages, opens no call, and cannot prove its voter dead."""
+    """A Raft peer that a test can cut off.
+
+    While it is cut off, it drops messages, opens no call, and cannot prove its voter dead.
+    """
 
     def __init__(self, callers: Callers, *arguments: Any) -> None:
         super().__init__(*arguments)

@@ -17,22 +17,24 @@ from broker.node.testing.failures import Request, failure
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.tools.local.control import EXEMPT_CLIENT_ID, HitCounter
 
-# Holds responses back.
-#
-# The handler has run by then. Appends therefore keep their order, and no borrowed buffer is used
-# later. The connection sends its responses in order, and limits how many may wait.
-
 
 class Delay:
-    """Delays responses by `seconds`, from the moment at which each is ready."""
+    """Delays responses by `seconds`, from the moment at which each is ready.
+
+    The handler has run by then. Appends therefore keep their order, and no borrowed buffer is used
+    later. The connection sends its responses in order, and limits how many may wait.
+    """
 
     def __init__(self, seconds: float) -> None:
         self._seconds = seconds
         self._held: dict[asyncio.Future[Any], asyncio.Future[Any]] = {}
 
     def hold(self, response: Reply[Response]) -> Awaitable[Response]:
-        """What a handler has returned, but later. A lost connection treats both alike: it cancels a
-        future, and lets a coroutine finish."""
+        """Return an awaitable that delivers the handler's response after the delay.
+
+        A lost connection treats the delayed reply like the original: it cancels a future, and lets
+        a coroutine finish.
+        """
         if isinstance(response, Coroutine):
             return self._when_run(response)
         loop = asyncio.get_running_loop()
@@ -95,7 +97,7 @@ class _Rule:
 
 
 class RequestFaults:
-    """A request receives the oldest error and the oldest delay that match it."""
+    """Applies a test's faults. A request receives the oldest matching error and delay."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder

@@ -19,7 +19,7 @@ _POLL_SECONDS: Final = 0.001
 
 
 def status(node: ControlledNode) -> dict[str, Any]:
-    """The fields of `Status` in ottla/testing/node_commands.py."""
+    """Return the fields of `Status` in ottla/testing/node_commands.py."""
     found: dict[str, Any] = {"timestamp_ms": client_timestamp_ms(node.parts.clock)}
     if node.running is None or node.parts.readiness.stage is not None:
         return found

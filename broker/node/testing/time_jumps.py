@@ -24,7 +24,7 @@ from ottla.core.clock import Jump, expiry_timestamp_ms
 
 
 def set_clock(node: ControlledNode, jumps: Sequence[Sequence[int]]) -> None:
-    """A kept command: see `MovedClock.set_jumps`."""
+    """Move the node's clock (see `MovedClock.set_jumps`). This is a kept command."""
     before_ms = node.clock.ahead_ms
     node.clock.set_jumps([Jump(*jump) for jump in jumps])
     skipped_ms = max(node.clock.ahead_ms - before_ms, 0)
