@@ -56,8 +56,8 @@ class AbsentLogs:
         if not directory.knows_log_ends:  # a later start may follow a clean stop
             self._checkpoints.note_unclean(key, True)
         return LogDamaged(
-            f"the folder {name} is missing from {directory.path}, although the log had records. "
-            "Nothing was changed"
+            f"the folder {name} is missing from {directory.path}, although the log had records "
+            f"below offset {self._known_end_offset(directory, key)}. Nothing was changed"
         )
 
     def forget(self, topic_id: Uuid, partition: int, *, accepts_loss: bool = False) -> None:

@@ -9,7 +9,9 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 
 from ottla.client import Admin
 from ottla.testing import Cluster
+from storage.manager.absent_logs import UNRECORDED_OFFSETS_MAX
 from tests.support.cluster.local_user import user as user
+from tests.support.cluster.operating import documented, reported
 from tests.support.waiting import SECONDS_MAX, wait_until
 
 SETTINGS = {"offsets.topic.num.partitions": 1, "group.initial.rebalance.delay.ms": 0}
@@ -18,7 +20,7 @@ SETTINGS = {"offsets.topic.num.partitions": 1, "group.initial.rebalance.delay.ms
 def write(cluster: Cluster, values: list[bytes]) -> None:
     producer = Producer({"bootstrap.servers": cluster.bootstrap, "log_level": 0})
     for value in values:
-        producer.produce("orders", value)
+        producer.produce("orders", value, key=value)
     assert producer.flush(SECONDS_MAX) == 0
 
 
@@ -75,6 +77,30 @@ def test_no_group_skips_new_records_after_the_only_folder_was_lost(user, stop):
         read_all = user.well("consume", "orders", "--from-beginning", "--to-end")
         assert read_all.output.count("new ") == len(new)
         user.well("doctor")
+
+
+@pytest.mark.parametrize("policy", ["delete", "compact"])
+def test_archived_records_return_before_the_lost_offsets_are_skipped(tmp_path, policy):
+    with Cluster(1, archive=tmp_path, settings=SETTINGS) as cluster:
+        with Admin(cluster.bootstrap) as admin:
+            admin.create_topic("orders", 1, 1, configs={"cleanup.policy": policy})
+            write(cluster, [b"old"])
+            admin.create_restore_point("before")
+        cluster.kill(1)
+        shutil.rmtree(folder_of(cluster, 1))
+        cluster.start(1)
+        reported(cluster, 1, "log_damaged")
+        documented(cluster, "ottla leader elect --unclean")
+        write(cluster, [b"new"])
+        with Admin(cluster.bootstrap) as admin:
+            admin.create_restore_point("after")
+        cluster.kill(1)
+        cluster.start(1)
+        consumer = consumer_of(cluster, "reader")
+        consumer.assign([TopicPartition("orders", 0, 0)])
+        assert read(consumer, b"new") == [b"old", b"new"]
+        assert consumer.position(consumer.assignment())[0].offset > UNRECORDED_OFFSETS_MAX
+        consumer.close()
 
 
 def test_a_replica_that_returns_to_a_killed_broker_is_not_damaged():

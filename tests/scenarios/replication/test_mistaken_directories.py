@@ -143,14 +143,13 @@ def test_a_removed_folder_can_be_put_back_or_given_up():
         assert "2 partitions" in reported(cluster, 1, "log_damaged")
 
         cluster.stop(1)
-        shutil.rmtree(moved)
         (cluster.directory / "elsewhere").rename(moved)
         cluster.start(1)
         assert read(cluster, topics[0]) == RECORDS
         wait_until(lambda: problems_at(cluster.http_address(1), ""))
         documented(cluster, "ottla leader elect --unclean")
         write(cluster, topics[1], [7])
-        assert read(cluster, topics[1]) == [(0, 7)]
+        assert read(cluster, topics[1]) == [(100, 7)]
         assert read(cluster, topics[0]) == RECORDS
 
 

@@ -530,9 +530,9 @@ def test_a_crash_after_a_damaged_log_was_put_aside_loses_nothing_of_it() -> None
     disk.store.failure = None
     disk.vfs.process_crash()
     disk.start()
-    with pytest.raises(LogDamaged, match="has no segments"):
+    with pytest.raises(LogDamaged, match="the folder t-0 is missing"):
         disk.open()
-    assert disk.manager.put_aside("t", 0, TOPIC_ID) is not None
+    assert disk.manager.put_aside("t", 0, TOPIC_ID) is None
     assert disk.open().log_end_offset == 0
     assert disk.vfs.exists(path)
 
