@@ -50,7 +50,11 @@ def test_a_forgotten_mount_is_reported_until_a_disk_is_mounted(tmp_path: Path) -
             cluster.stop(2)
 
 
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="it is used like a new disk")
+@pytest.mark.xfail(
+    strict=True,
+    raises=AssertionError,
+    reason="A broker whose disk is not mounted copies its replicas to the root file system.",
+)
 def test_a_broker_copies_no_records_to_the_file_system_below_its_mount(tmp_path: Path) -> None:
     with stopped_without_its_disk(tmp_path) as (cluster, topic, disk):
         cluster.start(2)

@@ -57,7 +57,7 @@ def test_a_planted_fault_is_found_in_a_run_that_passes_without_it(name: str) -> 
     strict=True,
     raises=AssertionError,
     reason="Transactions and share groups stop if the leader of their partition and their "
-    "coordinator cannot reach each other, although a third broker reaches both",
+    "coordinator cannot reach each other, although a third broker reaches both.",
 )
 def test_transactions_and_share_groups_work_although_one_link_is_dropped() -> None:
     settings = LastingSettings(faults=(Fault("link dropped", "leader"),), demands_relays=True)

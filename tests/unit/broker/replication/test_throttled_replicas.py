@@ -125,7 +125,7 @@ def test_the_leaders_list_names_who_sends(listed: str) -> None:
 @pytest.mark.xfail(
     strict=True,
     raises=AssertionError,
-    reason="A move exceeds the follower's throttle by a burst at each new leader epoch",
+    reason="A move exceeds the follower's throttle by a burst at each new leader epoch.",
 )
 def test_a_new_subscription_waits_for_the_followers_rate() -> None:
     """Each step of a move raises the leader epoch, so the follower subscribes again."""

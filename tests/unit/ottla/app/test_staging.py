@@ -398,15 +398,23 @@ def test_ordinary_calls_that_resemble_an_interruption_join_the_transaction(app, 
     assert (wire.plain, wire.commits) == ([], [["inside"] * 3])
 
 
+def in_callback_of_weak_reference(send):
+    target = set()
+    reference = weakref.ref(target, lambda _: send())
+    del target
+    assert reference() is None
+
+
 @pytest.mark.xfail(
     strict=True,
     raises=AssertionError,
-    reason="A record that an abandoned generator sends from its finally block is lost if the "
-    "garbage collector runs that block inside a transaction that aborts.",
+    reason="A record from an abandoned generator's finally block, or from the callback of a weak "
+    "reference, is lost if that code interrupts a transaction that aborts.",
 )
-def test_the_record_of_a_collected_generator_survives_the_transaction(app, wire):
+@pytest.mark.parametrize("interrupt", [in_collected_generator, in_callback_of_weak_reference])
+def test_the_record_of_other_clean_up_code_survives_the_transaction(app, wire, interrupt):
     with contextlib.suppress(LookupError), app.transaction():
-        in_collected_generator(lambda: app.send_sync("t", "outside"))
+        interrupt(lambda: app.send_sync("t", "outside"))
         raise LookupError
     assert wire.plain == ["outside"]
 

@@ -101,7 +101,7 @@ def test_a_topic_that_reads_its_records_refuses_damage_inside_a_frame(damage):
 @pytest.mark.xfail(
     strict=True,
     raises=AssertionError,
-    reason="An ordinary topic stores a faulty producer's broken frame, and consumers stop at it",
+    reason="An ordinary topic stores a faulty producer's broken frame, and consumers stop at it.",
 )
 @pytest.mark.parametrize("damage", DEEP_DAMAGE)
 def test_an_ordinary_topic_refuses_damage_inside_a_frame(damage):
