@@ -1,1 +1,1 @@
-"""A broker put together from the packages below this one, and the settings of all of them."""
+"""Assembles a broker from the lower packages, and collects the settings of all of them."""

@@ -74,7 +74,7 @@ if TYPE_CHECKING:
 
 
 class Broker:
-    """Everything of a broker but its logs, metadata and clock, which it is given."""
+    """All components of a broker. The caller provides the logs, the metadata and the clock."""
 
     def __init__(
         self,
@@ -86,7 +86,7 @@ class Broker:
     ) -> None:
         departures = Departures()
         self.settings = settings
-        """As they were at the start."""
+        """The settings as they were at the start. `live_settings` has the current values."""
         self.live_settings = LiveSettings(settings, cache)
         self.quotas = ClientQuotas(
             cache,
@@ -266,7 +266,7 @@ class Broker:
         clock: Clock,
         tls: Renewed[NodeTls],
     ) -> None:
-        """The share coordinator and the writer of dead letters, with their links."""
+        """Create the share coordinator and the dead letter writer, with their links."""
         node_id, cluster_id = settings.node_id, settings.cluster_id
         self._state_links, self._letter_links = (
             Links(method, node_id, cluster_id, cache, lambda: tls.current().dialling)
@@ -511,7 +511,7 @@ def _authorizer(
 def compactor(
     settings: NodeSettings, replicas: ReplicaManager, vfs: OsVfs, clock: Clock
 ) -> Compactor:
-    """The background compaction of this broker's logs."""
+    """Create the compactor that compacts this broker's logs in the background."""
     return Compactor(
         replicas.log_manager,
         vfs,
@@ -558,7 +558,7 @@ def _identity(settings: NodeSettings, logs: LogManager) -> BrokerIdentity:
 def _open_telemetry(
     settings: NodeSettings, cache: MetadataCache, clock: Clock
 ) -> TelemetryReceiver | None:
-    """Only a node with an HTTP listener can show the metrics of clients."""
+    """Create the receiver of client metrics, or return None if no HTTP listener can show them."""
     if settings.addresses.http() is None:
         return None
     from broker.api.telemetry.receiver import TelemetryReceiver

@@ -1,14 +1,14 @@
 """The settings of a node: those of all its components.
 
-loading.py         from the node's file and environment
-check.py           what a node cannot work with, and what is dangerous
-effect.py          which settings have no effect on this node
-addresses.py       the same for addresses
-folders.py         the same for folders
-exposure.py        who may reach the console and the HTTP API
-memory.py          the defaults that follow from the memory limit
-live.py            the same under what was changed at run time
-kafka/             the same from a configuration of Apache Kafka
+loading.py      reads the settings from the node's file and environment
+check.py        finds unusable and dangerous settings
+effect.py       finds settings that have no effect on this node
+addresses.py    checks the addresses
+folders.py      checks the folders
+exposure.py     decides who may reach the console and the HTTP API
+memory.py       derives defaults from the memory limit
+live.py         applies the values that were changed at run time
+kafka/          converts a configuration of Apache Kafka
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ from storage.process.setting_fields import (
 
 @dataclass(frozen=True, slots=True)
 class NodeSettings:
-    """All settings of one node. Each class declares its own, next to the code that obeys them."""
+    """All settings of one node. Each section's class is declared next to the code that uses it."""
 
     identity: IdentitySettings = section(ANY_ROLE)
     addresses: AddressSettings = section(ANY_ROLE)
@@ -87,7 +87,7 @@ class NodeSettings:
     of_listeners: Mapping[str, Mapping[str, Any]] = listener_values()
     given: frozenset[str] = given_names()
     remarks: tuple[str, ...] = ()
-    """Sentences about what was given to the node and is not used; `validate` returns them."""
+    """Warnings about values that the node was given but does not use. `validate` returns them."""
 
     @property
     def node_id(self) -> int:
@@ -98,7 +98,7 @@ class NodeSettings:
         return self.identity.cluster_id
 
     def automatic_topic_size(self) -> tuple[int, int]:
-        """The partitions and replicas of a topic that this broker creates for a client.
+        """Return (partition count, replication factor) for an automatically created topic.
 
         As in Kafka, the controller's value applies (-1) unless the broker was given its own.
         """
@@ -109,7 +109,7 @@ class NodeSettings:
         )
 
     def own_node(self) -> OwnNode:
-        """What the certificate that this node shows to other nodes must fit."""
+        """Return the facts that this node's certificate for other nodes must match."""
         return OwnNode(
             self.node_id,
             self.addresses.advertised_internal().host,
@@ -118,10 +118,10 @@ class NodeSettings:
         )
 
     def client_listeners(self) -> list[ClientListener]:
-        """Where clients may connect, each with its settings.
+        """Return the listeners for clients, each with its settings.
 
-        As in Kafka, a SASL listener asks for client certificates only if its own ssl.client.auth
-        says so.
+        As in Kafka, a SASL listener asks for client certificates only if its own ssl.client.auth is
+        set to do so.
         """
         found = []
         hosts = {one.name: one.address.host for one in self.addresses.advertised()}

@@ -12,7 +12,7 @@ from ottla.core.errors import ConfigError
 
 
 def check_addresses(settings: NodeSettings) -> list[str]:
-    """Return warnings of likely mistakes. ConfigError: the addresses cannot work together."""
+    """Return warnings of likely mistakes. Raises ConfigError if the addresses conflict."""
     for (first, one), (second, other) in combinations(bound_addresses(settings), 2):
         if one.port == other.port and hosts_overlap(one.host, other.host):
             raise ConfigError(
@@ -30,7 +30,7 @@ def check_addresses(settings: NodeSettings) -> list[str]:
 
 
 def bound_addresses(settings: NodeSettings) -> Iterator[tuple[str, Address]]:
-    """Every address that this node binds, with the name of its setting."""
+    """Yield every address that this node binds, with the name of its setting."""
     if settings.identity.is_broker:
         for listener in settings.addresses.client_listeners():
             yield f"listeners: {listener.name}", listener.address
@@ -43,7 +43,7 @@ def bound_addresses(settings: NodeSettings) -> Iterator[tuple[str, Address]]:
 
 
 def names_on_loopback(settings: NodeSettings) -> list[str]:
-    """Warnings of listeners whose host name leads only to loopback. Looks the names up.
+    """Look up the listeners' host names, and warn of those that resolve only to loopback.
 
     Debian and Ubuntu map the name of a machine to 127.0.1.1.
     """
@@ -69,14 +69,14 @@ def names_on_loopback(settings: NodeSettings) -> list[str]:
 
 
 def hosts_overlap(one: str, other: str) -> bool:
-    """Whether two hosts stand for a common interface, as far as that can be known.
+    """Whether two hosts share a network interface, as far as that can be known.
 
-    ``0.0.0.0`` is every IPv4 interface, ``::`` every IPv6 interface, an empty host both.
+    ``0.0.0.0`` is every IPv4 interface, ``::`` every IPv6 interface, and an empty host is both.
     """
     if not one or not other or one == other:
         return True
     first, second = ip_address(one), ip_address(other)
-    if first is None or second is None:  # the name of an interface: of an IPv4 one, most likely
+    if first is None or second is None:  # a host name most likely means an IPv4 interface
         address = first or second
         return address is not None and address.is_unspecified and address.version == 4
     if first.version != second.version:
@@ -85,7 +85,10 @@ def hosts_overlap(one: str, other: str) -> bool:
 
 
 def _undialable(settings: NodeSettings) -> Iterator[str]:
-    """Linux takes a wildcard for this machine, so that a node alone works with it."""
+    """Warn of wildcard addresses of controllers, to which no other machine can connect.
+
+    This is not an error: Linux treats a wildcard as this machine, so a single node works with it.
+    """
     dialed = {
         "controller.quorum.voters": list(settings.addresses.voters().values()),
         "controller.quorum.bootstrap.servers": settings.addresses.controllers(),
@@ -100,7 +103,10 @@ def _undialable(settings: NodeSettings) -> Iterator[str]:
 
 
 def _own_voter(settings: NodeSettings) -> Iterator[str]:
-    """The port may be mapped on the way, but hardly anybody means that."""
+    """Warn if this node's entry in controller.quorum.voters differs from its raft.listener.
+
+    The port may be forwarded, but that is rarely intended.
+    """
     own = settings.addresses.voters().get(settings.node_id)
     if not settings.identity.is_controller or own is None:
         return
@@ -116,7 +122,11 @@ def _own_voter(settings: NodeSettings) -> Iterator[str]:
 
 
 def _bootstrap(settings: NodeSettings) -> Iterator[str]:
-    """Kafka has its only listener of controllers here, and a client begins at any broker."""
+    """Warn if controller.quorum.bootstrap.servers seems to name no internal listener.
+
+    The mistake is likely: Kafka's controllers have only one listener, and a client can bootstrap
+    from any broker.
+    """
     internal = settings.addresses.internal(), settings.addresses.advertised_internal()
     asked = {address.port for address in settings.addresses.controllers()}
     if not asked or not asked.isdisjoint(one.port for one in internal):

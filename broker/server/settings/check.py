@@ -26,7 +26,7 @@ from storage.process.setting_fields import LISTENER_PREFIX
 
 
 def validate(settings: NodeSettings, *, tries_grpc: bool = False) -> list[str]:
-    """Refuse what cannot work (ConfigError) and return warnings of what is dangerous.
+    """Raise ConfigError for settings that cannot work, and return warnings of dangerous ones.
 
     `tries_grpc` adds a check that a node makes when it starts. The process may not fork afterwards.
     """
@@ -38,7 +38,7 @@ def validate(settings: NodeSettings, *, tries_grpc: bool = False) -> list[str]:
 
 
 def all_faults(settings: NodeSettings) -> list[str]:
-    """The error of each check of `validate` that fails, without the checks that read files."""
+    """Return the error of each failing check of `validate`. Checks that read files are skipped."""
     faults = []
     for check in _checks(settings, reads_files=False, tries_grpc=False):
         try:
@@ -51,7 +51,7 @@ def all_faults(settings: NodeSettings) -> list[str]:
 def _checks(
     settings: NodeSettings, *, reads_files: bool, tries_grpc: bool
 ) -> Iterator[Callable[[], list[str] | None]]:
-    """Each check raises ConfigError, or returns its warnings."""
+    """Yield the checks. Each check raises ConfigError or returns its warnings."""
     for check in (_check_cluster_id, _check_topics, _require_values, _validate_identity):
         yield partial(check, settings)
     if settings.identity.is_broker:
@@ -194,7 +194,10 @@ def _check_advertised_internal(settings: NodeSettings) -> None:
 
 
 def _require_values(settings: NodeSettings) -> None:
-    """A variable that is set to nothing, as ``${NAME:-}`` does, empties a setting."""
+    """Raise ConfigError if a required setting is empty.
+
+    A variable that is set to nothing, as by ``${NAME:-}``, empties its setting.
+    """
     needed = {"process.roles": settings.identity.process_roles}
     if settings.identity.is_broker:
         needed |= {
@@ -365,7 +368,10 @@ def _validate_internal_listeners(
 
 
 def _require_files(prefix: str, **paths: str | None) -> None:
-    """Other faults of a file, such as its permissions, are reported when it is read."""
+    """Raise ConfigError if a file does not exist.
+
+    Other faults of a file, such as its permissions, are reported when it is read.
+    """
     for kind, path in paths.items():
         try:
             if path:

@@ -22,12 +22,18 @@ from storage.process.setting_fields import (
 )
 
 _FOLDERS: Final = frozenset({"log.dirs", "metadata.log.dir"})
-"""The image names both, because it serves every role. Only one of them alone is a mistake."""
+"""The container image sets both of these folders, because it serves every role.
+
+The folder of another role is therefore reported only if just one of the two is set.
+"""
 _OF_NEW_TOPICS: Final = ("num.partitions", "default.replication.factor")
 
 
 def without_effect(settings: NodeSettings) -> list[str]:
-    """One warning for each cause. Raises ConfigError if the listeners are invalid."""
+    """Return one warning for each reason why settings have no effect.
+
+    Raises ConfigError if the listeners are invalid.
+    """
     identity = settings.identity
     specs = declared(NodeSettings)
     found = values(settings)
@@ -64,7 +70,10 @@ def _kinds_of(listeners: Sequence[ClientListener]) -> dict[str, bool]:
 
 
 def _is_void(spec: SettingSpec, value: Any, present: Mapping[str, Any]) -> bool:
-    """A default or an empty value asks for nothing. Templates of files are full of them."""
+    """Whether the setting has no effect because something that it needs is missing.
+
+    A default or empty value does not count, because templates of settings files are full of them.
+    """
     return bool(spec.needs) and not present[spec.needs or ""] and value not in (spec.default, "")
 
 
@@ -79,7 +88,7 @@ def _lacks(spec: SettingSpec, present: Mapping[str, Any]) -> str:
 def _void_for_listeners(
     settings: NodeSettings, listeners: Sequence[ClientListener], found: Mapping[str, Any]
 ) -> Iterator[tuple[str, str]]:
-    """The name and the cause of each value that a listener has of its own, and cannot use."""
+    """Yield (name, cause) for each per-listener value that its listener cannot use."""
     specs = declared(NodeSettings)
     for listener in listeners:
         present = {**found, **_kinds_of([listener])}

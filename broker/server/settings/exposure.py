@@ -41,11 +41,14 @@ class Exposure:
     """Why nobody is served, as a sentence."""
     warnings: tuple[str, ...] = ()
     has_certificate: bool = True
-    """False: only a proxy can provide the TLS that is needed."""
+    """Whether the listener has a certificate. If not, only a proxy can provide the needed TLS."""
 
 
 def exposure_of(settings: NodeSettings) -> Exposure:
-    """ConfigError: a setting of the console cannot work."""
+    """Decide who may reach the console and the HTTP API.
+
+    Raises ConfigError if a setting of the console cannot work.
+    """
     http, web = settings.addresses.http(), settings.web
     if http is None or not settings.identity.is_broker:
         return Exposure(closed="only brokers serve the console and the HTTP API")
@@ -100,7 +103,10 @@ class RegistryAddress:
         return exposure_of(self._settings)
 
     def entries(self) -> dict[str, str]:
-        """ProtocolError INVALID_CONFIG: the broker serves no registry."""
+        """Return the registry's URLs and whether it needs a login.
+
+        Raises INVALID_CONFIG if the broker serves no registry.
+        """
         http, web = self._settings.addresses.http(), self._settings.web
         if http is None:
             raise ProtocolError(ErrorCode.INVALID_CONFIG, "http.listener is not set")

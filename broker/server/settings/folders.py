@@ -24,8 +24,10 @@ _KAFKA_FILES = (
 
 
 def check_folders(settings: IdentitySettings) -> list[str]:
-    """Refuse folders that would harm each other or are not what was meant (ConfigError); warnings
-    of folders inside others."""
+    """Check the node's folders, and return warnings of folders that lie inside others.
+
+    Raises ConfigError if folders would harm each other, or if a name is probably a mistake.
+    """
     named = [("metadata.log.dir", settings.metadata_log_dir)] if settings.is_controller else []
     if settings.is_broker:
         named += [("log.dirs", folder) for folder in settings.log_dirs]
@@ -63,7 +65,10 @@ def check_folders(settings: IdentitySettings) -> list[str]:
 
 
 def refuse_kafka_data(setting: str, folder: str) -> None:
-    """ConfigError if only Apache Kafka has used `folder`. A broker would set its topics aside."""
+    """Raise ConfigError if only Apache Kafka has used `folder`.
+
+    A broker would set Kafka's topics aside.
+    """
 
     def contains(*names: str) -> bool:
         return any(os.path.exists(os.path.join(folder, name)) for name in names)
@@ -77,7 +82,10 @@ def refuse_kafka_data(setting: str, folder: str) -> None:
 
 
 def check_archive(settings: NodeSettings) -> list[str]:
-    """The same for an archive in a folder. A missing folder only warns: a broker serves without."""
+    """Check the archive's folder, if it has one. Raises ConfigError for a bad name or place.
+
+    A missing folder only causes a warning, because a broker can serve without its archive.
+    """
     if settings.archive.url is None or not settings.identity.is_broker:
         return []
     from storage.archive.urls import parse_url
@@ -103,7 +111,7 @@ def check_archive(settings: NodeSettings) -> list[str]:
 
 
 def name_fault(folder: str) -> str | None:
-    """What was meant to become another name before it came here."""
+    """Describe what a shell or template failed to replace in a folder's name, or return None."""
     if folder[:1] in ("'", '"') or folder[-1:] in ("'", '"'):
         return "has quotes, which a shell or a compose file has kept; remove them"
     if folder != folder.strip():

@@ -18,13 +18,14 @@ Listener = Callable[[NodeSettings], None]
 
 
 class LiveSettings:
-    """The settings of a node as they hold now: its own file, under what was set at run time.
+    """The current settings of a node: its file, overridden by the values set at run time.
 
-    What the cluster's metadata says for this broker, or for all, goes before the file
-    (ottla/core/configs/broker_configs.py). The defaults of topics are taken from the metadata where
-    they are used, since they need all topics looked at again.
+    A value in the cluster's metadata, for this broker or for all brokers, takes precedence over the
+    file (ottla/core/configs/broker_configs.py). The defaults of topics are read from the metadata
+    where they are used, because a change of them requires checking all topics again.
 
-    `base` is what the file and the environment say."""
+    `base` has the settings from the file and the environment.
+    """
 
     def __init__(self, base: NodeSettings, cache: MetadataCache) -> None:
         self.base = base
@@ -40,7 +41,7 @@ class LiveSettings:
         self._listeners.append(listener)
 
     def reload(self, base: NodeSettings) -> None:
-        """The file has changed. Values that were set at run time keep their precedence."""
+        """Apply a changed settings file. Values that were set at run time keep their precedence."""
         self.base, self.now = base, with_texts(base, self._set)
         for listener in self._listeners:
             listener(self.now)
@@ -59,7 +60,7 @@ class LiveSettings:
         try:
             self.now = with_texts(self.base, values)
         except ConfigError as error:
-            # The controller has validated it: of another version, perhaps.
+            # The controller has accepted the value, so it may be running another release.
             logger.error("a setting changed at run time is not used: %s", error)
             return
         for name in sorted(values.keys() | self._set.keys()):

@@ -50,7 +50,7 @@ def load_node_settings(path: str, environment: dict[str, str]) -> Loaded[NodeSet
 
 
 def _given_texts(loaded: Loaded[NodeSettings]) -> dict[str, str]:
-    """The values in the file and the environment by name, without secrets."""
+    """Return the values from the file and the environment by name, without secrets."""
     found, specs = values(loaded.settings), declared(NodeSettings)
     given = [(name, specs[name], found[name]) for name in loaded.sources if name in specs]
     given += [(own.name, own.spec, value) for own, value in loaded.of_listeners.items()]

@@ -32,15 +32,18 @@ _STOCK_BUFFER_BYTES: Final = 102_400
 """Kafka's example files set this size, so it is rarely an operator's choice."""
 _PLACEHOLDER: Final = re.compile(r"\$\{.*\}|\{\{.*\}\}")
 _PRINTABLE_NAME: Final = re.compile(r"port|[a-z]+(\.[\w-]+)+")
-"""Any other name may be a line of a password or key whose backslash is missing."""
+"""Matches the names that are safe to print.
+
+Any other name may be a line of a password or key whose backslash is missing.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Conversion:
-    """No node may start with `settings` while there are `problems`."""
+    """The result of a conversion. No node may start with `settings` while there are `problems`."""
 
     settings: Mapping[str, str] = field(repr=False)
-    """By Ottla's names. Contains the secrets."""
+    """The converted values by Ottla's names, including the secrets."""
     users: Mapping[str, str] = field(repr=False)
     """The password of each user that the source defines."""
     problems: tuple[str, ...]
@@ -49,7 +52,7 @@ class Conversion:
     """Sentences that name the dropped settings, with the reason."""
 
     def environment(self) -> dict[str, str]:
-        """The settings as a node's variables."""
+        """Return the settings as a node's environment variables."""
         return {
             environment_name(name): value if unwrapped(value) == value else f'"{value}"'
             for name, value in self.settings.items()
@@ -94,7 +97,7 @@ def convert(
 def _convert_names_and_units(draft: Draft) -> None:
     values = draft.values
     for name in ("node.id", "broker.id", "log.dirs", "cluster.id"):
-        if values.get(name) in ("", "-1"):  # not set, for Kafka
+        if values.get(name) in ("", "-1"):  # Kafka treats these values as unset
             del values[name]
     if len({values[name] for name in ("node.id", "broker.id") if name in values}) > 1:
         draft.refuse("node.id and broker.id differ; remove one")
@@ -117,7 +120,7 @@ def _convert_names_and_units(draft: Draft) -> None:
 
 
 def _convert_special_values(draft: Draft) -> None:
-    """Values and defaults that mean something else in Ottla."""
+    """Convert the values and defaults that mean something else in Ottla."""
     values = draft.values
     for name in ("log.retention.ms", "log.retention.bytes"):
         if draft.number(name, 0) < 0:
@@ -138,7 +141,10 @@ def _convert_special_values(draft: Draft) -> None:
 
 
 def _convert_cluster_id(draft: Draft) -> None:
-    """Kafka accepts any text. Every node derives the same id from it."""
+    """Derive a valid cluster id from any other text, which Kafka would accept.
+
+    Every node derives the same id from the same text.
+    """
     given = draft.values.get("cluster.id")
     if given and not re.fullmatch(r"[\w-]{22}", given, re.ASCII) and not _PLACEHOLDER.search(given):
         derived = uuid_text(hashlib.sha256(given.encode(errors="replace")).digest()[:16])
@@ -147,7 +153,10 @@ def _convert_cluster_id(draft: Draft) -> None:
 
 
 def _convert_folders(draft: Draft) -> None:
-    """Kafka's metadata is in the first log directory by default. Ottla's needs its own folder."""
+    """Check the folders' names, and give the metadata a folder of its own, as Ottla requires.
+
+    By default, Kafka keeps its metadata in the first log directory.
+    """
     folders, metadata = draft.items("log.dirs"), draft.values.get("metadata.log.dir")
     for name, named in (("log.dirs", folders), ("metadata.log.dir", [metadata or ""])):
         for folder in named:
@@ -222,7 +231,7 @@ def _names(names: list[str]) -> str:
 
 
 def _lines(sentences: Iterable[str]) -> tuple[str, ...]:
-    """Each sentence once, on one line, without secrets."""
+    """Return each sentence once, on one line and without secrets."""
     return tuple(_escaped(without_secrets(sentence)) for sentence in dict.fromkeys(sentences))
 
 

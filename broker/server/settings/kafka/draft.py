@@ -23,11 +23,12 @@ class Draft:
     """Settings that a reported problem leaves open. The final check does not report them again."""
 
     def items(self, name: str) -> list[str]:
-        """The entries of a list with commas."""
+        """Return the entries of a setting that is a comma-separated list."""
         return [one.strip() for one in self.values.get(name, "").split(",") if one.strip()]
 
     def number(self, name: str, default: int) -> int:
-        """A whole number, or else `default`. A later step reports a wrong value."""
+        """Return the setting as a whole number, or `default`. A later step reports a
+        wrong value."""
         try:
             return int(self.values[name])
         except (KeyError, ValueError):

@@ -27,7 +27,7 @@ class Listeners:
     controller: ListenerAddress | None
     inter_broker: ListenerAddress | None
     advertised_hosts: dict[str, str]
-    """By the listener's name."""
+    """The advertised host of each listener, by the listener's name."""
     protects_nodes: bool
     """Whether Kafka uses TLS or SASL between nodes, and the user has not waived that."""
 
@@ -87,7 +87,10 @@ def convert_listeners(draft: Draft, hostname: str | None) -> Listeners:
 
 
 def _name(text: str) -> str:
-    """Ottla's names have no hyphen, so that they fit into variables. Clients never see them."""
+    """Return a listener's name in capitals, with underscores for hyphens.
+
+    Ottla's names have no hyphen, so that they fit into variables. Clients never see them.
+    """
     return text.strip().upper().replace("-", "_")
 
 

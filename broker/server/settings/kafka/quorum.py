@@ -30,11 +30,17 @@ _CERTIFICATE: Final = "internal.ssl.certificate.location"
 _OFFSETS_FACTOR: Final = "offsets.topic.replication.factor"
 _FIRST_IDS: Final = (0, 1, 1001)
 _LATER_BROKER: Final = re.compile(r"(?i)(kafka|broker)[-_]?0*[2-9]")
-"""A host such as kafka2. Brokers of ZooKeeper need no id, so it may be the only sign of others."""
+"""Matches a host such as kafka2.
+
+Brokers that use ZooKeeper need no id, so the host name may be the only sign of other brokers.
+"""
 
 
 def convert_quorum(draft: Draft, listeners: Listeners, *, guesses_lone_broker: bool) -> None:
-    """A source that sets internal.listener describes its nodes in Ottla's terms, and keeps them."""
+    """Convert the node's roles, its controllers and the listeners between nodes.
+
+    A source that sets internal.listener already uses Ottla's terms, and keeps its addresses.
+    """
     if "internal.listener" not in draft.values:
         given = AddressSettings(
             controller_quorum_voters=tuple(draft.items(_VOTERS)),
@@ -145,7 +151,10 @@ def _listen(draft: Draft, bound: Address, public: Address) -> Address:
 def _lone_voter(
     draft: Draft, listeners: Listeners, bootstrap: list[Address], guesses_lone_broker: bool
 ) -> Address:
-    """This node's address, if the source names no voters. ConfigError if there may be others."""
+    """Return this node's address as the only voter, for a source that names no voters.
+
+    Raises ConfigError if the cluster may have other nodes.
+    """
     controller, node_id = listeners.controller, draft.number("node.id", 1)
     used = {one.address.port for one in listeners.clients}
     ports = range(_USUAL_CONTROLLER_PORT, _PORT_MAX + 1)
@@ -180,7 +189,10 @@ def _lone_voter(
 
 
 def default_to_one_replica(draft: Draft, reason: str = "for a cluster of one node") -> None:
-    """With the default of three replicas, one broker serves no group and no transaction."""
+    """Default the internal topics to one replica, unless a setting asks for more.
+
+    With the default of three replicas, a single broker serves no group and no transaction.
+    """
     counts = ("replication.factor", "min.isr", "min.insync.replicas")
     if any(draft.number(name, 1) > 1 for name in draft.values if name.endswith(counts)):
         return
@@ -190,7 +202,7 @@ def default_to_one_replica(draft: Draft, reason: str = "for a cluster of one nod
 
 
 def _check_settings_of_controllers(draft: Draft) -> None:
-    """Kafka's brokers apply these settings. In Ottla, only the value of the controllers counts."""
+    """Report settings that Kafka's brokers apply, but that only controllers apply in Ottla."""
     advice = "in Ottla the controllers apply it; set it on every controller, and remove it here"
     for name in ("min.insync.replicas", "default.replication.factor"):
         if draft.number(name, 1) > 1:

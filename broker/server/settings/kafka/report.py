@@ -16,9 +16,10 @@ from ottla.core.text.redaction import without_secrets
 
 
 def report(text: str, path: str, hostname: str) -> str:
-    """The error for Kafka's file `text`. All lines but the first and the last are TOML.
+    """Return the error message for Kafka's settings file `text`, with the converted settings.
 
-    While a problem is open or a secret is left out, the file has a line that every node refuses.
+    All lines but the first and the last are TOML. While a problem is open or a secret is left out,
+    they include a line that every node refuses.
     """
     result = convert(
         parse_properties(text),

@@ -26,12 +26,12 @@ _PLUGINS: Final = re.compile(
     r"|sasl\.oauthbearer\.jwt\.validator\.class|ssl\.engine\.factory\.class)"
     r"|.*\.policy\.class\.name|client\.quota\.callback\.class|security\.providers"
 )
-"""Classes that decide who may do what."""
+"""Matches the settings that name Java classes which decide who may do what."""
 _BUILT_IN: Final = re.compile(
     r"org\.apache\.kafka\.[\w.]+\.(Default\w+|BrokerJwtValidator"
     r"|(OAuthBearerValidator|PlainServer|ScramServer)CallbackHandler)|"
 )
-"""Ottla behaves as these classes do."""
+"""Matches the Java classes whose behaviour Ottla has built in."""
 _LIMITS: Final = re.compile(
     r"(listener\.name\.\w+\.)?max\.connection\.creation\.rate|listener\.name\.\w+\.max\.connections"
     r"|quota\.(producer|consumer)\.default|max\.decompressed\.message\.bytes|cordoned\.log\.dirs"
@@ -43,7 +43,7 @@ _UNLIMITED: Final = ("", "2147483639", str(2**31 - 1), str(2**63 - 1))
 
 
 def convert_security(draft: Draft, clients: list[ListenerAddress]) -> None:
-    """`clients` are the listeners that stay."""
+    """Convert the security settings. `clients` are the listeners that remain in Ottla."""
     with_tls = [one for one in clients if one.uses_tls]
     with_sasl = [one for one in clients if one.uses_sasl]
     for listener in with_tls:
@@ -82,7 +82,7 @@ def _prefix(listener: ListenerAddress) -> str:
 
 
 def _applying(draft: Draft, listener: ListenerAddress, name: str) -> str:
-    """The name of the listener's own setting if it exists, or else `name`."""
+    """Return the name of the listener's own setting if it exists, or else `name`."""
     own = _prefix(listener) + name
     return own if own in draft.values else name
 
@@ -97,7 +97,10 @@ def _convert_stores(draft: Draft, listener: ListenerAddress) -> None:
 
 
 def _convert_store(draft: Draft, listener: ListenerAddress, store: str, *files: str) -> None:
-    """A listener with its own store needs its own files: the general ones may trust more."""
+    """Point the settings in `files` at Kafka's key store or trust store.
+
+    A listener with its own store needs its own files, because the general files may trust more.
+    """
     values, own = draft.values, _prefix(listener)
     has_own = any(f"{own}{store}.{part}" in values for part in ("location", "key", "certificates"))
     scope = own if has_own else ""
@@ -117,7 +120,7 @@ def _convert_store(draft: Draft, listener: ListenerAddress, store: str, *files: 
 
 
 def _store_passwords(draft: Draft, listener: ListenerAddress) -> Iterator[str]:
-    """The settings with the passwords of the stores that the converted listener reads."""
+    """Yield the names of the password settings for the stores that the listener reads."""
     for store, ours in (("ssl.keystore", "ssl.certificate"), ("ssl.truststore", "ssl.ca")):
         file = draft.values.get(_applying(draft, listener, f"{ours}.location"))
         location = draft.values.get(_applying(draft, listener, f"{store}.location"), file)
@@ -126,7 +129,7 @@ def _store_passwords(draft: Draft, listener: ListenerAddress) -> Iterator[str]:
 
 
 def _mechanisms(draft: Draft, listener: ListenerAddress) -> list[str]:
-    """Kafka's default is Kerberos."""
+    """Return the listener's SASL mechanisms. Kafka's default is Kerberos."""
     return [one.upper() for one in draft.items(_applying(draft, listener, _MECHANISMS))] or [
         "GSSAPI"
     ]
@@ -144,7 +147,10 @@ def _check_mechanisms(draft: Draft, listener: ListenerAddress) -> None:
 
 
 def _convert_reauthentication(draft: Draft, listener: ListenerAddress) -> None:
-    """Ottla has one time for all mechanisms of a listener. The shortest applies; 0 means never."""
+    """Replace the reauthentication times of a listener's mechanisms by the shortest of them.
+
+    Ottla has one time for all mechanisms of a listener. A time of 0 means never.
+    """
     names = [f"{_prefix(listener)}{one.lower()}.{_REAUTH}" for one in MECHANISMS]
     names = [name for name in names if draft.number(name, 0) > 0]
     if names:
@@ -184,7 +190,10 @@ def _convert_users(draft: Draft, with_sasl: list[ListenerAddress]) -> None:
 
 
 def _jaas_users(draft: Draft, listener: ListenerAddress) -> dict[str, str]:
-    """The general sasl.jaas.config is the section KafkaServer of a JAAS file, with all modules."""
+    """Return the passwords of the listener's PLAIN users, by user.
+
+    The general sasl.jaas.config is the section KafkaServer of a JAAS file, with all modules.
+    """
     own = f"{_prefix(listener)}plain.sasl.jaas.config"
     name = own if own in draft.values else "sasl.jaas.config"
     if "PLAIN" not in _mechanisms(draft, listener):

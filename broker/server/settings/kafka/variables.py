@@ -21,17 +21,22 @@ ONE_BROKER: Final = {
     "transaction.state.log.replication.factor": "1",
     "transaction.state.log.min.isr": "1",
 }
-"""What the example file of Kafka's distribution sets. Images use it as their default."""
+"""The values in the example file of Kafka's distribution, which images use as their default."""
 CHECKS_REVOCATION: Final = "com.sun.net.ssl.checkRevocation"
 """An option of the JVM, which is passed on as a property."""
 WHOLE_FILE: Final = "KAFKA_CFG"
-"""Its lines are properties. An image that copies it into its file applies all but the first."""
+"""A variable whose lines are properties.
+
+An image that copies the variable into its properties file applies all lines but the first.
+"""
 
 _NO_PROPERTY: Final = re.compile(
     r"KAFKA_((\w+_)?OPTS|(JMX|LOG4J|TOOLS_LOG4J)_\w+|VERSION|HOME|DEBUG|LOG|LOG_LEVEL|ENABLE_KRAFT"
     r"|CREATE_TOPICS(_SEPARATOR)?|(\w+_)?(SERVICE_HOST|SERVICE_PORT\w*|PORT_\d+_(TCP|UDP)\w*))"
 )
-"""Options of the JVM and of scripts, and what Kubernetes adds for a Service named kafka."""
+"""Matches the variables that are not properties: options of the JVM and of scripts, and those that
+Kubernetes adds for a Service named kafka.
+"""
 _SIGNS_OF_BITNAMI: Final = re.compile(
     r"KAFKA_(CFG_(PROCESS_ROLES|ZOOKEEPER_CONNECT|NODE_ID|(ADVERTISED_)?LISTENERS)"
     r"|TLS_TYPE|TLS_CLIENT_AUTH|CERTIFICATE_PASSWORD|CLIENT_USERS)"
@@ -43,7 +48,7 @@ AFFECTS_SAFETY: Final = re.compile(
 _BITNAMI_ALIASES: Final = frozenset(
     {"log.retention.hours", "log.retention.bytes", "default.replication.factor", *ONE_BROKER}
 )
-"""Those of AFFECTS_SAFETY that Bitnami's image reads with both prefixes."""
+"""The settings of AFFECTS_SAFETY that Bitnami's image reads with both prefixes."""
 _BITNAMI_NAMES: Final = {
     "kraft.cluster.id": "cluster.id",
     "certificate.password": "ssl.key.password",
@@ -51,13 +56,13 @@ _BITNAMI_NAMES: Final = {
 }
 BITNAMI_CERTIFICATES: Final = "/opt/bitnami/kafka/config/certs"
 SECRETS: Final = "/etc/kafka/secrets"
-"""The folder of the stores in the other images."""
+"""The folder of the key and trust stores in all images but Bitnami's."""
 
 
 def properties_of(
     environment: Mapping[str, str], file: Mapping[str, str] | None = None
 ) -> dict[str, str]:
-    """The properties that Kafka would start with. Variables replace those of a mounted `file`.
+    """Return the properties that Kafka would start with. Variables override a mounted `file`.
 
     A variable that one image applies and another ignores keeps its name, if the difference affects
     safety. `convert` reports it as a problem.
@@ -134,7 +139,7 @@ def _apply_bitnami(found: dict[str, str], *, has_file: bool) -> None:
 
 
 def _bitnami_stores(found: dict[str, str], *, is_pem: bool) -> dict[str, str]:
-    """The defaults for the files of TLS, and for their passwords."""
+    """Return the defaults of Bitnami's image for the TLS files and their passwords."""
     defaults, stem = {}, f"{BITNAMI_CERTIFICATES}/kafka"
     if not is_pem and (password := found.get("ssl.key.password")):
         defaults = {"ssl.keystore.password": password, "ssl.truststore.password": password}
