@@ -1,10 +1,11 @@
 """Where a node listens, and where it finds the other nodes.
 
-A node speaks on up to four ports: client listeners (Kafka's protocol), the *internal listener*
-(gRPC between nodes: control and replication), on a controller the *Raft listener* of the quorum,
-and, where one is set, the *HTTP listener* (health, metrics, console and HTTP API).
-Each is loopback unless it is configured otherwise and, HTTP apart, then needs certificates or
-``allow.plaintext=true``.
+A node has up to four kinds of listeners. Client listeners use Kafka's protocol. The *internal
+listener* uses gRPC between nodes, for control and replication. A controller has the *Raft listener*
+of the quorum. The optional *HTTP listener* serves health, metrics, the console and the HTTP API.
+
+Each listener is on loopback by default. Beyond loopback, every listener except the HTTP listener
+needs certificates or ``allow.plaintext=true``.
 """
 
 from __future__ import annotations
@@ -92,14 +93,15 @@ class AddressSettings:
     )
 
     def client_listeners(self) -> list[ListenerAddress]:
-        """Where clients may connect."""
+        """Return the addresses on which the broker accepts clients."""
         return [
             parse_listener(text, "listeners", self.listener_security_protocol_map)
             for text in self.listeners
         ]
 
     def advertised(self) -> list[ListenerAddress]:
-        """What clients are told; by name the same listeners as `client_listeners`."""
+        """Return the addresses that clients receive. Their names are those
+        of `client_listeners`."""
         texts = self.advertised_listeners or self.listeners
         return [
             parse_listener(text, "advertised.listeners", self.listener_security_protocol_map)
@@ -107,26 +109,26 @@ class AddressSettings:
         ]
 
     def internal(self) -> Address:
-        """Where other nodes are accepted."""
+        """Return the address on which this node accepts other nodes."""
         return parse_address(self.internal_listener, "internal.listener")
 
     def advertised_internal(self) -> Address:
-        """Where other nodes dial."""
+        """Return the address to which other nodes connect."""
         text = self.advertised_internal_listener or self.internal_listener
         return parse_address(text, "advertised.internal.listener")
 
     def http(self) -> Address | None:
-        """Where health and metrics are served; None without an HTTP listener."""
+        """Return the address of the HTTP listener, or None if the node has none."""
         if not self.http_listener:
             return None
         return parse_address(self.http_listener, "http.listener")
 
     def raft(self) -> Address:
-        """Where a controller accepts the others of the quorum."""
+        """Return the address on which a controller accepts the other controllers."""
         return parse_address(self.raft_listener, "raft.listener")
 
     def voters(self) -> dict[int, Address]:
-        """Raft listeners of the quorum by node id."""
+        """Return the Raft listeners of the quorum, by node id."""
         voters: dict[int, Address] = {}
         for text in self.controller_quorum_voters:
             identity, _, where = text.partition("@")
@@ -141,6 +143,6 @@ class AddressSettings:
         return voters
 
     def controllers(self) -> list[Address]:
-        """Internal listeners of the controllers."""
+        """Return the internal listeners of the controllers."""
         name = "controller.quorum.bootstrap.servers"
         return [parse_address(text, name) for text in self.controller_quorum_bootstrap_servers]

@@ -10,7 +10,9 @@ from storage.process.setting_fields import NOTHING, setting
 
 @dataclass(frozen=True, slots=True)
 class ArchiveSettings:
-    """The URL is checked at once, so that no message can repeat a credential in it."""
+    """The archive's settings. The URL is checked at once, so no message can repeat a credential in
+    it.
+    """
 
     url: str | None = setting(
         "ottla.archive.url",

@@ -33,7 +33,7 @@ TOPIC_NAMES: Final[Mapping[str, str]] = {
     for config in TOPIC_CONFIGS.values()
     if config.broker_setting is not None
 }
-"""The topics' name of each default of topics, by the broker's name."""
+"""Maps the broker setting that holds a topic default to the name of the topic setting."""
 
 _TYPES: Final[Mapping[object, ConfigType]] = {
     bool: ConfigType.BOOLEAN,
@@ -45,7 +45,7 @@ _TYPES: Final[Mapping[object, ConfigType]] = {
 
 
 def declared(settings_type: type) -> Mapping[str, SettingSpec]:
-    """All settings of a class by name, in their written order; the defaults of topics come last."""
+    """Return all settings of a class by name, in declaration order. Topic defaults come last."""
     return _declared(settings_type)
 
 
@@ -78,7 +78,7 @@ def _declared(settings_type: type) -> Mapping[str, SettingSpec]:
 
 
 def _of_sections(settings_type: type, holder: tuple[str, ...]) -> tuple[str, str]:
-    """The role and the need of the innermost sections that state them."""
+    """Return the role and the `needs` of a field, each from the innermost section that has one."""
     role, needs = ANY_ROLE, NOTHING
     for name in holder:
         field, settings_type = next(
@@ -91,7 +91,8 @@ def _of_sections(settings_type: type, holder: tuple[str, ...]) -> tuple[str, str
 
 
 def values(settings: Any) -> Mapping[str, Any]:
-    """The value of each setting by name. Of the defaults of topics, only those that were set."""
+    """Return the value of each setting by name. Topic defaults are included only if they
+    are set."""
     found: dict[str, Any] = {}
     for holder, field, _ in _all_fields(settings.__class__):
         value = settings
@@ -105,7 +106,7 @@ def values(settings: Any) -> Mapping[str, Any]:
 
 
 def text_of(value: object) -> str | None:
-    """A value as it is reported; None if nothing is set."""
+    """Return a value as the text that is reported, or None if the value is not set."""
     match value:
         case None:
             return None
@@ -117,7 +118,7 @@ def text_of(value: object) -> str | None:
 
 
 def config_type(hint: object) -> ConfigType:
-    """What a field of this type accepts."""
+    """Return the type of setting that a field with this type hint accepts."""
     if get_origin(hint) is tuple:
         return ConfigType.LIST
     if hint not in _TYPES:
@@ -126,7 +127,7 @@ def config_type(hint: object) -> ConfigType:
 
 
 def typed_fields(settings_type: type) -> Iterator[tuple[dataclasses.Field[Any], Any]]:
-    """The fields of a class, each with its type."""
+    """Yield the fields of a class, each with its type."""
     hints = _hints(settings_type)
     for field in dataclasses.fields(settings_type):
         yield field, hints[field.name]
@@ -146,7 +147,10 @@ def is_settings_class(hint: object) -> TypeGuard[type]:
 def _all_fields(
     settings_type: Any, holder: tuple[str, ...] = ()
 ) -> Sequence[tuple[tuple[str, ...], dataclasses.Field[Any], Any]]:
-    """Those of the classes inside, too; `holder`: the fields that lead to the object with it."""
+    """Return (holder, field, type) for each field of a class and of its nested settings classes.
+
+    `holder` is the path of field names that leads to the object with that field.
+    """
     found: list[tuple[tuple[str, ...], dataclasses.Field[Any], Any]] = []
     for field, hint in typed_fields(settings_type):
         if is_settings_class(hint):

@@ -29,8 +29,11 @@ RAISED_TO_MINIMUM: Final = frozenset(
         "share.coordinator.state.topic.segment.bytes",
     }
 )
-"""Kafka admits lower values of these. A node reads such a value as the minimum, which has the same
-meaning, or is the shortest pause or the smallest size that works."""
+"""The settings for which Kafka allows lower values than Ottla does.
+
+A node reads such a value as the minimum. The minimum has the same meaning, or is the shortest pause
+or the smallest size that works.
+"""
 
 _NODES: Final = (
     "nodes speak with each other on internal.listener and raft.listener, which need no names"
@@ -67,7 +70,7 @@ _NOT_NEEDED: Final = {
         "http.listener serves metrics for Prometheus"
     ),
 }
-"""Kafka's settings that can be left out, by an expression for whole names, and why."""
+"""Why a Kafka setting can be left out, by a regular expression for the whole name."""
 _NOT_OFFERED: Final = {
     r"principal\.builder\.class": _PRINCIPALS,
     r"(listener\.name\..*)?sasl\.(jaas\.config|.*\.(class|callbacks?))": _NO_CLASSES,
@@ -84,7 +87,7 @@ _NOT_OFFERED: Final = {
         "Ottla loads no classes of Java"
     ),
 }
-"""The same for settings whose effect Ottla does not have."""
+"""Why Ottla lacks the effect of a Kafka setting, by a regular expression for the whole name."""
 
 _HOUR_MS: Final = 3_600_000
 OTHER_NAMES: Final[Mapping[str, tuple[str, int]]] = {
@@ -97,13 +100,17 @@ OTHER_NAMES: Final[Mapping[str, tuple[str, int]]] = {
     "log.flush.scheduler.interval.ms": ("log.flush.interval.ms", 1),
     "delegation.token.master.key": ("delegation.token.secret.key", 1),
 }
-"""Ottla's name, and the factor between the units. In Kafka's order of precedence."""
+"""Maps Kafka's alternative names to Ottla's name and the factor between their units.
+
+The entries are in Kafka's order of precedence.
+"""
 UNSOLVED: Final = "unsolved.problems"
-"""Marks a converted file that is not complete. It is no setting, so every node refuses the file."""
+"""The name that marks an incomplete converted file. It is not a setting, so every node refuses it.
+"""
 
 
 def explanation(name: str) -> str | None:
-    """Why Kafka's setting `name` is none of Ottla's, for people; None for other names."""
+    """Explain to the user why Ottla lacks Kafka's setting `name`. Returns None for other names."""
     if name == UNSOLVED:
         return "solve what the comments above this line describe, and then remove the line"
     if name in OTHER_NAMES:
@@ -113,7 +120,7 @@ def explanation(name: str) -> str | None:
 
 
 def missing_effect(name: str) -> str | None:
-    """What Ottla lacks, so that Kafka's setting `name` would have no effect; None for others."""
+    """Explain why Ottla cannot offer the effect of Kafka's setting `name`, or return None."""
     return _reason(_NOT_OFFERED, name)
 
 
@@ -123,14 +130,14 @@ def _reason(reasons: Mapping[str, str], name: str) -> str | None:
 
 
 def unknown_names(text: str, known: Mapping[str, SettingSpec]) -> Iterator[str]:
-    """A sentence for each setting of a TOML file that Kafka has and Ottla has not."""
+    """Yield a sentence for each setting in a TOML file that Kafka has and Ottla lacks."""
     for name in parse_properties(text):
         if spec_of(name, known) is None and (why := explanation(name)) is not None:
             yield f"{name}: {why}"
 
 
 def is_kafka_file(text: str, path: str) -> bool:
-    """Whether `text` is a file of Kafka: by its name, or by what only Kafka has."""
-    if is_toml(text):  # as are properties whose values are all numbers
+    """Whether `text` is a settings file of Kafka, judged by its path or by Kafka-only settings."""
+    if is_toml(text):  # a properties file whose values are all numbers is valid TOML too
         return path.endswith(".properties") and not re.search(r"(?m)^[^#\n]*[\"']", text)
     return path.endswith(".properties") or any(explanation(name) for name in parse_properties(text))

@@ -29,7 +29,7 @@ class OwnSetting:
 
 
 def of_file(name: str, known: Mapping[str, SettingSpec]) -> OwnSetting | None:
-    """What a name in a file stands for; None if it is not the name of such a setting."""
+    """Return the per-listener setting that a name in a file means, or None for any other name."""
     if not name.startswith(LISTENER_PREFIX):
         return None
     listener, _, setting = name.removeprefix(LISTENER_PREFIX).partition(".")
@@ -38,7 +38,7 @@ def of_file(name: str, known: Mapping[str, SettingSpec]) -> OwnSetting | None:
 
 
 def spec_of(name: str, known: Mapping[str, SettingSpec]) -> SettingSpec | None:
-    """The setting that `name` sets for the node or for one listener; None if there is none."""
+    """Return the setting that `name` sets for the node or for one listener, or None."""
     own = of_file(name, known)
     return known.get(name) if own is None else own.spec
 
@@ -46,7 +46,7 @@ def spec_of(name: str, known: Mapping[str, SettingSpec]) -> SettingSpec | None:
 def of_variables(
     environment: Mapping[str, str], known: Mapping[str, SettingSpec]
 ) -> Iterator[tuple[str, OwnSetting]]:
-    """The variables that are such settings."""
+    """Yield each variable that sets a per-listener setting, together with that setting."""
     start = environment_name(LISTENER_PREFIX)
     endings = {
         environment_name(spec.name).removeprefix("OTTLA"): spec

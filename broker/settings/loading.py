@@ -46,7 +46,10 @@ Settings = TypeVar("Settings")
 
 
 class MisnamedVariables(ConfigError):
-    """`corrections` has, by variable, the assignment that the user most likely meant."""
+    """Variables have names that are close to a setting's name, but are not settings.
+
+    `corrections` has, by variable, the assignment that the user most likely meant.
+    """
 
     def __init__(self, corrections: Mapping[str, str]) -> None:
         faults = (f"{name} is no setting; write {meant}" for name, meant in corrections.items())
@@ -56,7 +59,7 @@ class MisnamedVariables(ConfigError):
 
 @dataclass(frozen=True, slots=True)
 class Loaded(Generic[Settings]):
-    """The settings and, by name, where each that is not a default came from."""
+    """Loaded settings, with the source of each value that is not a default."""
 
     settings: Settings
     sources: Mapping[str, str]
@@ -65,7 +68,8 @@ class Loaded(Generic[Settings]):
     """The values that single listeners have of their own."""
 
     def describe(self) -> list[str]:
-        """One line a setting that is not the default: name, value, source. Secrets are hidden."""
+        """Return a line with the name, value and source of each given setting. Secrets
+        are hidden."""
         found = values(self.settings)
         specs = declared(type(self.settings))
         lines = [(name, spec, found[name]) for name, spec in specs.items() if name in self.sources]
@@ -86,10 +90,10 @@ def load(
     file_name: str = "(no file)",
     environment: Mapping[str, str] | None = None,
 ) -> Loaded[Settings]:
-    """Read `settings_type` from TOML `text` and the environment; ConfigError names what is wrong.
+    """Read `settings_type` from TOML `text` and the environment. Raises ConfigError if invalid.
 
-    A variable that begins with OTTLA_ but names no setting is reported, not refused: container
-    platforms inject such names for services of theirs.
+    A variable that begins with OTTLA_ but names no setting is reported, not refused, because
+    container platforms inject such names for their services.
     """
     environment = environment or {}
     known = declared(settings_type)
@@ -143,9 +147,10 @@ def load(
 
 
 def _refuse_other_units(unknown: Mapping[str, str], unset: Iterable[SettingSpec]) -> None:
-    """ConfigError for a variable such as OTTLA_LOG_RETENTION_HOURS, unless it equals the default.
+    """Raise ConfigError for a variable in the wrong unit, such as OTTLA_LOG_RETENTION_HOURS.
 
-    Ignoring it deletes records too early. So can applying it, on a node that has run without it.
+    A value that equals the default is accepted. Ignoring any other value could delete records too
+    early. So could applying it, on a node that has run without it.
     """
     by_stem = {
         environment_name(spec.name).rpartition("_")[0]: spec
@@ -167,7 +172,10 @@ def _refuse_other_units(unknown: Mapping[str, str], unset: Iterable[SettingSpec]
 
 
 def read_with_unit(spec: SettingSpec, value: Any, where: str) -> Any:
-    """Files and variables may have "7d" or "1GiB". Requests may not, since Kafka refuses units."""
+    """Read a value from a file or a variable, where it may have a unit, as in "7d" or "1GiB".
+
+    Requests may not use units, since Kafka refuses them.
+    """
     try:
         value = setting_value(spec.name, value) if isinstance(value, str) else value
     except ConfigError as error:
@@ -181,8 +189,10 @@ def read_with_unit(spec: SettingSpec, value: Any, where: str) -> Any:
 
 
 def with_texts(settings: Settings, texts: Mapping[str, str]) -> Settings:
-    """`settings` with others in the place of those named in `texts`; ConfigError for a bad value or
-    an unknown name."""
+    """Return a copy of `settings` with the values in `texts`.
+
+    Raises ConfigError for an invalid value or an unknown name.
+    """
     known = declared(type(settings))
     found = {}
     for name, text in texts.items():
@@ -198,7 +208,7 @@ def _arguments(
     own: Mapping[OwnSetting, Any],
     given: frozenset[str],
 ) -> dict[str, Any]:
-    """What `settings_type` is made with, by field; the classes in it are made, too."""
+    """Return the constructor arguments of `settings_type`, creating its nested settings too."""
     arguments: dict[str, Any] = {}
     for field, hint in typed_fields(settings_type):
         if is_settings_class(hint):
@@ -222,7 +232,7 @@ def _by_listener(own: Mapping[OwnSetting, Any]) -> dict[str, dict[str, Any]]:
 
 
 def with_values(settings: Settings, found: Mapping[str, Any]) -> Settings:
-    """`settings` with the values of `found`, which have the types of their settings."""
+    """Return a copy of `settings` with the values in `found`, which must have the right types."""
     changes: dict[str, Any] = {}
     for field, hint in typed_fields(type(settings)):
         value = getattr(settings, field.name)
@@ -240,18 +250,18 @@ def _topic_defaults(found: Mapping[str, Any]) -> dict[str, str]:
 
 
 def _fitting(value: Any, hint: object) -> Any:
-    """A default of topics, which is text, as the type of the field that receives it."""
+    """Convert a topic default, which is text, to the type of the field that receives it."""
     return convert(value, config_type(hint)) if isinstance(value, str) else value
 
 
 def _phrase(documentation: str) -> str:
-    """The first sentence as a part of another one."""
+    """Return the first sentence in a form that fits inside another sentence."""
     first = documentation.split(". ")[0].rstrip(".")
     return first[:1].lower() + first[1:]
 
 
 def unwrapped(value: str) -> str:
-    """A variable's value without what a file of variables put around it."""
+    """Return a variable's value without the spaces and quotes that an environment file leaves."""
     value = value.strip()
     if len(value) >= 2 and value[0] == value[-1] and value[0] in "\"'":
         return value[1:-1].strip()
@@ -268,10 +278,10 @@ _FALSE: Final = frozenset({"false", "0", "no", "off"})
 
 
 def read_value(spec: SettingSpec, value: Any, where: str) -> Any:
-    """`value`, which is text or what TOML makes of it, as the setting's type.
+    """Convert `value`, which is text or a TOML value, to the setting's type.
 
-    Defaults of topics stay text, since topics and the controller keep theirs as text. ConfigError
-    says what is allowed and names `where` the value is from.
+    Topic defaults remain text, since topics and the controller keep theirs as text. Raises a
+    ConfigError that names the allowed values and `where`, the source of the value.
     """
     if spec.name in TOPIC_DEFAULTS:
         text = text_of(value) or ""
@@ -303,7 +313,7 @@ def _range(low: int | None, high: int | None) -> str:
 
 
 def convert(value: Any, kind: ConfigType) -> Any:
-    """`value` as the given type. ValueError says what the type accepts."""
+    """Convert `value` to the given type. Raises a ValueError that names what the type accepts."""
     match kind:
         case ConfigType.BOOLEAN:
             if isinstance(value, bool):
@@ -329,14 +339,15 @@ def convert(value: Any, kind: ConfigType) -> Any:
 
 
 _OF_KUBERNETES: Final = re.compile(r"OTTLA(_.*)?_(SERVICE_HOST|SERVICE_PORT(_.*)?|PORT(_.*)?)")
-"""Kubernetes makes these for a Service whose name begins with ottla."""
+"""Matches the variables that Kubernetes creates for a Service whose name begins with ottla."""
 _ALIKE_MIN: Final = 0.85
 
 
 def remarks(environment: Mapping[str, str], names: Iterable[str]) -> tuple[str, ...]:
-    """Sentences about variables that most likely were meant for a setting, and are not read.
+    """Return warnings about variables that were probably meant as settings, but are not read.
 
-    Left out is what Ottla does not need: nobody misses its effect. `names`: of all settings.
+    Kafka settings that Ottla does not need cause no warning, because nobody misses their effect.
+    `names` are the names of all settings.
     """
     known = {environment_name(name): name for name in names}
     found = []

@@ -94,7 +94,7 @@ class MemorySettings:
             )
 
     def node_bytes(self, container_bytes: int | None) -> int:
-        """The limit from which the bounds of this node's buffers follow."""
+        """Return the memory limit from which the bounds of this node's buffers are derived."""
         if self.limit_bytes:
             return self.limit_bytes
         return (
@@ -196,7 +196,7 @@ class SignOnSettings:
 
 @dataclass(frozen=True, slots=True)
 class WebSettings:
-    """broker/server/settings/exposure.py decides with them who is served."""
+    """The HTTP settings. broker/server/settings/exposure.py uses them to decide who is served."""
 
     console: bool = setting("http.console.enable", True, "Whether the broker serves the console.")
     api: bool = setting("http.api.enable", True, "Whether the broker serves the HTTP API.")
@@ -278,7 +278,7 @@ class WebSettings:
     )
 
     def proxy_networks(self) -> tuple[Network, ...]:
-        """ConfigError if an entry of http.trusted.proxies is no address or network."""
+        """Return the networks of http.trusted.proxies. Raises ConfigError for an invalid entry."""
         try:
             return tuple(ipaddress.ip_network(one) for one in self.trusted_proxies)
         except ValueError as error:
@@ -288,7 +288,7 @@ class WebSettings:
             ) from None
 
     def base(self) -> str:
-        """The base path as "" or "/kafka". ConfigError if it cannot be one."""
+        """Return the base path, such as "" or "/kafka". Raises ConfigError if it is invalid."""
         path = self.base_path.strip("/")
         names = path.split("/")
         if path and not all(re.fullmatch(r"[\w~-][\w.~-]*", one, re.ASCII) for one in names):

@@ -16,7 +16,7 @@ _TYPOGRAPHIC: Final = re.compile("[\u2018\u2019\u201c\u201d\u201e\u00ab\u00bb\u0
 
 
 def parse(text: str, file_name: str) -> dict[str, Any]:
-    """The value of each setting by its full name. ConfigError for text that is not TOML."""
+    """Return the value of each setting by its full name. Raises ConfigError for invalid TOML."""
     try:
         return dict(_flatten(parse_toml(text)))
     except ValueError as error:
@@ -24,7 +24,7 @@ def parse(text: str, file_name: str) -> dict[str, Any]:
 
 
 def assignment(name: str, value: str | int, names: Iterable[str]) -> str:
-    """The line that sets `name`. A name that begins another of `names` needs quotes."""
+    """Return the line that sets `name`. A name that is a prefix of one in `names` is quoted."""
     if any(other.startswith(f"{name}.") for other in names):
         name = f'"{name}"'
     if isinstance(value, int):
@@ -44,7 +44,10 @@ def is_toml(text: str) -> bool:
 
 
 def line_of(text: str, name: str) -> int:
-    """The line that sets `name`, written flat, dotted or inside a table (1 when not found)."""
+    """Return the number of the line that sets `name`, or 1 if there is none.
+
+    The name may be quoted, dotted or inside a table.
+    """
     table = ""
     for number, line in enumerate(text.splitlines(), start=1):
         stripped = line.strip()
@@ -71,7 +74,10 @@ def _flatten(table: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[str, 
 
 
 def _typed(text: str, error: ValueError) -> str:
-    """Which character of the line a word processor or a web page put there; often nothing."""
+    """Return a hint if the faulty line has a typographic quote or space, and otherwise "".
+
+    Word processors and web pages insert such characters.
+    """
     place = re.search(r"at line (\d+)", str(error))
     lines = text.split("\n")
     if place is None or int(place[1]) > len(lines):
