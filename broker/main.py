@@ -130,9 +130,9 @@ def main(
     on_serving: Callable[[int], None] | None = None,
     beside_node: BesideNode | None = None,
 ) -> None:
-    """Parse, run, and end with 0 after a clean stop, 1 after a failure, 2 for wrong settings.
+    """Run the command. Exits with 0 after a clean stop, 1 after a failure, 2 for wrong settings.
 
-    The last line of a failure's output begins with ``error: ``; a traceback goes to the log alone.
+    The last line of a failure's output begins with ``error: ``. A traceback goes only to the log.
     If the output is a log in JSON, that line is an event too.
 
     `first_users` applies without --add-user. `on_serving` receives the node's id once it serves.
@@ -183,7 +183,7 @@ def main(
         if options.brokers is not None:
             node, is_restart, notify = _fork_brokers(nodes, notify)
             options.exit_with_parent = True
-            # A lost folder must not become a founder's again.
+            # A controller that has lost its folder must not initialize a new cluster.
             if node is not nodes[0] or (is_restart and not node.settings.addresses.auto_join):
                 options.initialize, options.join, first_users = False, False, None
         settings = _prepare(node, shares_output=len(nodes) > 1)
@@ -219,7 +219,7 @@ def _joins(path: str) -> bool:
 
 
 def _end_at_once(*_: object) -> NoReturn:
-    """SIGTERM before the loop runs: nothing is open yet.
+    """Exit at once on a SIGTERM that arrives before the loop runs. Nothing is open yet.
 
     An exception would be lost in a finalizer, and would break a loop that is just starting.
     """
@@ -235,14 +235,14 @@ def _fail(message: str, code: int) -> NoReturn:
 
 
 def _crash(error: Exception) -> NoReturn:
-    """A component failed in a way that nobody foresaw: one line with the traceback in the log."""
+    """Exit after an unexpected failure. Prints one line, and writes the traceback to the log."""
     causes = "; ".join(dict.fromkeys(_causes(error)))
     logger.critical("this node stops: %s", causes, exc_info=error)
     _fail(f"this node stopped: {causes}; the traceback is in {_log_file()}", EXIT_FAILED)
 
 
 def _causes(error: BaseException) -> Iterator[str]:
-    """What failed, one sentence's part each, out of nested groups."""
+    """Yield a short description of each error, including those in nested exception groups."""
     if isinstance(error, BaseExceptionGroup):
         for inner in error.exceptions:
             yield from _causes(inner)
@@ -259,7 +259,7 @@ def _log_file() -> str:
 
 
 def _nodes(path: str, broker_count: int | None, local_nodes: int) -> list[Loaded[NodeSettings]]:
-    """The settings of each node that this command runs. `local_nodes` share the memory."""
+    """Return the settings of each node that this command runs. `local_nodes` share the memory."""
     loaded = load_node_settings(path, dict(os.environ))
     nodes = [loaded] if broker_count is None else brokers_of(loaded, broker_count)
     check_no_broker_is_left_out([node.settings for node in nodes])
@@ -282,8 +282,11 @@ def _check(nodes: Sequence[Loaded[NodeSettings]]) -> None:
 def _fork_brokers(
     nodes: Sequence[Loaded[NodeSettings]], notify: Notify | None
 ) -> tuple[Loaded[NodeSettings], bool, Notify | None]:
-    """Returns only in a forked process: its node, whether that node has run before, and how it
-    reports its state."""
+    """Fork and supervise the brokers. Returns only in a forked process.
+
+    The result is that process's node, whether the node has run before, and the function that
+    reports its state.
+    """
     from broker.node.launcher import prepare_to_fork
     from broker.node.supervisor import Forked, Supervisor
 
@@ -300,7 +303,7 @@ def _fork_brokers(
 
 
 def _unknown_variables(loaded: Loaded[NodeSettings]) -> list[str]:
-    """A sentence for each that no warning of `validate` explains."""
+    """Return a sentence for each unknown variable that no warning of `validate` explains."""
     explained = {word for remark in loaded.settings.remarks for word in re.findall(r"\w+", remark)}
     explained |= {_ADD_USER, _PASSWORD_FILE}
     return [
@@ -313,7 +316,11 @@ def _unknown_variables(loaded: Loaded[NodeSettings]) -> list[str]:
 def _first_users(
     name: str | None, password_file: str | None
 ) -> Sequence[metadata_pb2.ScramCredentialRecord]:
-    """Read the password only when a folder is prepared: the file may be gone at later starts."""
+    """Return the credentials of the first user.
+
+    The password is read only when a folder is prepared, because its file may be gone at later
+    starts.
+    """
     from controller.quorum.first_users import new_user
     from ottla.client.settings.cluster_settings import read_secret
 
@@ -353,7 +360,7 @@ def _format(path: str, first_users: FirstUsers | None) -> None:
 
 
 def _prepare(loaded: Loaded[NodeSettings], *, shares_output: bool) -> NodeSettings:
-    """Check and show the settings, and send the log where they say."""
+    """Check and log the settings, and configure the process log from them."""
     settings = loaded.settings
     warnings = validate(settings) + names_on_loopback(settings)
     log = settings.process_log
@@ -366,7 +373,7 @@ def _prepare(loaded: Loaded[NodeSettings], *, shares_output: bool) -> NodeSettin
             files_kept=log.files_kept,
             node_id=settings.node_id,
         )
-        # Its warnings of calls that a stop ends say nothing that ours do not.
+        # gRPC's warnings about calls that a stop ends only repeat the node's own messages.
         logging.getLogger("grpc").setLevel(logging.ERROR)
     except OSError as error:
         raise ConfigError(
@@ -404,7 +411,7 @@ def _run(
 ) -> None:
     import uvloop
 
-    with cached_dataclasses("node"):  # all of these before the freeze below
+    with cached_dataclasses("node"):  # import everything before gc.freeze() below
         from broker.node.node import Node
 
         if settings.identity.is_broker:
@@ -435,7 +442,7 @@ def _run(
         gc.freeze()
         tune_collector()
         reuse_freed_buffers()
-        gc.enable()  # the command imports without it
+        gc.enable()  # the collector is off during the imports
         node, sighup = first, watch_sighup()
         while not stop.is_set():
             try:
@@ -482,7 +489,7 @@ def _run(
     raise_descriptor_limit()
     with logging_in_thread():
         uvloop.run(serve())
-    # Everything is closed. Threads of gRPC's that a call holds must not hold the process.
+    # Everything is closed. A gRPC thread that is stuck in a call must not keep the process alive.
     _after(EXIT_SECONDS_MAX, partial(os._exit, 0))
 
 
