@@ -66,9 +66,9 @@ def _deletion_forgotten(case: Case, failure: str) -> bool:
     return lacks_manifest and _has(case, r".*:/checkpoints|swap:.*stop\.mark|remove:.*properties")
 
 
-def _older_log_of_only_replica(case: Case, _: str) -> bool:
+def _other_log_of_only_replica(case: Case, _: str) -> bool:
     is_only = case.situation.setup is Setup.SINGLE
-    return is_only and _has(case, r"age:all") and _has(case, r".*:/checkpoints")
+    return is_only and _has(case, r"(age|swap):all") and _has(case, r".*:/checkpoints")
 
 
 LIMITS = (
@@ -94,9 +94,9 @@ LIMITS = (
         _deletion_forgotten,
     ),
     Limit(
-        "the only replica has an older copy of its whole folder, and has lost the checkpoints",
+        "the only replica's whole folder is an older or foreign one, and the checkpoints are lost",
         ("shortened", "reused", "wrong"),
-        _older_log_of_only_replica,
+        _other_log_of_only_replica,
     ),
 )
 
