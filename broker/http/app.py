@@ -18,7 +18,7 @@ from broker.http.routes import HttpLimits, HttpRequest, HttpResponse, Route, Sit
 logger = logging.getLogger(__name__)
 
 REQUESTS_PER_TURN = 16
-"""Requests for the site that begin in one turn of the loop. Probes and scrapes never wait."""
+"""The most site requests that begin in one turn of the loop. Probes and scrapes never wait."""
 _READING = ("GET", "HEAD")
 
 
@@ -123,7 +123,9 @@ class HttpApp:
         await response(scope, receive, send)
 
     def _admits(self, connection: HttpConnection, site: Site) -> bool:
-        """Count the connections of the site, so that they leave room for probes and scrapes."""
+        """Admit a connection to the site if its limit allows, which leaves slots for probes and
+        scrapes.
+        """
         slot, most = connection.slot, site.connections_max
         return not most or slot.slots.enter_site(slot, most)
 

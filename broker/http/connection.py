@@ -29,7 +29,7 @@ from broker.tls.transport import accept as accept_tls
 CONNECTION: Final = "ottla.connection"
 """The key of a request's `HttpConnection` in the ASGI scope's state."""
 CHUNKS_MAX: Final = 2_048
-"""Of one body. Each costs 10 µs, however small it is."""
+"""The most chunks in one request body. Each chunk costs 10 µs, however small it is."""
 _PIECE_BYTES: Final = 16 * 1024
 
 
@@ -57,7 +57,10 @@ class Connections:
     async def serve(
         self, client: socket.socket, tls: ssl.SSLContext | None, slot: ConnectionSlot
     ) -> None:
-        """Own `client` until its connection and its requests have ended. Raises OSError."""
+        """Serve the socket `client`, and close it when its connection and requests have ended.
+
+        May raise OSError.
+        """
         connection = HttpConnection(self._config, self._limits, slot)
         transport = await accept_tls(
             lambda: connection, client, tls, self._limits.request_seconds_max
@@ -93,7 +96,7 @@ class _Parser(h11.Connection):
 
 
 class HttpConnection(H11Protocol):
-    """One connection."""
+    """One HTTP connection, with time limits for receiving requests and sending responses."""
 
     def __init__(self, config: Config, limits: HttpLimits, slot: ConnectionSlot) -> None:
         super().__init__(config, ServerState(), {CONNECTION: self})
@@ -112,7 +115,7 @@ class HttpConnection(H11Protocol):
         self.slot.slots.assign(self.slot, owner)
 
     def _is_idle(self) -> bool:
-        """No request is being served, or the peer is slow to send it or to take the response."""
+        """Whether no request is being served, or the connection is waiting for a slow peer."""
         return not self.tasks or self._receiving is not None or self._sending is not None
 
     def certificate(self) -> ssl.SSLObject | None:
@@ -121,7 +124,8 @@ class HttpConnection(H11Protocol):
         return session if session is not None and session.getpeercert(True) else None
 
     def release(self) -> None:
-        """The connection and its requests have ended."""
+        """Drop the references to the last request, once the connection and its requests
+        have ended."""
         # Without these cycles, the buffers of the last request are freed at once.
         self.slot.is_idle = lambda: True
         self.app_state = {}

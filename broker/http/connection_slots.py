@@ -8,7 +8,7 @@ from broker.ports.fair_share import Holders
 
 
 class ConnectionSlot:
-    """One connection. `end` closes it."""
+    """The slot of one connection. `end` closes the connection."""
 
     def __init__(self, slots: ConnectionSlots, address: str) -> None:
         self.slots = slots
@@ -19,12 +19,15 @@ class ConnectionSlot:
 
 
 class ConnectionSlots:
-    """Connections that use the site count for their user, and all others for their address.
+    """Counts connections by owner, and chooses which connection is closed for a new one.
 
-    The others always have `assured` slots, which the site cannot take. If no slot is free, the
-    owner with the most connections loses its oldest idle one. It does so even for a newcomer with
-    the same address, which may be a probe behind the same proxy. If none is idle, the owner loses
-    its oldest connection, but only to an owner that has fewer.
+    A connection that uses the site counts for its user. All other connections count for their
+    address, and always have `assured` slots that the site cannot take.
+
+    If no slot is free, the owner with the most connections loses its oldest idle connection. That
+    happens even for a new connection from the same address, which may be a probe behind the same
+    proxy. If no connection is idle, the owner loses its oldest connection, but only to an owner
+    that has fewer.
     """
 
     def __init__(self, assured: int) -> None:
@@ -45,13 +48,14 @@ class ConnectionSlots:
         self._others.discard(slot)
 
     def evict_for(self, address: str) -> bool:
-        """Close a connection for a new one from this address. False if none may be closed."""
+        """Close a connection for a new one from this address. Returns False if none may
+        be closed."""
         if len(self._others) < self._assured and self._displace(self._site, address):
             return True
         return self._displace(self._others, address)
 
     def enter_site(self, slot: ConnectionSlot, connections_max: int) -> bool:
-        """Count a connection for the site. False if the site has no slot for it."""
+        """Count a connection for the site. Returns False if the site has no slot for it."""
         if slot in self._others:
             if len(self._site) >= connections_max and not self._displace(self._site, slot.address):
                 return False
@@ -60,7 +64,7 @@ class ConnectionSlots:
         return True
 
     def assign(self, slot: ConnectionSlot, owner: str) -> None:
-        """A connection of the site counts for this user or address, as of its latest request."""
+        """Count a connection of the site for `owner`, the user or address of its latest request."""
         if slot in self._site:
             self._site.add(slot, owner)
 

@@ -30,11 +30,14 @@ NEEDS: Final[Mapping[str, bool]] = {
 
 
 def section_of(path: str) -> str:
-    """`path` has no base path."""
+    """Return the section of `path`, which must not include the base path."""
     segments = path.strip("/").split("/", 2)
     return "/" + "/".join(segments[: 2 if f"/{segments[0]}" in (CONSOLE, API) else 1])
 
 
 def needs_confirmation(path: str) -> bool:
-    """An unknown path needs one, since its login is checked before the path is looked up."""
+    """Whether a request for `path` needs a confirmation that the broker is current.
+
+    An unknown path needs one, since its login is checked before the path is looked up.
+    """
     return NEEDS.get(section_of(path), True)

@@ -87,7 +87,10 @@ class Readiness:
         self._catching_up.append(check)
 
     def serving_reasons(self, *, after_ready: bool) -> list[str]:
-        """Return why no new client should come. `after_ready`: the node must have caught up."""
+        """Return why the node should get no new clients.
+
+        With `after_ready`, the node must also have caught up.
+        """
         if self.stage is not None:
             return [self.stage]
         reasons = [reason for check in self._serving_checks for reason in check()]
@@ -127,7 +130,10 @@ def broker_reasons(standing: BrokerStanding, state: ClusterState, broker_id: int
 
 
 def replica_reasons(state: ClusterState, broker_id: int, *, able_only: bool) -> Iterator[str]:
-    """`able_only` leaves out the replicas that cannot catch up."""
+    """Yield a reason for each replica of the broker that is not in its ISR.
+
+    `able_only` leaves out the replicas that cannot catch up.
+    """
     behind = [
         (topic.name, partition.index)
         for topic in state.topics.values()
@@ -222,7 +228,7 @@ class ProblemLog:
         recent = {kind for kind, at_ms in self._logged_ms.items() if now_ms - at_ms < REPEAT_MS}
         before = self._counts
         self._counts = Counter(problem.kind for problem in problems)
-        recent -= set(self._counts - before)  # a further problem of a kind is news
+        recent -= set(self._counts - before)  # always log a further problem of the same kind
         for problem in problems:
             if problem.kind not in recent:
                 self._logged_ms[problem.kind] = now_ms

@@ -34,7 +34,7 @@ def is_registry(path: str) -> bool:
 
 
 def registry_error(code: int, message: str) -> bytes:
-    """The body of an error, as the clients of a schema registry expect it."""
+    """Return the body of an error, as the clients of a schema registry expect it."""
     return json.dumps({"error_code": code, "message": message}, separators=(",", ":")).encode()
 
 
@@ -70,17 +70,17 @@ class Site(Protocol):
     def connections_max(self) -> int:
         """How many connections may use the site, besides those that the routes may have.
 
-        0: the site is closed, and refuses every request itself.
+        The value is 0 if the site is closed. It then refuses every request itself.
         """
         ...
 
     @property
     def is_ready(self) -> bool:
-        """False if a request may have to wait for the site to start."""
+        """Whether the site has started. Until then, a request may have to wait."""
         ...
 
     def tls(self) -> ssl.SSLContext | None:
-        """Return the context of a new connection that begins with TLS. None: there is no TLS."""
+        """Return the context for a new connection that begins with TLS, or None without TLS."""
         ...
 
     def serves(self, path: str) -> bool: ...

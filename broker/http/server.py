@@ -45,7 +45,10 @@ BODY_BYTES_MAX: Final = 64 * 1024
 REQUEST_SECONDS_MAX: Final = 10.0
 ANSWER_SECONDS_MAX: Final = 20.0
 FIRST_ANSWER_SECONDS_MAX: Final = 60.0
-"""For a request that arrives before the site is ready. Its start is slow on a busy machine."""
+"""The time limit for a request that arrives before the site is ready.
+
+The site starts slowly on a busy machine.
+"""
 SEND_SECONDS_MAX: Final = 20.0
 IDLE_SECONDS_MAX: Final = 120.0
 _PAUSE_SECONDS: Final = 1.0
@@ -81,7 +84,7 @@ class HttpServer:
         """After `start()`, the port that is bound."""
 
     async def start(self) -> None:
-        """Bind the port; ConfigError if that fails."""
+        """Bind the port. Raises ConfigError if that fails."""
         try:
             hosts = await hosts_of_listener(
                 self._host, self.port, ipv6_loopback=self._ipv6_loopback

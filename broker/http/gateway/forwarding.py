@@ -37,9 +37,9 @@ class Forwarding:
         self.session = lru_cache(SESSIONS_MAX)(_new_session)
 
     async def serve(self, forward: Forward) -> tuple[memoryview, int]:
-        """Return the response without its length, and how many ms the user has to pause.
+        """Serve a request. Returns the response without its length, and the user's pause in ms.
 
-        ProtocolError NETWORK_EXCEPTION wherever a client would lose its connection.
+        Raises NETWORK_EXCEPTION wherever a client would lose its connection.
         """
         if not self._server.is_serving:
             raise not_serving()
@@ -65,7 +65,8 @@ class Forwarding:
         return memoryview(response)[SIZE_BYTES:], throttle_ms
 
     def _check_admitted(self, principal: str) -> None:
-        """The broker that forwards the request may not know of a cut-off yet."""
+        """Raise NETWORK_EXCEPTION if the user is cut off. The forwarding broker may not
+        know yet."""
         if not self._metadata.state.admits(principal):
             raise ProtocolError(ErrorCode.NETWORK_EXCEPTION, "the user is cut off")
 

@@ -46,7 +46,7 @@ if TYPE_CHECKING:
     from broker.schemas.store import SchemaStore
 
 CALLS_MAX: Final = 4_096
-"""Calls of one other broker that are served at once. Many of them wait for replicas or records."""
+"""The most calls of one other broker that are served at once. Many wait for replicas or records."""
 THROTTLE_SECONDS_MAX: Final = 2.0
 """A request waits this long for its quota. If that is not enough, it is refused."""
 THROTTLED_MAX: Final = 10_000
@@ -98,7 +98,7 @@ class Gateway:
         service.add_to_server(internal)
 
     def open(self, server: Server) -> None:
-        """The broker serves clients."""
+        """Start serving calls. Called once the broker serves clients."""
         self._opened = server, Forwarding(server, self.broker.services.metadata)
 
     def close(self) -> None:
@@ -117,7 +117,7 @@ class Gateway:
     def session(
         self, principal: str, host: str, listener_name: str, groups: frozenset[str] = frozenset()
     ) -> Session:
-        """The session under which this broker serves a user, whose token names `groups`."""
+        """Return the session under which this broker serves a user whose token names `groups`."""
         return self._parts()[1].session(principal, host, listener_name, groups)
 
     async def is_current(self, *, for_registry: bool = False) -> bool:
@@ -138,14 +138,20 @@ class Gateway:
             yield "the broker refuses all HTTP requests, because its metadata may be old"
 
     def _serves_registry(self, verdict: Verdict) -> bool:
-        """The registry uses only its topic, whose leader confirms its own role."""
+        """Whether the registry may be served under this verdict.
+
+        The registry uses only its topic, whose leader confirms its own role.
+        """
         topic_ids = self.broker.services.metadata.state.topic_ids
         has_topic = self.broker.settings.web.schemas_topic in topic_ids
         is_isolated = self.broker.confirmation.is_isolated
         return verdict.is_metadata_current or (has_topic and not is_isolated)
 
     async def forward(self, broker_id: int, session: Session, frame: bytes) -> memoryview:
-        """Send a Kafka request and return its response, both without a length. QuotaExceeded."""
+        """Send a Kafka request and return its response, both without a length.
+
+        Raises QuotaExceeded if the user would have to wait too long for its quota.
+        """
         throttle_key = (session.principal, broker_id, frame[:2])
         await self._obey_quota(throttle_key)
         forward = Forward(

@@ -22,7 +22,7 @@ from ottla.protocol.api import ApiKey
 from storage.process.slicing import pause
 
 LAGS_MAX: Final = 20_000
-"""Pairs of group and topic in one pulse."""
+"""The most pairs of group and topic in one pulse."""
 DISK_SECONDS_MAX: Final = 0.3
 
 
@@ -70,9 +70,10 @@ async def pulse(broker: Broker, dispatcher: Dispatcher) -> Pulse:
 
 
 def _partition_lags(broker: Broker) -> Iterator[tuple[tuple[str, str] | None, int | None]]:
-    """Yield ((group, topic), lag) for each partition of each group. None: the lag is not known.
+    """Yield ((group, topic), lag) for each partition of each group.
 
-    (None, None) only lets the caller pause."""
+    The lag is None if it is unknown. An item (None, None) only lets the caller pause.
+    """
     bounds_of = partial(log_bounds, broker.replicas, broker.remote_ends)
     for position in group_positions(broker.groups):
         if position is None:

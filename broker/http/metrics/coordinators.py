@@ -123,7 +123,7 @@ def group_families(
 def _lag_families(
     groups: GroupCoordinator, replicas: ReplicaManager, remote: RemoteEnds, left_out: LeftOut
 ) -> Iterator[Family | None]:
-    """A series for each group and topic, up to GROUP_TOPICS_MAX."""
+    """Yield the lag metrics, with a series for each group and topic, up to GROUP_TOPICS_MAX."""
     lags: list[tuple[str, int, int]] = []
     pairs = entries = 0
     for position in group_positions(groups):

@@ -29,12 +29,12 @@ UNITS: Final = ("seconds", "bytes", "records")
 SAMPLES_PER_PIECE: Final = 20
 LONG_LINES_PER_PIECE: Final = 50
 HEADS_KEPT: Final = 1_000
-"""More than there are families, in two formats."""
+"""How many heads are cached. This exceeds the number of families in both formats."""
 
 Encoder: TypeAlias = Callable[[Collector], bytes]
 
-_END: Final = b"# EOF\n"  # of a page of OpenMetrics
-_go_text: Final[Callable[[float], str]] = floatToGoString  # it has no types
+_END: Final = b"# EOF\n"  # the end of an OpenMetrics page
+_go_text: Final[Callable[[float], str]] = floatToGoString  # the function has no type annotations
 
 # The other parameters are ignored: the library fails on "version=x", and the escapings "dots" and
 # "values" would change names that need no escaping.
@@ -46,12 +46,12 @@ _OTHER_PARAMETERS: Final = re.compile(
 
 @lru_cache(32)
 def negotiate(accept: str | None) -> tuple[Encoder, str]:
-    """The library's encoder and content type for the header `accept`."""
+    """Return the library's encoder and content type for the header `accept`."""
     return choose_encoder(_OTHER_PARAMETERS.sub("", accept or ""))
 
 
 def pieces(families: Iterable[Family | None], encode: Encoder) -> Iterator[bytes]:
-    """The page. A None among the families becomes an empty piece."""
+    """Yield the page in pieces. A None among the families becomes an empty piece."""
     for family in families:
         if family is None:
             yield b""
@@ -93,7 +93,7 @@ def _long_pieces(family: LongFamily, encode: Encoder) -> Iterator[bytes]:
 
 @lru_cache(HEADS_KEPT)
 def _head(name: str, documentation: str, kind: str, encode: Encoder) -> bytes:
-    """What comes before the samples of a family."""
+    """Return the lines that precede the samples of a family."""
     unit = name.rpartition("_")[2]
     family = Metric(name, documentation, kind, unit if unit in UNITS else "")
     return encode(Registry(family)).removesuffix(_END)

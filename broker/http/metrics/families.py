@@ -26,7 +26,10 @@ from storage.process.measures import Durations
 HISTOGRAM_BITS: Final = (18, 20, 22, 24, 26, 28, 30, 32, 34)
 """Upper bounds of durations, 2^n ns each: 0.26 ms, 1 ms, 4.2 ms, … 17 s."""
 LABELS_KEPT: Final = 16_384
-"""More than all caps of series together. Otherwise a page evicts what the next page needs."""
+"""How many label texts are cached.
+
+This must exceed all caps on series together. Otherwise a page evicts what the next page needs.
+"""
 
 _Simple = TypeVar("_Simple", CounterMetricFamily, GaugeMetricFamily)
 TOPICS_MAX: Final = 1_000
@@ -44,9 +47,9 @@ class LongFamily:
     """
 
     head: CounterMetricFamily | GaugeMetricFamily
-    """Without samples."""
+    """The family's name, help text and type, without samples."""
     samples: Iterable[tuple[str, float]]
-    """(`label_text`, value)"""
+    """The samples, each as (result of `label_text`, value)."""
 
 
 Family: TypeAlias = Metric | LongFamily
@@ -86,7 +89,7 @@ def with_durations(
 
 @lru_cache(LABELS_KEPT)
 def label_text(*labels: tuple[str, str]) -> str:
-    """What the library writes between the braces for these pairs of name and value."""
+    """Return the text that the library writes between the braces for these (name, value) pairs."""
     family = Metric("x", "", "gauge")
     family.add_sample("x", dict(labels), 0)
     line = generate_latest(Registry(family)).decode()

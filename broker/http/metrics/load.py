@@ -12,8 +12,11 @@ from ottla.core.health.load import BrokerLoad
 
 
 def load_families(load: BrokerLoad, *, has_token: bool, is_open: bool) -> Iterator[Family]:
-    """Without a token, everyone can read the page. It then names only anonymous clients, and only
-    if the cluster `is_open`: without access control."""
+    """Yield the metrics of the broker's load and of its busiest clients.
+
+    Without a token, everyone can read the page. The page then names only anonymous clients, and
+    only if the cluster has no access control (`is_open`).
+    """
     yield GaugeMetricFamily(
         "ottla_broker_utilization_ratio",
         "Use of the event loop or of the CPU quota in the last minute, whichever is higher.",

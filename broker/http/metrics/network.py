@@ -104,7 +104,7 @@ def network_families(server: Server, quotas: ClientQuotas) -> Iterator[Family]:
 
 
 def shown(api: ApiKey) -> str:
-    """The name of an API as Kafka writes it, such as OffsetCommit."""
+    """Return the name of an API as Kafka writes it, such as OffsetCommit."""
     return "".join(word.capitalize() for word in api.name.split("_"))
 
 

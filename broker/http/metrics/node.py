@@ -93,7 +93,7 @@ def certificate_families(certificates: Iterable[Renewed[Any]]) -> Iterator[Famil
 
 
 class ProcessReader:
-    """`read` makes system calls, so it runs in a thread."""
+    """Reads the metrics of the process. `read` makes system calls, so it runs in a thread."""
 
     def __init__(self, started: float = 0.0, proc: str = PROCESS_FOLDER) -> None:
         self._process = ProcessCollector(proc=proc, registry=None)
@@ -107,7 +107,7 @@ class ProcessReader:
         return [*process, *self._python.collect()]
 
     def _without_proc(self) -> Iterator[Metric]:
-        """macOS has no /proc, and the library reports nothing there."""
+        """Yield basic process metrics where the library reports none, as on macOS without /proc."""
         usage = resource.getrusage(resource.RUSAGE_SELF)
         yield CounterMetricFamily(
             "process_cpu_seconds",

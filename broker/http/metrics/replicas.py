@@ -57,7 +57,7 @@ ENTRIES_PER_PAUSE = 200
 def topic_families(
     replicas: ReplicaManager, state: Callable[[], ClusterState], left_out: LeftOut
 ) -> Iterator[Family | None]:
-    """A series for each topic, up to TOPICS_MAX."""
+    """Yield the traffic metrics, with a series for each topic, up to TOPICS_MAX."""
     topics = state().topics
     named: list[tuple[str, TopicTraffic]] = []
     count = 0
@@ -78,7 +78,7 @@ def topic_families(
 
 
 def replica_families(replicas: ReplicaManager, left_out: LeftOut) -> Iterator[Family | None]:
-    """Totals of the broker, then a series for each partition, up to PARTITIONS_MAX."""
+    """Yield the broker's totals, and then a series for each partition, up to PARTITIONS_MAX."""
     partitions = replicas.partitions
     roles: list[Role] = []
     under_replicated = under_min_isr = 0
@@ -211,7 +211,7 @@ def _start_offset(partition: Partition, log: Log) -> int:
 
 
 def _lag(log: Log | None, position: int | None) -> int:
-    """The lag of a follower at `position`. None means that it lags by the whole log."""
+    """Return the lag of a follower at `position`. Without a position, it lags by the whole log."""
     if log is None:
         return 0
     start = log.log_start_offset

@@ -29,7 +29,10 @@ if TYPE_CHECKING:
     Collector: TypeAlias = Callable[[], Iterable[Family | None]]
 
 SCRAPES_MAX: Final = 16
-"""Of one address at once. Those of all addresses leave connections for probes."""
+"""The most concurrent scrapes from one address.
+
+The scrapes of all addresses together still leave connections for probes.
+"""
 
 
 class MetricsRoute:
@@ -50,7 +53,7 @@ class MetricsRoute:
         self._started = time.time()
 
     async def respond(self, request: HttpRequest) -> HttpResponse:
-        """Serve the route."""
+        """Respond to a scrape, after checking its token and the limit on concurrent scrapes."""
         if not self._is_permitted(request):
             return HttpResponse(401, b"send http.metrics.token as 'Authorization: Bearer TOKEN'\n")
         if not self._scrapes.allows(request.host):

@@ -39,13 +39,16 @@ _COUNTERS: Final = (
         "Records that were given up because their last permitted delivery failed.",
     ),
 )
-"""(field of `Counts`, name, help)"""
+"""The delivery counters, each as (field of `Counts`, metric name, help text)."""
 
 
 def delivery_families(
     loaded: LoadedPartitions | None, left_out: LeftOut
 ) -> Iterator[Family | None]:
-    """`loaded` is None until the first ShareFetch. At the cap, groups that fetch come first."""
+    """Yield the delivery metrics of share groups. At the cap, groups that fetch come first.
+
+    `loaded` is None until the first ShareFetch.
+    """
     locked: Counter[tuple[str, str]] = Counter()
     for group_id, partitions in [*loaded.by_group.items()] if loaded else ():
         for partition in [*partitions.values()]:
@@ -74,7 +77,7 @@ def share_lag_families(
     bounds_of: Callable[[str, int], Bounds | None],
     left_out: LeftOut,
 ) -> Iterator[Family | None]:
-    """A series for each group and topic, up to GROUP_TOPICS_MAX."""
+    """Yield the lag metrics, with a series for each group and topic, up to GROUP_TOPICS_MAX."""
     lags: dict[tuple[str, str], int] = {}
     unknown: Counter[tuple[str, str]] = Counter()
     omitted: set[tuple[str, str]] = set()

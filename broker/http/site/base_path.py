@@ -2,7 +2,10 @@
 
 
 def without_base(path: str, base: str) -> str:
-    """Some proxies remove the base path and others pass it on, so both forms are served."""
+    """Return `path` without the base path, if it has it.
+
+    Some proxies remove the base path and others pass it on, so both forms are served.
+    """
     if path == base or path.startswith(base + "/"):
         return path.removeprefix(base) or "/"
     return path

@@ -15,7 +15,10 @@ from broker.ports.addresses import is_loopback
 
 
 def check_host(host_header: str | None, allowed_hosts: Collection[str]) -> None:
-    """For requests without TLS. With TLS, the browser has checked the name itself."""
+    """Raise Problem 421 unless the Host header names loopback or an allowed host.
+
+    Only requests without TLS need this check. With TLS, the browser has checked the name itself.
+    """
     try:
         name = urlsplit(f"//{host_header or ''}").hostname or ""
     except ValueError:

@@ -55,7 +55,7 @@ def metadata_facts(
     node_id: int,
     controller_id: int | None,
 ) -> ClusterFacts:
-    """What the broker `node_id` knows of the brokers and of `topics`."""
+    """Return what the broker `node_id` knows about the brokers and about `topics`."""
     partitions, targets = [], {}
     for topic in topics:
         minimum = state.min_insync_replicas(topic.name)

@@ -37,11 +37,11 @@ class Snapshot:
     pulses: Mapping[int, Pulse]
     silent: tuple[int, ...]
     lags: Mapping[str, Mapping[str, int]]
-    """By group and topic."""
+    """The lag of each group in each topic, by group id and topic name."""
     incomplete: frozenset[str]
     """Groups whose lag leaves out some partitions."""
     quorum: DescribeQuorumResponse | None
-    """None: no active controller has responded."""
+    """The state of the quorum, or None if no active controller has responded."""
 
 
 class History:

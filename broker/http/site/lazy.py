@@ -52,7 +52,7 @@ class LazySite:
         return self._site is not None and self._site.is_ready
 
     def open(self, gateway: Gateway) -> None:
-        """The broker serves clients."""
+        """Start accepting requests. Called once the broker serves clients."""
         for listener in gateway.server.listeners:
             if listener.name == self._exposure.listener_name:
                 self._opened = gateway, listener, Sessions(gateway)

@@ -26,29 +26,35 @@ from ottla.core.clock import client_timestamp_ms, node_timestamp_ms
 from ottla.protocol.api import ApiKey
 
 REMEMBERED_MAX: Final = 1_000
-"""Checked passwords and tokens. Without them, each request would cost milliseconds."""
+"""The most checks of passwords and tokens that are cached. Each check costs milliseconds."""
 REMEMBERED_MS: Final = 60_000
 SIGN_ON: Final = "OIDC"
-"""In place of the name of a SASL mechanism."""
+"""The name that single sign-on uses in place of a SASL mechanism's name."""
 _CUT_OFF: Final = "an administrator has cut this user off"
 
 
 @dataclass(frozen=True, slots=True)
 class Login:
-    """`is_valid` turns false with a cut-off, a new password, a logout, or when its time is over."""
+    """An authenticated user.
+
+    `is_valid` turns false after a cut-off, a new password or a logout, or when the login expires.
+    """
 
     principal: str = ANONYMOUS
     is_valid: Callable[[], bool] = lambda: True
     groups: frozenset[str] = frozenset()
-    """Those that an identity provider has named."""
+    """The user's groups, as an identity provider has named them."""
     cut_off_timestamp_ms: int = 0
-    """Of the principal's last cut-off before the login. A later one ends the login."""
+    """The time of the principal's last cut-off before the login. A later cut-off ends the login."""
     ends_timestamp_ms: int | None = None
     credential_digest: bytes = b""
-    """Of the credential that the user's password has matched. Empty without a password."""
+    """The digest of the credential that the user's password matched. Empty without a password."""
 
     def session(self, ends_timestamp_ms: int) -> ConsoleSession:
-        """The login in the form that other brokers receive. It may end earlier than given."""
+        """Return the login as a session that other brokers can receive.
+
+        The session ends at `ends_timestamp_ms`, or earlier if the login does.
+        """
         return ConsoleSession(
             principal=self.principal,
             groups=self.groups,
@@ -59,9 +65,10 @@ class Login:
 
 
 class Logins:
-    """Who sends a request. Users prove it as they would on the chosen client listener.
+    """Authenticates requests in the same ways as the chosen client listener.
 
-    Methods raise Problem 401, or 503 if the broker cannot check at present."""
+    Methods raise Problem 401, or 503 if the broker cannot check at present.
+    """
 
     def __init__(self, gateway: Gateway, listener: Listener) -> None:
         self._gateway = gateway
@@ -79,7 +86,7 @@ class Logins:
         self.accepts_passwords = any(name != "OAUTHBEARER" for name in offered)
 
     def refusal(self, detail: str | None = None) -> Problem:
-        """The response to a request without a valid login."""
+        """Return the response to a request without a valid login."""
         ways, schemes = [], []
         if self.accepts_passwords:
             ways.append("a user and a password (Basic)")
@@ -93,7 +100,11 @@ class Logins:
         return Problem(401, detail, headers={"www-authenticate": ", ".join(schemes) or "TLS"})
 
     def by_certificate(self, tls: ssl.SSLObject | None, host: str) -> Login | None:
-        """None without a certificate. On a SASL listener a certificate names nobody."""
+        """Return the login that the client's certificate proves.
+
+        Returns None if there is no certificate, or on a SASL listener, where a certificate names no
+        user.
+        """
         if tls is None or self._listener.sasl is not None:
             return None
         try:
@@ -113,7 +124,10 @@ class Logins:
         return self._login(Proof(ANONYMOUS))
 
     def resume(self, session: ConsoleSession, is_open: Callable[[], bool]) -> Login | None:
-        """The login of a session, which may have begun on another broker. None: it has ended."""
+        """Return the login of a session, or None if it has ended.
+
+        The session may have begun on another broker.
+        """
         login = Login(
             session.principal,
             lambda: is_open() and self._holds(login),
@@ -129,7 +143,8 @@ class Logins:
 
     async def by_header(self, authorization: str, host: str) -> Login:
         """Check the value of an Authorization header. Equal requests share one check."""
-        # With the address, because a guesser elsewhere would see a hit without its delay.
+        # The key includes the address. Otherwise a correct guess from elsewhere would hit the cache
+        # and skip its delay.
         key = hmac.digest(self._secret, f"{host} {authorization}".encode(), "sha256")
         now_ms = self._clock.now_ms()
         until_ms, check = self._checks.get(key, (0, None))
@@ -181,7 +196,10 @@ class Logins:
     async def _prove(
         self, step: Awaitable[Challenge | Proof], mechanism: str, host: str, user: str | None = None
     ) -> Proof:
-        """`user` is the name that came with a password."""
+        """Await an authentication step, apply its delay, and log and count its outcome.
+
+        `user` is the name that came with a password.
+        """
         try:
             proof = await step
             assert isinstance(proof, Proof)
@@ -205,7 +223,10 @@ class Logins:
         return proof
 
     def _check_admitted(self, proof: Proof) -> None:
-        """No await may come between this check and the login, or a cut-off could miss both."""
+        """Raise AuthenticationFailed if the user is cut off, or its token is older than a cut-off.
+
+        No await may come between this check and the login, or a cut-off could miss both.
+        """
         state, issued_ms = self._metadata.state, proof.issued_timestamp_ms
         if not state.admits(proof.principal):
             raise AuthenticationFailed(_CUT_OFF, f"{proof.principal!r} is cut off")

@@ -18,7 +18,7 @@ REPORT_SECONDS_MAX: Final = 3.0
 
 
 async def ask_all(gateway: Gateway, ask: Callable[[int], Awaitable[T]]) -> dict[int, T | None]:
-    """The report of each broker that is not fenced. None: it did not respond in time."""
+    """Return the report of each unfenced broker, or None for a broker that fails or is late."""
 
     async def ask_one(broker_id: int) -> T | None:
         try:

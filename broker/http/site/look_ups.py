@@ -22,7 +22,7 @@ _PLAIN_PATH: Final = re.compile(
 )
 _OFFER_PATH: Final = re.compile(r"/subjects/(?P<subject>[^/]+)(?P<registers>/versions)?")
 _PLAIN_QUERY: Final = re.compile(rb"(?>(?:\w+=[fF]alse|subject=[\w.-]*)(?:&|\Z))*")
-"""What serializers send. A subject without a context does not change the response."""
+"""Matches the queries that serializers send. A subject without a context changes no response."""
 encode: Final = json.JSONEncoder(separators=(",", ":")).encode
 
 May = Callable[[Operation, str], bool]
@@ -35,7 +35,7 @@ def media_type(accept: str) -> str:
 
 
 def fields_of(version: Version, *, by_id: bool = False) -> dict[str, Any]:
-    """A version in a response. With `by_id`, only what its id stands for."""
+    """Return a version's fields for a response. With `by_id`, only those that its id determines."""
     content = version.content
     own = {
         "subject": version.subject,
@@ -62,7 +62,10 @@ def is_plain(method: str, path: str, query: bytes) -> bool:
 
 
 def plain_response(state: RegistryState, path: str, body: bytes, may: May) -> bytes | None:
-    """The body for a request that `is_plain`. None leaves it to the web process, as for errors."""
+    """Return the response body for a request that `is_plain`.
+
+    Returns None if the web process must respond instead, for example with an error.
+    """
     named, operation = _PLAIN_PATH.fullmatch(path), Operation.READ
     by_id = bool(named and named["id"])
     if named is None:
@@ -86,7 +89,10 @@ def plain_response(state: RegistryState, path: str, body: bytes, may: May) -> by
 
 
 def _with_same_text(state: RegistryState, subject: str, body: bytes) -> list[Version]:
-    """The versions that equal a schema without references, apart from JSON's white space."""
+    """Return the subject's versions that equal the schema in `body` and have no references.
+
+    White space in JSON is ignored.
+    """
     configs = (state.configs.get(scope, {}) for scope in scopes_of(subject))
     has_options = any(one.get("alias") or one.get("normalize") for one in configs)
     if has_options or len(body) > PLAIN_BODY_BYTES_MAX or subject not in state.subjects:

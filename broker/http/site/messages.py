@@ -64,22 +64,22 @@ class Request(Struct, tag=True):
     path: str
     query: bytes
     headers: dict[str, str]
-    """By names in lower case, without credentials."""
+    """The headers by lower-case name, without credentials."""
     body: bytes
     host: str
     """The address of the client, also behind a trusted proxy."""
     principal: str | None
-    """None: the user has to log in. The node then serves only the calls for that."""
+    """The user, or None if the user has to log in. The node then serves only login calls."""
     has_session: bool
     form_token: str
-    """What a form of this user has to carry. A page of another site cannot read it."""
+    """The token that this user's forms must carry. A page of another site cannot read it."""
     timestamp_ms: int
     metadata_offset: int
-    """Topics and rights stay as they are until it changes."""
+    """The offset of the metadata. Topics and rights stay the same until it changes."""
     groups: frozenset[str] = frozenset()
     """The groups that the user's token names."""
     has_all_rights: bool = False
-    """Every `May` would return true."""
+    """Whether every `May` call would return true."""
     schemas_end: tuple[bytes, int] | None = None
     """For the registry: `log_id` and `next_offset` of a complete `ReadSchemas`, if known."""
 
@@ -100,7 +100,7 @@ class Reply(Struct, tag=True):
 
 
 class Cancel(Struct, tag=True):
-    """Nobody waits for the response. The web process confirms this with the same message."""
+    """Cancels a request whose response nobody awaits. The web process echoes this to confirm."""
 
 
 FromNode: TypeAlias = Settings | Request | Reply | Cancel
@@ -120,15 +120,18 @@ class TopicRow(Struct, gc=False, array_like=True):
 
 
 class LogFacts(Struct):
-    """A broker that does not respond leaves gaps. Sizes need the right to describe the cluster."""
+    """Offsets and sizes of logs, without those of brokers that do not respond.
+
+    Sizes need the right to describe the cluster.
+    """
 
     records: dict[str, int] = field(default_factory=dict)
-    """By topic: the offsets between the bounds."""
+    """The number of offsets between the log start offsets and the high watermarks, by topic."""
     leader_bytes: dict[str, int] = field(default_factory=dict)
     bounds: dict[str, dict[int, tuple[int, int]]] = field(default_factory=dict)
     """The leader's (log start offset, high watermark)."""
     sizes: dict[int, dict[tuple[str, int], int]] = field(default_factory=dict)
-    """By broker and partition."""
+    """The size of each replica in bytes, by broker and partition."""
     moving: dict[tuple[str, int], tuple[int, ...]] = field(default_factory=dict)
     """The replicas that are being added, for each partition that moves."""
 
@@ -137,20 +140,20 @@ class LogFacts(Struct):
 
 
 class BrokerRow(Struct):
-    """The counts are those of the partitions that the user may describe."""
+    """One broker. The counts include only the partitions that the user may describe."""
 
     broker_id: int
     address: str
     rack: str | None
     state: str
-    """up, silent, stopping or fenced"""
+    """The broker's state: up, silent, stopping or fenced."""
     leads: int = 0
     replicas: int = 0
     behind: int = 0
 
 
 class Disk(Struct):
-    """Both sizes are -1 if they are not known."""
+    """The disk of one log directory. Both sizes are -1 if they are not known."""
 
     broker_id: int
     path: str
@@ -160,7 +163,9 @@ class Disk(Struct):
 
 
 class Health(Struct):
-    """The last three fields are None without the right to describe the cluster."""
+    """The cluster's health. The last three fields are None unless the user may describe the
+    cluster.
+    """
 
     cluster_id: str
     controller_id: int | None
@@ -172,12 +177,12 @@ class Health(Struct):
     disks: list[Disk] | None = None
     samples: list[Sample] | None = None
     restore_point: str | None = None
-    """The age of the latest one. None also without an archive."""
+    """The age of the latest restore point, as text. It is also None without an archive."""
 
 
 class Lags(Struct):
     by_group: dict[str, dict[str, int]] = field(default_factory=dict)
-    """By group and topic."""
+    """The lag of each group in each topic, by group id and topic name."""
     incomplete: set[str] = field(default_factory=set)
     """Groups whose lag leaves out some partitions."""
 
@@ -185,21 +190,24 @@ class Lags(Struct):
 class AccessRules(Struct):
     allows_all: bool
     super_principals: list[str] | None
-    """None without the right to describe the cluster's settings."""
+    """The super users, or None without the right to describe the cluster's settings."""
 
 
 class SchemaRecords(Struct):
     """Committed records of the schemas topic."""
 
     log_id: bytes
-    """Names the log; empty if there is no topic. If it differs from the caller's, the records begin
-    at the start of the log, and the caller has to discard its state."""
+    """The id of the log, or empty if there is no topic.
+
+    If it differs from the caller's id, the records begin at the start of the log, and the caller
+    has to discard its state.
+    """
     records: list[tuple[int, bytes | None, bytes | None]]
-    """(offset, key, value)"""
+    """The records, each as (offset, key, value)."""
     next_offset: int
     has_more: bool = False
     is_appended: bool = False
-    """Only for `AppendSchemas`."""
+    """Whether the records of an `AppendSchemas` were appended. Other calls leave it false."""
 
 
 # ---- from the web process
@@ -245,7 +253,7 @@ class BeginSignOn(Call[str]):
 
 
 class FinishSignOn(Call[str]):
-    """Like `LogIn`, with the provider's response in the query. Returns the target, unchecked."""
+    """Begins a session from the provider's response in the query. Returns the unchecked target."""
 
     returns = str
 
@@ -255,9 +263,10 @@ class LogOut(Call[None]):
 
 
 class May(Call[list[bool]]):
-    """The name None asks whether the user has the right for any name.
+    """Returns, for each name, whether the user has the right.
 
-    With http.read.only, nobody has a right that changes something.
+    The name None asks whether the user has the right for any name. With http.read.only, nobody has
+    a right that changes something.
     """
 
     returns = list[bool]
@@ -275,19 +284,19 @@ class Require(Call[None]):
 
 
 class ListTopics(Call[list[TopicRow]]):
-    """Far cheaper than a Metadata response with all partitions."""
+    """Lists the topics. This is far cheaper than a Metadata response with all partitions."""
 
     returns = list[TopicRow]
 
 
 class DescribeLogs(Call[LogFacts]):
-    """Unlike ListOffsets, it does not wait while a leader is down."""
+    """Returns offsets and sizes of logs. Unlike ListOffsets, it does not wait for a leader."""
 
     returns = LogFacts
     ranges: dict[str, tuple[int, int]]
-    """By topic: the first partition, and the one behind the last."""
+    """The partitions of each topic, as (first index, index after the last)."""
     details: bool = True
-    """Without them, only the sums of each topic are reported."""
+    """Whether single partitions are reported. Otherwise only the sums of each topic are."""
 
 
 class DescribeHealth(Call[Health]):
@@ -303,15 +312,16 @@ class DescribeAccess(Call[AccessRules]):
 
 
 class ReadAuditFile(Call[bytes]):
-    """The last lines of this broker's file."""
+    """Returns the last lines of this broker's audit log file."""
 
     returns = bytes
 
 
 class ReadSchemas(Call[SchemaRecords]):
-    """The records from `offset` on. Without `has_more`, they include every acknowledged write.
+    """Returns the records of the schemas topic from `offset` on.
 
-    They are those of all subjects: the web process shows a user only what `May` allows.
+    Without `has_more`, they include every acknowledged write. They belong to all subjects, so the
+    web process shows a user only what `May` allows.
     """
 
     returns = SchemaRecords

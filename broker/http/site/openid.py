@@ -39,13 +39,13 @@ from ottla.client.settings.cluster_settings import read_secret
 from ottla.core.errors import ConfigError
 
 SECONDS_MAX: Final = 5.0
-"""For one request to the provider, and for each step of it."""
+"""The time limit for one request to the provider, and for each step of that request."""
 CLOCK_SKEW_SECONDS: Final = 60
 _ALGORITHMS: Final = (
     *(f"{family}{bits}" for family in ("RS", "PS", "ES") for bits in (256, 384, 512)),
     *("EdDSA", "Ed25519"),
 )
-"""Only those with a public key."""
+"""The accepted signature algorithms, which are only those with a public key."""
 _MALFORMED: Final = (JoseError, ValueError, TypeError, KeyError, RecursionError)
 
 
@@ -57,12 +57,16 @@ class Attempt:
     secret: str = field(default_factory=secrets.token_urlsafe, repr=False)
 
     def value(self, purpose: str) -> str:
-        """The state, the nonce or the verifier. None of them reveals another."""
+        """Derive the state, the nonce or the verifier from the secret. None reveals another."""
         return hashlib.sha256(f"{purpose} {self.secret}".encode(errors="replace")).hexdigest()
 
 
 class Provider:
-    """Methods raise CannotCheck if the provider cannot be used, or AuthenticationFailed."""
+    """The OpenID provider.
+
+    Methods raise CannotCheck if the provider cannot be used, and AuthenticationFailed if the login
+    is refused.
+    """
 
     def __init__(self, settings: SignOnSettings, *, requires_verified_email: bool = False) -> None:
         assert settings.issuer is not None
@@ -93,7 +97,11 @@ class Provider:
         )
 
     def prove(self, attempt: Attempt, response: Mapping[str, str]) -> Proof:
-        """`response` is the query with which the browser has returned. Its state is checked."""
+        """Redeem the code in `response`, and return the proof of the user's identity.
+
+        `response` is the query with which the browser has returned. The caller has checked its
+        state.
+        """
         if "code" not in response:
             raise _failed(f"the provider reports {_error_in(response)}")
         provider = self._configuration()
@@ -177,7 +185,10 @@ class Provider:
         return dict(claims)
 
     def _user_info(self, provider: Mapping[str, Any], tokens: Mapping[str, Any]) -> dict[str, Any]:
-        """JSON, or a signed JWT if the client is registered so (Core, 5.3.2)."""
+        """Return the claims of the provider's UserInfo.
+
+        It is JSON, or a signed JWT if the client is registered for that (Core, 5.3.2).
+        """
         url = provider["userinfo_endpoint"]
         response = self._request(url, {"Authorization": f"Bearer {tokens.get('access_token')}"})
         if (response.status, response.content_type) != (200, "application/jwt"):
@@ -233,7 +244,10 @@ class _Response:
 
 
 def _json(url: str, response: _Response, *, may_refuse: bool = False) -> dict[str, Any]:
-    """`may_refuse`: the response may be an error of OAuth, which ends the login."""
+    """Return the JSON object in a successful response, or raise CannotCheck.
+
+    With `may_refuse`, the response may be an OAuth error, which ends the login.
+    """
     try:
         found = json.loads(response.body)
     except (ValueError, RecursionError):
@@ -256,7 +270,10 @@ class _AnyStatus(urllib.request.HTTPErrorProcessor):
 
 
 def _verified(id_token: str, key_set: Mapping[str, Any]) -> jwt.Token:
-    """A set may repeat an id, and may contain keys of kinds that are not known."""
+    """Return the token if a key of `key_set` has signed it, or raise ValueError.
+
+    A set may repeat a key id, and may contain keys of unknown kinds.
+    """
     registry = jws.JWSRegistry(algorithms=_ALGORITHMS, strict_check_header=False)
     registry.max_header_length = registry.max_payload_length = BYTES_MAX
     key_id = jws.extract_compact(id_token.encode(), registry=registry).headers().get("kid")

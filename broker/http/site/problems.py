@@ -43,7 +43,9 @@ EXPECTED: Final = (OttlaError, TimeoutError)
 
 
 class Problem(OttlaError):
-    """`detail` is a sentence for people. `code` is Kafka's name of the error, if there is one."""
+    """A failed request. `detail` is a sentence for people, and `code` is Kafka's error name, if
+    any.
+    """
 
     def __init__(
         self,
@@ -75,7 +77,7 @@ class Problem(OttlaError):
         ).encode()
 
     def json(self) -> bytes:
-        """The body of the response: one line."""
+        """Return the body of the response, as one line of JSON."""
         title = HTTPStatus(self.status).phrase
         fields = {"title": title, "status": self.status, "detail": self.detail}
         fields |= {"code": self.code} if self.code else {}

@@ -22,11 +22,14 @@ from ottla.core.system.child_process import python_command
 logger = logging.getLogger(__name__)
 
 RESTART_SECONDS_MIN: Final = 1.0
-"""From one start to the next."""
+"""The shortest time between two starts of the process."""
 SILENT_SECONDS_MAX: Final = 15.0
 """A process that sends nothing for this long after a `Cancel` is stuck, and is killed."""
 START_SECONDS_MAX: Final = 120.0
-"""The same until its first frame. On a busy machine, each start would otherwise be cut short."""
+"""How long a new process may stay silent after a `Cancel`, until it has sent its first frame.
+
+With the shorter limit, every start on a busy machine would be cut short.
+"""
 FRAMES_PER_TURN: Final = 8
 _START: Final = "from broker.web.main import main; main(sys.argv[1])"
 _ALLOCATOR: Final = {
@@ -34,13 +37,16 @@ _ALLOCATOR: Final = {
     "MALLOC_TRIM_THRESHOLD_": "8388608",
     "MALLOC_ARENA_MAX": "2",
 }
-"""Without the thresholds, glibc returns the buffers of each fetch to the kernel. The page faults of
-the next fetch then take a third of a search's time. Each arena keeps that much freed memory, and
-by default the threads get eight arenas for each core."""
+"""The settings of glibc's allocator for the web process.
+
+Without the thresholds, glibc returns the buffers of each fetch to the kernel. The page faults of
+the next fetch then take a third of a search's time. Each arena keeps that much freed memory, and by
+default the threads get eight arenas for each core.
+"""
 _DECODER: Final = msgspec.msgpack.Decoder(tuple[int, int, messages.FromWeb])
 
 Inbox = asyncio.Queue[tuple[int, Any] | None]
-"""(call id, call) of one request. None: the process has ended."""
+"""The queue of (call id, call) for one request. It receives None when the process has ended."""
 
 
 class WebProcess:
@@ -54,7 +60,7 @@ class WebProcess:
         self._request_ids = itertools.count(1)
         self._silence: asyncio.Timeout | None = None
         self.is_ready = False
-        """The process runs, and has sent its first frame."""
+        """Whether the process runs and has sent its first frame."""
 
     @property
     def _silent_seconds_max(self) -> float:
@@ -68,7 +74,7 @@ class WebProcess:
     ) -> None:
         """Pass a request on, and `serve` its calls until its response is complete.
 
-        Problem 503: the process has ended.
+        Raises Problem 503 if the process ends first.
         """
         if self._started is None:
             self._started = asyncio.get_running_loop().create_future()

@@ -40,14 +40,17 @@ class Sender:
     """Whether a trusted proxy has reported any of this."""
 
     def origin(self) -> str:
-        """Problem 400 if the authority is no host name."""
+        """Return the client's origin. Raises Problem 400 if the authority is not a host name."""
         if not _AUTHORITY.fullmatch(self.authority):
             raise Problem(400, f"the Host header '{self.authority}' is no host name")
         return f"{self.scheme}://{self.authority}"
 
 
 def sender_of(peer: str, scheme: str, headers: Headers, trusted: Sequence[Network]) -> Sender:
-    """Problem 400 if a trusted proxy reports nonsense. Rights may depend on the address."""
+    """Return the request's sender, using the headers of a trusted proxy if there is one.
+
+    Raises Problem 400 if those headers are invalid, because rights may depend on the address.
+    """
     authority = headers.get("host", "")
     if not (trusted and may_come_from_proxy(headers) and _is_in(peer, trusted)):
         return Sender(peer, scheme, authority)
@@ -63,7 +66,7 @@ def sender_of(peer: str, scheme: str, headers: Headers, trusted: Sequence[Networ
 
 
 def proxy_fault(peer: str, headers: Headers, trusted: Sequence[Network], origin: str) -> str | None:
-    """Why `origin`, which the broker has derived from a request, may not be the browser's."""
+    """Return why the `origin` that the broker has derived may not be the browser's, or None."""
     referer = headers.get("referer")
     if referer is not None and referer.startswith(origin + "/"):
         return None
@@ -84,12 +87,12 @@ def may_come_from_proxy(headers: Headers) -> bool:
 
 
 def _values(headers: Headers, name: str) -> list[str]:
-    """Several lines of one header are one list."""
+    """Return the comma-separated values of a header, from all of its lines."""
     return [one.strip() for one in ",".join(headers.getlist(name)).split(",") if one.strip()]
 
 
 def _address(text: str) -> str:
-    """Some proxies add the port."""
+    """Return the IP address in an X-Forwarded-For entry, without the port that some proxies add."""
     host = text
     if with_port := _WITH_PORT.fullmatch(text):
         host = with_port["ipv6"] or with_port["ipv4"]

@@ -22,11 +22,15 @@ _READING_APIS: Final = frozenset(
     or key.name in ("API_VERSIONS", "FETCH", "FIND_COORDINATOR", "OFFSET_FETCH")
 )
 _CLIENT_ID_POSITION: Final = 8
-"""In a request: behind the API key, its version and the correlation id."""
+"""The position of the client id in a request, after the API key, version and correlation id."""
 
 
 def is_change(operation: Operation, resource: ResourceType) -> bool:
-    """The right to read a group is the right to join it and to commit its offsets."""
+    """Whether the operation can change the cluster.
+
+    Reading a group counts as a change, because that right allows joining it and committing its
+    offsets.
+    """
     if operation is Operation.READ:
         return resource not in (ResourceType.TOPIC, ResourceType.SUBJECT)
     return operation not in (Operation.DESCRIBE, Operation.DESCRIBE_CONFIGS)
@@ -58,7 +62,7 @@ def _is_report(request: OttlaCallRequest) -> bool:
 
 
 def _body_position(frame: bytes, key: int, version: int) -> int:
-    """Where the header ends, if it has no tagged fields."""
+    """Return the position at which the request's header ends, if it has no tagged fields."""
     client_id_start = _CLIENT_ID_POSITION + 2
     client_id_length = int.from_bytes(frame[_CLIENT_ID_POSITION:client_id_start], signed=True)
     position = client_id_start + max(0, client_id_length)  # null has the length -1

@@ -18,7 +18,7 @@ from ottla.core.security.acls import Operation, ResourceType
 
 KEPT_BYTES_MAX: Final = 8 * 1024 * 1024
 ENTRY_BYTES: Final = 1_000
-"""What a response and its key cost besides their texts."""
+"""The memory that a cached response and its key use besides their texts."""
 END_SECONDS_MAX: Final = 2.0
 
 
@@ -29,10 +29,11 @@ def asks_for_json(headers: Mapping[str, str]) -> bool:
 
 
 class RegistryRelay:
-    """A response depends only on the request, its user, the schemas topic and the metadata.
+    """Relays the registry's requests to the web process, and caches the responses.
 
-    It is kept until one of the last two changes. A request that writes changes the topic, so its
-    response is never used again. Refusals are not kept, because the audit log needs each.
+    A response depends only on the request, its user, the schemas topic and the metadata. It is kept
+    until the topic or the metadata changes. A request that writes changes the topic, so its
+    response is never used again. Refusals are not kept, because the audit log needs each of them.
     """
 
     def __init__(self, gateway: Gateway, process: WebProcess, listener_name: str) -> None:
@@ -82,7 +83,8 @@ class RegistryRelay:
         await self._process.relay(request, serve, keep_and_respond)
 
     def _description(self, request: Request) -> bytes | None:
-        """The response to a request about the registry itself, which needs no schemas."""
+        """Return the response to a request about the registry itself, or None for
+        other requests."""
         path = request.path.strip("/")
         if path not in ("", REGISTRY_ID, REGISTRY_VERSION):
             return None
@@ -98,7 +100,10 @@ class RegistryRelay:
         return look_ups.encode(fields).encode()
 
     async def _plain_response(self, request: Request) -> bytes | None:
-        """The trip to the web process would add two thirds to the cost of a consumer's look-up."""
+        """Return the response to a plain look-up, or None if the web process must respond.
+
+        The round trip to the web process would add two thirds to the cost of a consumer's look-up.
+        """
         services = self._gateway.broker.services
         assert services.schemas is not None
         follower = services.schemas()

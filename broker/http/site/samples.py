@@ -15,7 +15,11 @@ _NS_PER_MS: Final = 1e6
 
 @dataclass(frozen=True, slots=True)
 class Sample:
-    """Rates are per second. Latencies are those of Produce in ms, and None without a request."""
+    """The cluster's rates, latencies and lag at one moment.
+
+    Rates are per second. Latencies are those of Produce in ms, and are None if there was no
+    request.
+    """
 
     taken_seconds: float
     records_in: float
@@ -34,7 +38,10 @@ def sample_between(
     taken_seconds: float,
     lag: int,
 ) -> Sample:
-    """A broker counts only if both pulses are from the same incarnation."""
+    """Return the sample for the time between two rounds of pulses.
+
+    A broker counts only if both of its pulses are from the same incarnation.
+    """
     pairs = [
         (earlier[broker_id], pulse)
         for broker_id, pulse in later.items()
@@ -67,7 +74,10 @@ def sample_between(
 
 
 def _quantile_ns(buckets: Mapping[int, int], rank: float) -> float:
-    """Bucket n has the durations from 2^(n-1) to 2^n. They are taken as spread evenly in it."""
+    """Estimate the duration at position `rank` in the histogram, in ns.
+
+    Bucket n has the durations from 2^(n-1) to 2^n, which are assumed to be spread evenly.
+    """
     for bits, count in sorted(buckets.items()):
         if count and rank <= count:
             lower_ns = 2.0 ** (bits - 1)

@@ -37,7 +37,7 @@ SHARE_SECONDS_MAX: Final = 2.0
 
 
 class SessionTable:
-    """What one broker knows. Pure.
+    """The sessions that one broker knows. Pure.
 
     If a limit is reached, the oldest session of the user with the most sessions ends.
     """
@@ -55,7 +55,7 @@ class SessionTable:
         return [*self._sessions.values()]
 
     def merge(self, news: ConsoleSession) -> ConsoleSession:
-        """Return what is known of the session after `news`."""
+        """Merge `news` into the table, and return what is then known about that session."""
         if news.has_ended:
             self._end(news.id)
         elif news.principal and news.id not in self._sessions and news.id not in self._ended:
@@ -90,7 +90,7 @@ class SessionTable:
 
 
 class Sessions:
-    """Keeps this broker's table in step with the others. Below level 27, it keeps to itself.
+    """Synchronizes this broker's session table with the other brokers, from level 27 on.
 
     `Logins.resume` decides whether a session is still valid.
     """
@@ -103,7 +103,7 @@ class Sessions:
         self._services.cut_off_effects.end_sessions = self._on_cut_off
 
     def _on_cut_off(self) -> list[str]:
-        """Forget the sessions that a cut-off ends, so that the next one does not count them."""
+        """Forget the sessions that a cut-off ends, so that the next cut-off does not count them."""
         state, sessions = self._services.metadata.state, self.table.all()
         for one in sessions:
             if not state.admits(one.principal, one.cut_off_timestamp_ms + 1):
@@ -148,5 +148,6 @@ class Sessions:
 
 
 def _id_of(cookie: str) -> bytes:
-    """Brokers keep and send only this, from which nobody can make the cookie."""
+    """Return the hash of a cookie. Brokers keep and send only this, which cannot yield
+    the cookie."""
     return hashlib.sha256(cookie.encode(errors="replace")).digest()

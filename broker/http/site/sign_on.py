@@ -22,14 +22,14 @@ from broker.settings.node import SignOnSettings
 T = TypeVar("T")
 
 TARGET_CHARACTERS_MAX: Final = 1_500
-"""nginx refuses a response whose headers exceed 4 KiB."""
+"""The longest target in a cookie. nginx refuses a response whose headers exceed 4 KiB."""
 THREADS_MAX: Final = 8
 THREADS_OF_ADDRESS_MAX: Final = 4
 """Anyone can begin a login, so one address must not occupy all threads."""
 
 
 class SignOn:
-    """Methods raise what `Provider` raises, or Problem."""
+    """Begins and completes logins at the provider. Methods raise Problem or `Provider`'s errors."""
 
     ATTEMPT_SECONDS: Final = 900
 

@@ -47,7 +47,7 @@ logger = logging.getLogger(__name__)
 
 ALL_BODIES_BYTES_MAX: Final = 64 * 1024 * 1024
 LOGIN_FORM_BYTES_MAX: Final = 64 * 1024
-"""The body of a request without a login."""
+"""The largest body of a request without a login."""
 _HEADERS: Final = {
     "content-security-policy": "default-src 'none'; script-src 'self'; style-src 'self'; "
     "img-src 'self'; connect-src 'self'; form-action 'self'; base-uri 'none'; "
@@ -150,7 +150,7 @@ class WebSite:
             await exchange.respond(Respond(problem.status, headers, body, False))
 
     def form_token(self, cookie: str, principal: str | None) -> str:
-        """What a form has to carry. A page of another site cannot read it.
+        """Return the token that a form has to carry. A page of another site cannot read it.
 
         Every broker accepts the token of a session, and that of the login form.
         """
@@ -158,7 +158,8 @@ class WebSite:
         return hmac.digest(key.encode(), repr(principal).encode(), "sha256").hex()
 
     async def _confirm(self, exchange: _Exchange) -> None:
-        """Problem 503 unless the metadata is current. A login depends on it too."""
+        """Raise Problem 503 unless the metadata is current. A login also depends on
+        the metadata."""
         if not await self.gateway.is_current(for_registry=exchange.is_registry):
             raise Problem(
                 503,
@@ -167,7 +168,7 @@ class WebSite:
             )
 
     def _check(self, request: Request, exchange: _Exchange) -> str | None:
-        """Return the address at which the request belongs, if it is another one."""
+        """Check the request's scheme, host and origin. Returns a URL to redirect to, or None."""
         web, is_api = self.settings.web, exchange.is_api
         if not (web.api if is_api else web.console):
             name = "http.api.enable" if is_api else "http.console.enable"
@@ -187,7 +188,10 @@ class WebSite:
         return f"{self.base}{CONSOLE}/" if exchange.path in ("/", CONSOLE) and not is_api else None
 
     def _address_with_tls(self, request: Request, exchange: _Exchange) -> str:
-        """Problem 403 for a program, and wherever a redirect could lead back to this request."""
+        """Return the https:// address to which a browser is redirected.
+
+        Raises Problem 403 for a program, and wherever a redirect could lead back to this request.
+        """
         sender = exchange.sender
         if sender.is_forwarded:
             raise Problem(
@@ -217,7 +221,10 @@ class WebSite:
 
     @contextlib.asynccontextmanager
     async def _body_of(self, request: Request, bytes_max: int, owner: str) -> AsyncIterator[bytes]:
-        """Receive the body, which counts until the block ends. Problem 413, 415 or 503."""
+        """Receive the body, which counts against the memory budget until the block ends.
+
+        Raises Problem 413, 415 or 503.
+        """
         encoding = request.headers.get("content-encoding", "identity")
         if encoding.lower() != "identity" and request.method in ("POST", "PUT", "PATCH"):
             raise Problem(415, "send the body without a Content-Encoding")
@@ -264,9 +271,10 @@ class _Exchange:
         self._services = site.gateway.broker.services
         self._peer = "" if request.client is None else request.client.host
         self.sender = Sender(self._peer, request.scope["scheme"], request.headers.get("host", ""))
-        """The peer, until `WebSite` has read the headers of a trusted proxy."""
+        """The request's sender. It is the peer until `WebSite` has read a trusted proxy's headers.
+        """
         self._cookie = ""
-        """That of a valid session."""
+        """The request's cookie if it belongs to a valid session, and otherwise empty."""
         self._new_cookies: list[str] = []
         self.path = without_base(request.scope["raw_path"].decode("ascii"), site.base)
         self.is_registry = is_registry(self.path) or (
@@ -281,7 +289,10 @@ class _Exchange:
         return self.sender.address
 
     async def find_user(self) -> None:
-        """Problem 401 for a program without a login. A person gets a form instead."""
+        """Set `login` to the request's user.
+
+        Raises Problem 401 for a program without a login. A person gets a login form instead.
+        """
         site, logins = self._site, self._site.logins
         if self.path == OPENAPI:
             return
@@ -412,7 +423,8 @@ class _Exchange:
         return sign_on.target(cookie)
 
     def _sign_on(self) -> tuple[SignOn, str]:
-        """Also returns the redirect URI. The provider accepts only those that it knows."""
+        """Return the `SignOn` and the redirect URI. The provider accepts only URIs that
+        it knows."""
         if self._site.sign_on is None:
             raise Problem(404, "this broker has no single sign-on; set http.oidc.issuer")
         return self._site.sign_on, f"{self.sender.origin()}{self._site.base}{CONSOLE}{SIGNED_ON}"
@@ -420,7 +432,11 @@ class _Exchange:
     def _set_cookie(
         self, name: str, value: str, path: str = "", seconds: int | None = None
     ) -> None:
-        """With SameSite=strict, the browser would not send it on the way back from a provider."""
+        """Add a cookie to the response.
+
+        It has SameSite=lax, because the browser would not send a strict cookie on its return from a
+        provider.
+        """
         cookie = f"{name}={value}; HttpOnly; Path={self._site.base}{CONSOLE}{path}; SameSite=lax"
         if seconds is not None:
             cookie += f"; Max-Age={seconds}"

@@ -52,7 +52,9 @@ class UserView:
         self._services = gateway.broker.services
 
     async def serve(self, call: Any) -> object:
-        """Return what the call's declaration says. Raises Problem or ProtocolError."""
+        """Serve a call, and return the result that its class declares. Raises Problem or
+        ProtocolError.
+        """
         if isinstance(call, messages.Forward):
             if self._settings.web.read_only and not read_only.only_reads(call.frame):
                 raise read_only.refusal()
@@ -158,7 +160,7 @@ class UserView:
         raise ProtocolError(ErrorCode.NETWORK_EXCEPTION, "it is not in the cluster at present")
 
     def _address_of(self, broker: BrokerRegistration) -> str:
-        """Where clients of the user's listener reach a broker."""
+        """Return the address at which clients of the user's listener reach a broker."""
         named = [one for one in broker.endpoints if one.name == self._session.listener_name]
         return next((str(Address(one.host, one.port)) for one in (*named, *broker.endpoints)), "")
 
