@@ -28,16 +28,16 @@ from storage.process.tasks import repeat, start_in
 logger = logging.getLogger(__name__)
 
 PATIENCE_MS_MIN: Final = 5_000
-"""How long other nodes may take to respond. A longer lease and a long line extend it."""
+"""How long other nodes may take to respond. A longer lease or a long-distance link extends it."""
 CONTROLLER_FIRST_MS: Final = 50
 """The other brokers are asked if the controller does not respond within this time."""
 OVERDUE_MS: Final = 2 * TICK_MS
-"""They are also asked without a request, once a confirmation is this late."""
+"""Once a confirmation is this late, the other brokers are asked even if no request waits."""
 RETRY_MS: Final = 100
 
 
 class Control(Protocol):
-    """The part of ControllerClient that this class uses."""
+    """The part of ControllerClient that `Confirmation` uses."""
 
     @property
     def broker_epoch(self) -> int | None: ...
@@ -46,9 +46,10 @@ class Control(Protocol):
 
 
 class Confirmation:
-    """The asyncio shell of `ConfirmationMachine`. Below its level, the broker is always confirmed.
+    """The asyncio shell of `ConfirmationMachine`.
 
-    `now_ms` includes the time in which the machine was suspended.
+    Below Level.CONFIRMATIONS, the broker is always confirmed. `now_ms` includes the time in which
+    the computer was suspended.
     """
 
     def __init__(
@@ -64,7 +65,8 @@ class Confirmation:
         patience_ms: int,
     ) -> None:
         self.standing: Verdict | None = None
-        """The latest responses of the other brokers, once the controller has had its time."""
+        """The latest responses of the other brokers, once the controller's time to respond is over.
+        """
         self.survey = Survey()
         """What `standing` means for the replicas of this broker."""
         self.is_refusing = False
@@ -86,7 +88,7 @@ class Confirmation:
         self._machine = ConfirmationMachine(node_id)
         self._changed = Signal()
         self._ticket: int | None = None
-        """The latest one, until a controller confirms it."""
+        """The latest ticket, until a controller confirms it."""
         self._has_asked_controller = False
         self._askers: dict[int, asyncio.Task[None]] = {}
         self._group: asyncio.TaskGroup | None = None
@@ -106,9 +108,11 @@ class Confirmation:
         return now_ms < self._machine.until_ms
 
     async def wait(self, *, is_read: bool) -> Verdict | None:
-        """Confirm a request that has arrived. None: a controller confirms the whole broker.
+        """Wait until a request that has arrived is confirmed, and return the other brokers'
+        verdict.
 
-        This takes at most twice the patience, apart from the time in which this process is paused.
+        Returns None if a controller confirms the whole broker. The wait takes at most twice
+        `patience_ms`, apart from the time in which this process is paused.
         """
         self.wait_count += 1
         machine, metadata = self._machine, self._metadata
@@ -130,13 +134,17 @@ class Confirmation:
         return None
 
     def assume_survivor(self) -> None:
-        """An operator declares the silent brokers dead, so that this one serves reads."""
+        """Treat the silent brokers as dead on an operator's order, so that this broker serves
+        reads.
+        """
         self._was_isolated_at_consent = self.is_isolated
         self._machine.on_consent()
         self._conclude()
 
     def serving_reasons(self) -> Iterator[str]:
-        """Return why no new client should come. An operator's consent changes nothing here."""
+        """Yield why this broker should get no new clients. An operator's consent does not change
+        that.
+        """
         if self.is_isolated or self._was_isolated_at_consent:
             yield from map(str, self.problems())
 
@@ -161,13 +169,18 @@ class Confirmation:
     # ---- for the session with the controller
 
     def on_heartbeat(self) -> int:
-        """Return the number of a heartbeat that is about to be sent. 0: below the level."""
+        """Return the number of a heartbeat that is about to be sent, or 0 below
+        Level.CONFIRMATIONS.
+        """
         if rules_of(self._metadata.state) < Level.CONFIRMATIONS:
             return 0
         return self._machine.on_heartbeat(self._now_ms())
 
     def on_applied(self, response: pb.SessionResponse) -> None:
-        """The metadata of this response and of all earlier ones is applied."""
+        """Process the handover or confirmation in a response.
+
+        The metadata of this response and of all earlier responses must be applied.
+        """
         if response.handover_offset:
             self._machine.on_handover((response.controller_epoch, response.handover_offset))
         elif response.HasField("confirmation"):
@@ -243,7 +256,10 @@ class Confirmation:
         return not self._machine.has_outcome(peer_id, self._ticket)
 
     async def _ask_until_outcome(self, peer_id: int) -> None:
-        """One question at a time serves all requests that have arrived before it."""
+        """Ask one broker until it has an outcome for the latest ticket.
+
+        Only one question is sent at a time. It serves all requests that arrived before it.
+        """
         while self._lacks_outcome(peer_id) and (peer := self._metadata.state.brokers.get(peer_id)):
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(self._patience_ms / 1000):

@@ -14,26 +14,30 @@ TICK_MS: Final = 250
 FENCED_SILENCE_MS: Final = 2 * TICK_MS
 """How long requests wait for a fenced broker, which may have been switched off long ago."""
 HEARTBEATS_MAX: Final = 256
-"""The response to an older heartbeat does not count."""
+"""How many heartbeats are remembered. The response to an older heartbeat does not count."""
 
 
 @dataclass(slots=True)
 class _Peer:
     number: int = 0
-    """Of the latest question that has had an outcome."""
+    """The number of the latest question that has had an outcome."""
     report: Report | None = None
-    """That outcome. None: the broker is dead."""
+    """The outcome of that question: the broker's report, or None if the broker is dead."""
     is_asked: bool = False
     silent_ms: int = 0
-    """For how long its current question has had no outcome."""
+    """How long the current question to this broker has had no outcome."""
 
 
 class ConfirmationMachine:
-    """Heartbeats and questions to other brokers share one sequence of numbers. A request that has
-    to wait takes the latest number as its *ticket*. Only a response to a higher number confirms it.
+    """Decides from the responses of the controller and other brokers whether this broker is
+    current.
 
-    `now_ms` includes the time in which the machine was suspended, since a confirmation expires
-    meanwhile. All other times are counted in ticks, so that a pause makes nobody seem silent.
+    Heartbeats and questions to other brokers share one sequence of numbers. A request that has to
+    wait takes the latest number as its *ticket*. Only a response to a higher number confirms it.
+
+    `now_ms` includes the time in which the computer was suspended, since a confirmation expires
+    meanwhile. All other times are counted in ticks, so that a pause makes no other node seem
+    silent.
     """
 
     def __init__(self, node_id: int) -> None:
@@ -62,7 +66,10 @@ class ConfirmationMachine:
         return self.number
 
     def on_confirmed(self, number: int, position: tuple[int, int], duration_ms: int) -> None:
-        """The metadata at `position`, a controller epoch and an offset, is applied."""
+        """Record the controller's confirmation of heartbeat `number`.
+
+        The metadata at `position`, a controller epoch and an offset, must be applied.
+        """
         while self._sent and self._sent[0][0] < number:
             self._sent.popleft()
         if not self._sent or self._sent[0][0] != number or position < self._handover:
@@ -87,7 +94,7 @@ class ConfirmationMachine:
         return self.number
 
     def on_outcome(self, peer_id: int, number: int, report: Report | None) -> None:
-        """The broker has responded. None: it is dead."""
+        """Record another broker's response to question `number`. `report` is None if it is dead."""
         if number > self.confirmed_number:
             self._peers[peer_id] = _Peer(number, report)
         if report is not None and peer_id in self._declared_dead:
@@ -100,7 +107,7 @@ class ConfirmationMachine:
         return self._peers[peer_id].report if peer_id in self._peers else None
 
     def on_consent(self) -> None:
-        """Silent brokers count as dead, until a controller or one of them responds."""
+        """Count the silent brokers as dead, until a controller or one of them responds."""
         self._declared_dead = {
             one for one, peer in self._peers.items() if peer.silent_ms >= FENCED_SILENCE_MS
         }
@@ -119,9 +126,10 @@ class ConfirmationMachine:
     def standing(
         self, brokers: Mapping[int, BrokerRegistration], offset: int, patience_ms: int
     ) -> Verdict | None:
-        """Return the latest responses. Returns None until the controller has had its time.
+        """Return the latest responses, or None while the controller still has time to respond.
 
-        They may be older than a request, so they decide only what no successor could contradict.
+        The responses may be older than a request, so they decide only what no successor could
+        contradict.
         """
         if self.unconfirmed_ms < patience_ms:
             return None
@@ -144,7 +152,8 @@ class ConfirmationMachine:
     ) -> Verdict | None:
         """Return the responses that confirm the ticket. Returns None if the request has to wait.
 
-        A verdict that refuses something is given only once the controller has had its time.
+        A verdict that refuses something is returned only after the controller's time to respond is
+        over.
         """
         others = brokers.keys() - {self._node_id}
         heard = {

@@ -36,7 +36,10 @@ def _report(metadata: MetadataCache, question: RoleQuestion) -> Steps[RoleReport
 
 
 def decode_report(payload: bytes, before: Report | None) -> Report | None:
-    """`before` is that broker's previous report. None: the broker has no metadata."""
+    """Decode another broker's report. Returns None if that broker has no metadata.
+
+    `before` is that broker's previous report.
+    """
     message = RoleReport.FromString(payload)
     if not message.offset:
         return None

@@ -14,12 +14,15 @@ UNCONFIRMED: Final = "this broker may have been replaced, and no other node conf
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """What the metadata of another broker says about this one."""
+    """What the metadata of another broker records about this broker."""
 
     offset: int
     is_fenced: bool = False
     leader_epochs: Mapping[tuple[Uuid, int], int] = field(default_factory=dict)
-    """The partitions that this broker leads. They are known if the other's metadata is newer."""
+    """The leader epochs of the partitions that this broker leads.
+
+    They are known only if the other broker's metadata is newer.
+    """
 
 
 class Survey(NamedTuple):
@@ -35,7 +38,7 @@ class Survey(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """What the other brokers have responded while no controller confirms this one."""
+    """The responses of the other brokers while no controller confirms this broker."""
 
     node_id: int
     offset: int
@@ -49,7 +52,9 @@ class Verdict:
     """Whether fewer than half of the other brokers respond. A firewall may then be what refuses the
     connections, so a dead broker confirms only reads."""
     is_cut_off: bool = False
-    """Whether a broker reports this one as fenced, or more brokers are silent than respond."""
+    """Whether another broker reports this broker as fenced, or more brokers are silent than
+    respond.
+    """
 
     # ---- one partition
 
@@ -96,7 +101,7 @@ class Verdict:
 
     @property
     def fenced_by(self) -> int | None:
-        """A broker that reports this one as fenced. Older metadata proves nothing."""
+        """The id of a broker that reports this broker as fenced. Older metadata proves nothing."""
         for broker_id, report in self.reports.items():
             if report.is_fenced and report.offset >= self.offset:
                 return broker_id
@@ -111,7 +116,7 @@ class Verdict:
         return self.offset, offsets, self.dead, self.silent
 
     def agrees_with(self, broker_id: int | None) -> bool:
-        """Whether that broker responds, and knows of no change that this one has missed."""
+        """Whether `broker_id` responds, and knows of no change that this broker has missed."""
         report = None if broker_id is None else self.reports.get(broker_id)
         return report is not None and report.offset <= self.offset
 
@@ -126,7 +131,7 @@ class Verdict:
         )
 
     def survey(self, state: ClusterState) -> Survey:
-        """Ask the question for each replica of this broker."""
+        """Apply the verdict to each replica of this broker, and summarize the results."""
         if self.fenced_by is not None:
             return Survey(serves_partition=False, refuses_partition=True, is_isolated=True)
         if self.is_metadata_current and not self.silent:
@@ -144,7 +149,10 @@ class Verdict:
 
 
 def possible_successors(state: ClusterState, partition: PartitionMetadata) -> list[int]:
-    """The other replicas that a controller could elect. A live one may just be joining the ISR."""
+    """Return the other replicas that a controller could elect.
+
+    They include every live replica, because it may just be joining the ISR.
+    """
     eligible = (*partition.isr, *partition.elr, *partition.last_known_elr)
     is_unclean = state.unclean_election_allowed(state.topics[partition.topic_id].name)
     return [
