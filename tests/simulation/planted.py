@@ -380,6 +380,6 @@ PLANTED = (
         "records are reported as deleted once no crash of a replica in sync brings them back",
         patches.log_start_saved_by_nobody,
         settings=lambda seed: settings_of(DELETED_FROM + seed),
-        known_seed=1,
+        known_seed=18,
     ),
 )
