@@ -188,8 +188,7 @@ def _nodes(facts: ClusterFacts) -> Iterator[Finding]:
 
 def _reported(facts: ClusterFacts) -> Iterator[Finding]:
     nodes: dict[tuple[str, str, str], dict[str, None]] = {}
-    known = (address.controller_id for address in facts.addresses)
-    active_id = next((one for one in known if one is not None), None)
+    active_id = _active_controller_id(facts)
     # Without a controller, nobody fences a dead broker, and its followers suspect the network.
     has_unfenced_dead = active_id is None and bool(_unreachable_brokers(facts))
     for problem in facts.problems:
@@ -201,6 +200,11 @@ def _reported(facts: ClusterFacts) -> Iterator[Finding]:
         nodes.setdefault((problem.kind, problem.cause, remedy), {})[problem.node] = None
     for (kind, cause, remedy), names in nodes.items():
         yield Finding(f"{', '.join(names)}: {cause}", remedy, procedure=procedures.for_kind(kind))
+
+
+def _active_controller_id(facts: ClusterFacts) -> int | None:
+    known = (address.controller_id for address in facts.addresses)
+    return next((node_id for node_id in known if node_id is not None), None)
 
 
 def _has(facts: ClusterFacts, *kinds: ProblemKind) -> bool:
@@ -309,7 +313,15 @@ def _fenced(facts: ClusterFacts) -> Iterator[Finding]:
     kinds = {kind.value for kind in (ProblemKind.BROKER_ISOLATED, *_NOT_REGISTERED)}
     explained |= {problem.node for problem in facts.problems if problem.kind in kinds}
     for broker_id, address in sorted(facts.fenced_brokers.items()):
-        if f"node {broker_id}" not in explained:
+        if f"node {broker_id}" in explained:
+            continue
+        if _is_reached(facts, broker_id):
+            yield Finding(
+                f"broker {broker_id} at {address} runs, but is fenced",
+                _check_link(facts, broker_id),
+                procedure=procedures.NODE_DOWN,
+            )
+        else:
             yield Finding(
                 f"broker {broker_id} at {address} does not answer the controller, and is fenced",
                 f"start broker {broker_id}; if it runs, check its log and its network; if it is "
@@ -321,11 +333,37 @@ def _fenced(facts: ClusterFacts) -> Iterator[Finding]:
 def _voters(facts: ClusterFacts) -> Iterator[Finding]:
     stopped = {node.node_id for node in facts.nodes if not node.process_alive}
     for node_id in sorted(set(facts.silent_voters) - stopped):
-        yield Finding(
-            f"controller {node_id} does not respond to the active controller",
-            f"start it, or read its log; if it is gone, run 'ottla quorum remove-voter {node_id}'",
-            procedure=procedures.NODE_DOWN,
-        )
+        if _is_reached(facts, node_id):
+            problem = f"node {node_id} runs, but its controller does not respond to the active one"
+            remedy = _check_link(facts, node_id)
+        else:
+            problem = f"controller {node_id} does not respond to the active controller"
+            remedy = (
+                "start it, or read its log; if it is gone, run "
+                f"'ottla quorum remove-voter {node_id}'"
+            )
+        yield Finding(problem, remedy, procedure=procedures.NODE_DOWN)
+
+
+def _is_reached(facts: ClusterFacts, node_id: int) -> bool:
+    """Whether the node has responded to the observer, which proves that the node runs."""
+    fenced_address = facts.fenced_brokers.get(node_id)
+    return _reports_problem(facts, node_id) or any(
+        address.error is None
+        and (address.broker_id == node_id or address.address == fenced_address)
+        for address in facts.addresses
+    )
+
+
+def _check_link(facts: ClusterFacts, node_id: int) -> str:
+    """Return the remedy for a node that runs, and that the active controller does not hear."""
+    active_id = _active_controller_id(facts)
+    if active_id in (None, node_id):
+        return f"read the log of node {node_id}"
+    return (
+        f"check the network and the firewalls between node {node_id} and node {active_id}, which "
+        f"is the active controller; if that link works, read the log of node {node_id}"
+    )
 
 
 def _partitions(facts: ClusterFacts, pause: Callable[[], None]) -> Iterator[Finding]:

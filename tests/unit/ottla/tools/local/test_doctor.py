@@ -71,6 +71,24 @@ def test_a_controller_that_does_not_respond_is_named_unless_it_is_known_as_stopp
     ]
 
 
+def test_a_running_node_that_the_active_controller_does_not_hear_is_not_to_be_removed() -> None:
+    remedy = (
+        "check the network and the firewalls between node 2 and node 1, which is the active "
+        "controller; if that link works, read the log of node 2"
+    )
+    voter = f"node 2 runs, but its controller does not respond to the active one; {remedy}"
+    fenced = {2: address(2).address}
+    isolated = ReportedProblem("node 2", "broker_isolated", "it is cut off", "check the network")
+    facts = ClusterFacts(
+        addresses=[address(1)], problems=[isolated], silent_voters=[2], fenced_brokers=fenced
+    )
+    assert problems(facts) == ["node 2: it is cut off; check the network", voter]
+    facts = ClusterFacts(addresses=[address(1), address(2)], silent_voters=[2])
+    assert problems(facts) == [voter]
+    facts = ClusterFacts(addresses=[address(1), address(2, broker_id=None)], fenced_brokers=fenced)
+    assert problems(facts) == [f"broker 2 at 127.0.0.1:9093 runs, but is fenced; {remedy}"]
+
+
 def test_a_node_that_is_cut_off_is_not_advised_to_recover_the_quorum() -> None:
     cut_off = ReportedProblem("node 2", "no_quorum", "no leader", "run 'ottla recover controller'")
     facts = ClusterFacts(addresses=[address(1, brokers_seen={1}), address(2)], problems=[cut_off])
