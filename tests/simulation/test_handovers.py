@@ -2,6 +2,7 @@
 
 import asyncio
 from dataclasses import dataclass, field
+from functools import partial
 from itertools import product
 
 import pytest
@@ -305,3 +306,33 @@ def test_leaders_that_are_all_cut_off_from_each_other_resign_ever_more_rarely():
         assert all(now - then <= 3 for now, then in zip(story.leader_epochs, before, strict=True))
 
     play(script, partitions=1, producers=())
+
+
+async def close_the_ports_of_two_brokers(story, *, pause_s):
+    """The leader's port closes last: first for the only reachable broker, and then for all."""
+    (partition,) = story.partitions
+    leader_id, closed_id, reachable_id = partition.replicas
+    story.close_port([f"b{closed_id}"], "refused")
+    await asyncio.sleep(5)
+    story.world.network.block(f"b{reachable_id}", f"b{leader_id}", "refused")
+    await asyncio.sleep(pause_s)
+    story.close_port([f"b{leader_id}"], "refused")
+    await asyncio.sleep(30)
+    (partition,) = story.partitions
+    assert partition.leader_id == reachable_id
+    assert len(partition.isr) >= 2
+
+
+def test_repeated_resignations_reach_the_only_broker_whose_port_is_open():
+    play(partial(close_the_ports_of_two_brokers, pause_s=0), partitions=1)
+
+
+@pytest.mark.xfail(
+    strict=True,
+    raises=AssertionError,
+    reason="Writes with acks=all stop if two of three brokers accept no connections from other "
+    "brokers, and the third has left the ISR first.",
+)
+def test_resignations_reach_a_replica_that_left_the_isr_with_all_committed_records():
+    """Nothing is produced, so the replica is complete. But it is not an eligible leader replica."""
+    play(partial(close_the_ports_of_two_brokers, pause_s=2), partitions=1, producers=())
