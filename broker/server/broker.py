@@ -464,6 +464,24 @@ class Broker:
         self.link_services += (LinkService("Mirror", node_id, cluster_id, mirror.serve),)
         return mirror
 
+    async def keep_producer_ids(self) -> None:
+        """Keep a block of producer ids in advance, until cancelled.
+
+        A cluster without topics needs none. It may also be waiting for a restore, which moves the
+        counter of producer ids.
+        """
+        cache, producer_ids = self.services.metadata, self.services.producer_ids
+
+        def is_wanted() -> bool:
+            topics = cache.state.topics.values()
+            return self.client.unfenced.is_set() and any(not topic.internal for topic in topics)
+
+        unsubscribe = cache.subscribe(lambda _delta: producer_ids.wake())
+        try:
+            await producer_ids.keep_block(self.client.allocate_producer_ids, is_wanted)
+        finally:
+            unsubscribe()
+
     def close_writers_and_links(self) -> None:
         """Cancel the writes of share state and dead letters, and close all links."""
         for archive_part in self._archive_parts:

@@ -43,6 +43,7 @@ from broker.coordinators.transactions.states import TransactionState
 from broker.coordinators.transactions.waiting_requests import WaitingRequests
 from broker.replication.interfaces import LeadershipChange
 from controller.metadata.state import PartitionMetadata
+from ottla.core.backoff import Backoff
 from ottla.core.clock import Clock
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.process.memory import budget
@@ -401,6 +402,10 @@ class TransactionCoordinator:
         await completed
 
 
+PRODUCER_IDS_LOW: Final = 100
+"""A broker replaces its block in advance once fewer producer ids than this are left."""
+
+
 class ProducerIds:
     """The unused rest of this broker's block of producer ids.
 
@@ -409,7 +414,7 @@ class ProducerIds:
     while `is_outdated` returns True, which the next allocation must end.
     """
 
-    __slots__ = ("_end", "_is_outdated", "_lock", "_next", "before_block")
+    __slots__ = ("_end", "_is_outdated", "_lock", "_next", "_woken", "before_block")
 
     def __init__(self, is_outdated: Callable[[], bool] = lambda: False) -> None:
         self._is_outdated = is_outdated
@@ -418,6 +423,11 @@ class ProducerIds:
         self._next = 0
         self._end = 0  # exclusive
         self._lock = asyncio.Lock()
+        self._woken = asyncio.Event()
+
+    @property
+    def _is_low(self) -> bool:
+        return self._end - self._next < PRODUCER_IDS_LOW or self._is_outdated()
 
     @property
     def has_id(self) -> bool:
@@ -432,6 +442,7 @@ class ProducerIds:
             return None
         producer_id = self._next
         self._next += 1
+        self.wake()
         return producer_id
 
     async def take(self, allocate: Callable[[], Awaitable[tuple[int, int]]]) -> int:
@@ -440,10 +451,44 @@ class ProducerIds:
         If the current block is used up, `allocate` returns a new block as (first, count). Its
         errors are passed on.
         """
+        if (producer_id := self.maybe_take()) is not None:
+            return producer_id  # `keep_block` may hold the lock while it waits for a controller
         async with self._lock:
             while (producer_id := self.maybe_take()) is None:
-                if self.before_block is not None:
-                    await self.before_block()
-                first, count = await allocate()
-                self._next, self._end = first, first + count
+                await self._replace_block(allocate)
             return producer_id
+
+    def wake(self) -> None:
+        """Make `keep_block` check whether it should allocate a block."""
+        if self._is_low:
+            self._woken.set()
+
+    async def keep_block(
+        self, allocate: Callable[[], Awaitable[tuple[int, int]]], is_wanted: Callable[[], bool]
+    ) -> None:
+        """Allocate blocks in advance, so that new producers can start without a controller.
+
+        Runs until cancelled. Call `wake` whenever the result of `is_wanted` or `is_outdated` may
+        have changed.
+        """
+        while True:
+            self._woken.clear()
+            backoff = Backoff(first_ms=200, max_ms=5_000)
+            while self._is_low and is_wanted():
+                try:
+                    async with self._lock:
+                        if self._is_low:
+                            await self._replace_block(allocate)
+                    break
+                except (ProtocolError, TimeoutError) as error:
+                    logger.debug("cannot allocate producer ids in advance: %s", error)
+                await asyncio.sleep(backoff.next_seconds())
+            await self._woken.wait()
+
+    async def _replace_block(self, allocate: Callable[[], Awaitable[tuple[int, int]]]) -> None:
+        if self.before_block is not None:
+            await self.before_block()
+        if self._is_outdated():
+            self._next = self._end  # `allocate` ends that state before it returns the new block
+        first, count = await allocate()
+        self._next, self._end = first, first + count

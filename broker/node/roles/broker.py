@@ -181,6 +181,7 @@ class BrokerRole:
         broker.client.logs_opened = broker.replicas.until_open
         self._parts.start(group, broker.groups.run())
         self._parts.start(group, broker.transactions.run())
+        self._parts.start(group, broker.keep_producer_ids())
         self._parts.start(group, broker.share_coordinator.run())
         self._parts.start(group, broker.shares.run())
         self._parts.start(group, broker.topic_settings.run())
