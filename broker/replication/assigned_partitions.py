@@ -436,8 +436,11 @@ class AssignedPartitions:
 
 
 def _has_cancelled_copy(node_id: int, info: PartitionMetadata) -> bool:
-    """An abandoned replica copies no more, unless commits wait for it, or its log has to be
-    compared with the leader's before it may leave."""
+    """Whether this broker's replica is abandoned, and should stop copying.
+
+    It keeps copying if commits wait for it, or if its log has to be compared with the leader's
+    before it may leave.
+    """
     if not info.removing_replicas or node_id not in info.abandoned_replicas:
         return False
     return node_id not in info.isr and node_id not in info.unmatched_replicas

@@ -200,7 +200,8 @@ class ReplicaCompaction:
         self._limits, self._send, self._reported = limits, send, None
 
     def awaited_replicas(self) -> tuple[int, ...]:
-        """The followers that must compact before this leader can remove expired tombstones."""
+        """Return the followers that must compact before this leader can remove
+        expired tombstones."""
         return self._awaited if self._machine.is_leader else ()
 
     def describe(
@@ -256,7 +257,8 @@ class ReplicaCompaction:
         return self._limits
 
     def next_exchange_ms(self, log: Log | None) -> int:
-        """The wall time from which `exchange` must be repeated, even without another event."""
+        """Return the wall time from which `exchange` must be repeated, even without
+        another event."""
         if log is None or not (log.config.compacts and log.health.usable):
             return NEVER
         is_awaited = self._limits.wanted_offset > _report(log, 0).clean_offset

@@ -218,7 +218,9 @@ class ReplicaFeed:
         self._unwritten: list[tuple[int, int, Buffer]] = []
         self.subscriptions: list[Subscriber] = []
         self._near: list[Subscriber] = []
-        """Those for which the tail is kept. A follower that catches up would keep it too long."""
+        """The subscriptions for which the tail is kept. A follower that catches up would keep it
+        too long.
+        """
         self.awaited_end_offset = 0
         """The end offset of the newest acks=all batch. A producer waits for the records below it,
         so sending them to followers is urgent."""
@@ -296,7 +298,7 @@ class ReplicaFeed:
 
 
 def next_offset_of(batches: Buffer) -> int:
-    """The offset after the last of one or more whole batches."""
+    """Return the offset after the last of one or more whole batches."""
     position = 0
     while True:
         base_offset, length, _, delta = _BATCH_START.unpack_from(batches, position)

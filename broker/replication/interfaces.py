@@ -72,7 +72,7 @@ class ReadPosition(Protocol):
 
     fetch_offset: int
     current_leader_epoch: int
-    """-1 means unchecked."""
+    """The leader epoch that the consumer knows, or -1 to skip the check."""
 
 
 class ReadOptions(Protocol):
@@ -156,7 +156,11 @@ class Admission:
         """False if a marker has ended the producer's transaction since the check began."""
 
     def may_be_ended_by(self, marker: TransactionMarker) -> bool:
-        """A bumped marker ends a transaction of a lower producer epoch, unless none is higher."""
+        """Whether `marker` may end the transaction that is being checked.
+
+        A bumped marker ends only a transaction of a lower producer epoch, unless the epoch is
+        already the highest possible.
+        """
         if marker.is_bumped and marker.producer_epoch <= self.producer_epoch < 2**15 - 1:
             return False
         return marker.producer_id == self.producer_id

@@ -196,14 +196,17 @@ class ReplicaManager:
         raise self._absent(known, index)
 
     def log_config(self, topic: TopicMetadata) -> LogConfig:
-        """The topic's log settings, even if it has no replica here."""
+        """Return the topic's log settings, even if it has no replica here."""
         return self._assigned.log_config(topic)
 
     def maybe_partition(self, topic: str, index: int) -> Partition | None:
         return self._by_name.get((topic, index))
 
     def partition_by_id(self, topic_id: Uuid, index: int) -> Partition:
-        """Like `partition`, but raises UNKNOWN_TOPIC_ID for an unknown topic."""
+        """Return the local replica by topic id.
+
+        Raises UNKNOWN_TOPIC_ID for an unknown topic, and otherwise the errors of `partition`.
+        """
         found = self._partitions.get((topic_id, index))
         if found is not None:
             return found
@@ -231,11 +234,12 @@ class ReplicaManager:
         return limits
 
     def replica_states(self) -> Mapping[PartitionKey, ReplicaState]:
-        """The replicas of this broker that cannot serve, and why."""
+        """Return the replicas of this broker that cannot serve, and why."""
         return self._health.states()
 
     def log_positions(self, keys: Sequence[PartitionKey]) -> list[LogPosition]:
-        """Where the named logs end, of those that are open, or too damaged to open."""
+        """Return where the named logs end. Only logs that are open, or too damaged to
+        open, count."""
         positions = []
         for key in keys:
             if self._replica_logs.is_unreadable(key):

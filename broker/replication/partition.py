@@ -107,7 +107,10 @@ class PartitionHost(ViewHost, Protocol):
         ...
 
     def log_unproven(self, partition: Partition) -> None:
-        """Like `log_diverged`, for a log whose files cannot be trusted (SAFETY rule J)."""
+        """Take a follower offline because its log's files cannot be trusted (SAFETY rule 49).
+
+        As after `log_diverged`, the log is set aside and copied again.
+        """
         ...
 
 
@@ -266,13 +269,17 @@ class Partition:
 
     @property
     def deleted_below(self) -> int:
-        """All records below were deleted on purpose. A leader lets its followers delete only these,
-        even if its own log starts later (SAFETY rule I)."""
+        """The offset below which all records were deleted on purpose.
+
+        A leader lets its followers delete only those records, even if its own log starts later
+        (SAFETY rule 48).
+        """
         return self.usable_log.deleted_below
 
     @property
     def is_unproven(self) -> bool:
-        """Whether the log may be replaced once it is compared with the leader's (SAFETY rule J)."""
+        """Whether the log may be replaced once it is compared with the leader's (SAFETY
+        rule 49)."""
         return self.log is not None and self.log.facts.standing >= Standing.START_UNPROVEN
 
     @property
@@ -730,7 +737,7 @@ class Partition:
                     self._become_follower()
 
     def moved(self) -> None:
-        """The high watermark moved: save it, and notify the readers."""
+        """Save the high watermark after it has moved, and notify the readers."""
         if self.log is not None:
             self.log.note_high_watermark(self.machine.high_watermark)
         self.consumer_view.wake_fetchers()

@@ -35,7 +35,7 @@ class _Piece(NamedTuple):
 
 
 class CutCopy:
-    """One replica's copy. It runs in a thread, since the end of a log can be long."""
+    """Copies the end of one replica's log. It uses a thread, since that end can be long."""
 
     __slots__ = ("_cut", "_task")
 
@@ -77,7 +77,8 @@ async def _keep(log: Log, offset: int) -> None:
 
 
 def _pieces(log: Log, offset: int) -> Iterator[_Piece]:
-    """What a truncation to `offset` removes, split at the edges of damaged ranges."""
+    """Yield the bytes that a truncation to `offset` removes, split at the edges of
+    damaged ranges."""
     for segment in log.segments:
         if segment.next_offset <= offset or not segment.size:
             continue

@@ -113,11 +113,11 @@ class FollowerSession:
         self._catch_up = catch_up
         self._out: list[bytes] = []
         self._writer: DirectoryWriter | None = None
-        """That of the last append."""
+        """The writer of the log directory that received the last append."""
         self._timestamp_ms = 0
         """The wall time of all appends of one message."""
         self.is_heard = False
-        """Each message from the leader sets this and `heard_ms`."""
+        """Whether the leader has sent a message. Each message sets this flag and `heard_ms`."""
         self.heard_ms = self._sent_ms = clock.now_ms()
 
     @property
@@ -187,8 +187,9 @@ class FollowerSession:
             self._tell(frames.frame(frames.HEARTBEAT, 0))
 
     def on_transit(self) -> None:
-        """A part of a message has arrived. Respond, so that the leader does not find this follower
-        silent while the rest crosses a slow line."""
+        """Respond to a part of a message, so that the leader does not find this follower silent
+        while the rest crosses a slow link.
+        """
         self.receive(b"")
 
     def _receive_control(self, kind: int, number: int, body: memoryview) -> None:
@@ -222,7 +223,7 @@ class FollowerSession:
     ) -> None:
         """Append the batches of a DATA frame, which begin at byte `start` of its body.
 
-        `crc` is that of all of them, if the leader has checked them.
+        `crc` is the checksum of all the batches, if the leader has checked them.
         """
         if len(body) < start:
             raise DecodeError(f"a data frame of {len(body)} bytes")

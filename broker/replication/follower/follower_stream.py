@@ -40,7 +40,7 @@ from ottla.core.errors import DecodeError
 logger = logging.getLogger(__name__)
 
 SHARED_MS = 1_000
-"""For so long after an append to another log, a catch-up stream leaves time for clients."""
+"""For this long after an append to another log, a catch-up stream leaves time for clients."""
 PAUSE_MS_MAX = 100
 SILENT_KEEPALIVES_MAX = 10
 """The follower reconnects after this many keep-alive intervals without a byte."""
@@ -303,11 +303,11 @@ class FollowerStreams:
     def __init__(self, open_stream: Callable[[int, bool], FollowerStream]) -> None:
         self._open_stream = open_stream
         self._streams: dict[tuple[int, bool], FollowerStream] = {}
-        """Keyed by (leader id, is the catch-up stream)."""
+        """The streams, by (leader id, whether it is the catch-up stream)."""
         self._followed: dict[PartitionKey, tuple[int, int]] = {}
         """The (leader id, leader epoch) that each partition follows."""
         self._on: dict[PartitionKey, bool] = {}
-        """True for partitions on the catch-up stream."""
+        """Whether each partition is on the catch-up stream."""
 
     def follow(self, partition: Partition) -> None:
         """Replicate the partition from its current leader, or stop if it has none."""

@@ -57,7 +57,7 @@ def disk_full(
 
 
 def _removals(replicas: Sequence[Log], lacking_bytes: int) -> Iterator[str]:
-    """The ways to remove records from the disk. Internal topics are left alone."""
+    """Yield advice on how to remove records from the disk. Internal topics are left alone."""
     own = [log for log in replicas if not log.topic.startswith("__")]
     if tiered := _largest([log for log in own if log.config.is_tiered]):
         yield (
@@ -76,7 +76,7 @@ def _removals(replicas: Sequence[Log], lacking_bytes: int) -> Iterator[str]:
 
 
 def _largest(logs: Sequence[Log]) -> list[tuple[str, int]]:
-    """The topics that use space, and their bytes, descending."""
+    """Return (topic, bytes) for each topic that uses space, the largest first."""
     sizes: Counter[str] = Counter()
     for log in logs:
         sizes[log.topic] += log.size_bytes
@@ -84,7 +84,7 @@ def _largest(logs: Sequence[Log]) -> list[tuple[str, int]]:
 
 
 def _sufficient(logs: Sequence[Log], lacking_bytes: int) -> list[str]:
-    """The fewest topics that use `lacking_bytes` together. Empty if all of them use less."""
+    """Return the fewest topics that use `lacking_bytes` together, or [] if all of them use less."""
     topics = []
     for topic, size in _largest(logs):
         topics.append(topic)

@@ -21,15 +21,18 @@ from storage.process.slicing import for_each
 
 TICK_MS_MAX = 1_000
 TICK_REPLICAS_MIN = 500
-"""If more replicas are due, they take turns."""
+"""A tick checks at least this many of the due replicas. If more are due, they take turns."""
 ROUND_MS_MAX = 10_000
 """The longest time between two checks of an unsettled replica. If a third of
 replica.lag.time.max.ms is shorter, that is the limit."""
 
 
 class PeriodicChecks:
-    """Each tick first passes the due replicas to `on_tick`. Only the checked mode reads
-    `replicas`, which are all of this broker."""
+    """Checks the replicas that have changed or are not settled.
+
+    Each tick first passes the due replicas to `on_tick`. `replicas` are all replicas of this
+    broker, and only the checked mode reads them.
+    """
 
     def __init__(
         self,
@@ -80,7 +83,8 @@ class PeriodicChecks:
             self.plan_exchange(replica)
 
     def plan_exchange(self, replica: Partition) -> None:
-        """Call this after each `ReplicaCompaction.exchange`."""
+        """Schedule the replica's next `ReplicaCompaction.exchange`. Call this after
+        each exchange."""
         deadline_ms = replica.compaction.next_exchange_ms(replica.log)
         if deadline_ms == NEVER or replica.machine.role is Role.OFFLINE:
             self.deadlines.pop(replica, None)

@@ -53,7 +53,7 @@ class ReplicaHealth:
         self._full: frozenset[str] = frozenset()
 
     def states(self) -> dict[PartitionKey, ReplicaState]:
-        """The replicas that cannot serve, and why."""
+        """Return the replicas that cannot serve, and why."""
         states = dict(self._replica_logs.failed)
         if any(directory.offline or directory.is_unable for directory in self._directories):
             for key, partition in self._partitions.items():

@@ -20,7 +20,9 @@ COLD_READS_MAX = 4
 """The limit on concurrent disk reads per stream. Each reads up to one message's worth of data, or
 one larger batch."""
 THREAD_BYTES_MIN = 256 * 1024
-"""On the catch-up stream, a thread reads so much even from the page cache, and clients go on."""
+"""On the catch-up stream, a read of at least this size uses a thread even if it is in the page
+cache, so that clients are not delayed.
+"""
 
 
 class BatchSource:
@@ -61,14 +63,14 @@ class BatchSource:
         """Subscriptions that wait for a repair of the leader's log. Each tick retries them."""
 
     def find(self, subscription: Subscription, available: int) -> Batches | None:
-        """The next whole batches for the follower, and the offset after them.
+        """Return the next whole batches for the follower, and the offset after them.
 
-        None if there is nothing to send or no credit, if a thread still reads the batches from
-        disk, or if the follower's other stream (in-sync or catch-up) has to send them.
+        Returns None if there is nothing to send or no credit, if a thread is still reading the
+        batches from disk, or if the follower's other stream (in-sync or catch-up) has to send them.
         """
         machine = subscription.partition.machine
         bytes_max = min(available, self._partition_credit_bytes - subscription.in_flight_bytes)
-        # If a copy used every rest of its credit, its frames would become ever smaller.
+        # If a catch-up stream used every remainder of its credit, its frames would keep shrinking.
         bytes_min = min(available, self._partition_credit_bytes // 2) if self._catch_up else 1
         if bytes_max < bytes_min and subscription.in_flight_bytes and subscription.is_behind:
             return None  # the next acknowledgement requeues the subscription

@@ -24,7 +24,7 @@ FOLLOWING_BYTES = 2 * 1024 * 1024
 
 
 class CheckedRun(NamedTuple):
-    """Like `Batches` (feed.py), if they were read from the log and checked."""
+    """Whole batches that were read from the log and checked, and the offset after them."""
 
     batches: list[Buffer]
     next_offset: int
@@ -34,7 +34,7 @@ Done = Callable[[CheckedRun | OSError], None]
 
 
 def read_checked(found: LogSlice) -> CheckedRun:
-    """Raises DamagedBatch and OSError."""
+    """Read the batches of a slice and check them. Raises DamagedBatch or OSError."""
     data, next_offset = found.read_with_end()
     return CheckedRun([data], next_offset)
 

@@ -83,7 +83,7 @@ class LeaderSession:
         self.catch_up = catch_up
         self.closed = False
         self.is_heard = False
-        """Each message from the follower sets this."""
+        """Whether the follower has sent a message. Each message sets this flag."""
         self._on_closed = on_closed
         self._reader = reader
         self._cold_requests = 0
@@ -121,7 +121,7 @@ class LeaderSession:
         )
         self.appended = self._queue.appended
         self._now_ms = self._last_message_ms = clock.now_ms()
-        """The clock is read once for each message."""
+        """The time, which is read once for each message, and when the last message was sent."""
 
     # ---- from the follower
 
@@ -142,7 +142,7 @@ class LeaderSession:
             self._wake()
 
     def on_transit(self) -> None:
-        """A part of a message has arrived."""
+        """Count a part of a message as a sign of life from the follower."""
         self.receive(b"")
 
     def _acknowledged(self, number: int, end_offset: int) -> None:

@@ -21,14 +21,15 @@ if TYPE_CHECKING:
 logger = logging.getLogger(__name__)
 
 BATCH_OFFSETS_MAX: Final = 1 << 30
-"""The offsets of a batch must fit a signed 32-bit delta."""
+"""The most offsets in one empty batch. They must fit a signed 32-bit delta."""
 
 
 def skip_lost_offsets(partition: Partition, resume_offset: int) -> None:
     """Extend the log of a serving leader to `resume_offset`. Other replicas are left alone.
 
-    So are internal topics, which no group reads, and mirrors, whose offsets are the source's. A
-    leader that continues from the archive serves only afterwards, so only the rest is skipped.
+    Internal topics are also left alone, because no group reads them. So are mirrors, whose offsets
+    are the source's. A leader that continues from the archive serves only after its download, so it
+    skips only the remaining offsets.
     """
     log = partition.log
     if log is None or not partition.is_leader or partition.machine.is_suspended:

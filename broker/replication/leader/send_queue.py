@@ -47,8 +47,11 @@ THROTTLED_SHARE_MS = 200
 duration. The duration is short because each leader can send that much before the follower's own
 throttle takes effect."""
 THROTTLED_BYTES_WITHOUT_RATE = 1024 * 1024
-"""The limit if only the follower has a rate, which the leader does not know. Kafka's followers
-receive as much before their throttle takes effect."""
+"""The limit on unacknowledged throttled data if only the follower has a rate.
+
+The leader does not know that rate. Kafka's followers receive as much before their throttle takes
+effect.
+"""
 
 Send: TypeAlias = Callable[[Subscription, int], int]
 """Adds a subscription's batches to the message, given a byte limit. Returns the bytes added."""
@@ -110,7 +113,7 @@ class SendQueue:
         self._deferred: dict[Subscription, None] = {}
         """Subscriptions whose data is held back for batching, longest-waiting first."""
         self.waiting = (*self._small_groups, self._large, self._throttled, self._deferred)
-        """All of these are empty if there is nothing to send."""
+        """All queues of waiting subscriptions. They are all empty if there is nothing to send."""
         self._gathered_bytes = 0
         self._awaited: Subscription | None = None
         """New data lingers until the follower has acknowledged this subscription's data."""
@@ -121,8 +124,10 @@ class SendQueue:
     # ---- groups
 
     def regroup(self, subscription: Subscription) -> None:
-        """Call this for a new subscription, and after a change of `slow`, `large` or `throttled`.
-        Its place in the queue and its bytes in flight move with it."""
+        """Move a subscription to its group, with its place in the queue and its bytes in flight.
+
+        Call this for a new subscription, and after a change of `slow`, `large` or `throttled`.
+        """
         before, group = subscription.group, self._group_of(subscription)
         if group is before:
             return
@@ -147,7 +152,10 @@ class SendQueue:
         self.regroup(subscription)
 
     def _update_throttled(self, subscription: Subscription) -> None:
-        """The topic's settings and the ISR can change while a replica catches up."""
+        """Recheck whether a subscription is throttled.
+
+        The topic's settings and the ISR can change while a replica catches up.
+        """
         subscription.throttled = subscription.is_throttled()
         self.regroup(subscription)
 
@@ -164,7 +172,7 @@ class SendQueue:
             self._wake()
 
     def appended(self, subscription: Subscription, size: int) -> None:
-        """The leader has written `size` more bytes of the subscription's partition."""
+        """Note that the leader has written `size` more bytes of the subscription's partition."""
         self._gathered_bytes += size
         subscription.gathered_bytes += size
         if self._gathered_bytes >= GATHER_BYTES:
@@ -241,7 +249,8 @@ class SendQueue:
         return True
 
     def _take_turns(self, group: Group, credit_bytes: int, bytes_max: int) -> int:
-        """Each queued subscription of the group sends at most one frame."""
+        """Let each queued subscription of the group send at most one frame. Returns the
+        bytes sent."""
         size = 0
         for _ in range(len(group)):
             used = group.in_flight.bytes + self._throttled.in_flight.bytes

@@ -78,7 +78,7 @@ class ReplicationService:
         self.throttle = Throttle(settings.throttled_rate_out)
         """Limits the bytes sent to throttled replicas, across all streams."""
         self._sessions: dict[tuple[int, int], LeaderSession] = {}
-        """Keyed by (follower id, STREAM_KIND_IN_SYNC or STREAM_KIND_CATCH_UP)."""
+        """The sessions, by (follower id, STREAM_KIND_IN_SYNC or STREAM_KIND_CATCH_UP)."""
         self._epochs: dict[int, int] = {}
         """Broker epochs of the followers in `_sessions`."""
         self._heard: set[int] = set()

@@ -38,8 +38,11 @@ FAR_BYTES = 16 * 1024 * 1024
 """A follower outside the ISR moves to the catch-up stream if it lags by more than this. Such a
 backlog is more than a stream may have in flight, and more than the leader keeps in memory."""
 BACKLOG_BYTES = 256 * 1024
-"""The same for a follower that has not caught up yet. The small backlogs of many partitions would
-otherwise delay the in-sync stream as much as a large one."""
+"""A follower that has not caught up yet moves to the catch-up stream if it lags by more than this.
+
+The small backlogs of many partitions would otherwise delay the in-sync stream as much as a large
+one.
+"""
 NEAR_BYTES = 4 * 1024 * 1024
 """An unthrottled follower returns to the in-sync stream once it has its backlog, and lags by at
 most this."""
@@ -198,7 +201,7 @@ class Subscription:
         return decide_verdict(ask, log.epochs.entries, log.log_start_offset, log.log_end_offset)
 
     def has_lost_records(self, ask: Subscribe) -> bool:
-        """Whether the follower may have records that this leader has lost (SAFETY rule I)."""
+        """Whether the follower may have records that this leader has lost (SAFETY rule 48)."""
         log = self.partition.usable_log
         return has_lost_records(ask, log.deleted_below, log.log_start_offset)
 

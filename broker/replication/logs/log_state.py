@@ -47,8 +47,11 @@ class LogState(Enum):
         return self not in (LogState.RENAMED, LogState.NO_SEED)
 
     def ending(self, *, is_unmatched: bool) -> str:
-        """The suffix of the folder once it is set aside. The damaged log of an unmatched replica
-        may have records that the leader lacks, like a log that has diverged."""
+        """Return the suffix that the folder gets when it is set aside.
+
+        The damaged log of an unmatched replica may have records that the leader lacks, so it counts
+        as diverged.
+        """
         return DIVERGED_ENDING if self is LogState.DIVERGED or is_unmatched else DAMAGED_ENDING
 
 

@@ -67,7 +67,7 @@ class ConsumerView:
     ) -> None:
         self._machine = machine
         self.log = log
-        """Only `Partition.use_log` replaces it."""
+        """The replica's log. Only `Partition.use_log` replaces it."""
         self._serving = serving
         self._recent = recent
         self._host = host
@@ -211,7 +211,9 @@ class ConsumerView:
         return None if batches is None else (offsets, batches)
 
     def _readable_offsets(self) -> Offsets | None:
-        """The offsets that all consumers see, or None if the replica may have to refuse them."""
+        """Return the offsets that all consumers see, or None if the replica may have to refuse
+        reads.
+        """
         follows = self._serving.serves_as_follower and not self._serving.has_left_isr
         if (self._machine.role is Role.LEADER or follows) and not self._serving.probation:
             return self._machine.high_watermark, self.last_stable_offset, self.start_offset
@@ -238,7 +240,7 @@ class ConsumerView:
         self._fetch_waiters.pop(waiter, None)
 
     def wake_fetchers(self) -> None:
-        """Call this whenever a fetch might return a different result."""
+        """Wake the waiting fetches. Call this whenever a fetch might return a different result."""
         self._readable = None
         for waiter in [*self._fetch_waiters]:
             waiter.wake()

@@ -20,14 +20,16 @@ def as_stored(log: Log, batch: memoryview, base_offset: int) -> bytes:
 
 
 def check_unreplayed(log: Log, batch: memoryview, *, has_followers: bool) -> None:
-    """Raise KAFKA_STORAGE_ERROR if `batch` may be a retry of a damaged batch that the log's
-    producers were derived without. Even a committed batch is retried if its response was lost.
+    """Raise KAFKA_STORAGE_ERROR if `batch` may be a retry of a damaged batch that is missing from
+    the log's producer state.
 
-    The sequence check would misjudge such a retry. Before a later batch of its producer, it
-    seems out of order, which is fatal for librdkafka. Otherwise it seems new, and the repair
-    would make it a duplicate. It may really be new, so that case waits only for a limited time,
-    only if the batch fits into the ranges after its producer's last batch, and only if another
-    replica may have a copy.
+    Even a committed batch is retried if its response was lost. The sequence check would misjudge
+    such a retry. Before a later batch of its producer, it seems out of order, which is fatal for
+    librdkafka. Otherwise it seems new, and the repair would make it a duplicate.
+
+    A batch that seems new may really be new, so it waits only for a limited time. It waits only if
+    it fits into the damaged ranges after its producer's last batch, and if another replica may have
+    a copy.
     """
     try:
         header = read_header(batch)

@@ -41,7 +41,7 @@ class ServingState:
         self._machine = machine
         self._clock = clock
         self.log = log
-        """Only `Partition.use_log` replaces it."""
+        """The replica's log. Only `Partition.use_log` replaces it."""
         self.probation: Probation | None = None
         """Set if this replica was elected after a crash. It keeps the replica from serving until
         its log is checked for lost records (state/probation.py)."""
@@ -76,7 +76,10 @@ class ServingState:
             )
 
     def check_role(self, may_follow: bool = False) -> None:
-        """Like `check_leader`, but ignore the leader epoch and a probation."""
+        """Check that this broker leads, or with `may_follow` serves as a follower.
+
+        Unlike `check_leader`, this ignores the leader epoch and a probation.
+        """
         role = self._machine.role
         if role is not Role.LEADER and not (may_follow and self.serves_as_follower):
             if role is Role.OFFLINE and self.offline_code is ErrorCode.KAFKA_STORAGE_ERROR:
@@ -117,6 +120,9 @@ class ServingState:
 
 
 def _has_unlisted_tail(log: Log) -> bool:
-    """Only a clean stop records the content of the last segment, even if all of it is synced."""
+    """Whether the log ends in records that no manifest covers.
+
+    Only a clean stop records the content of the last segment, even if all of it is synced.
+    """
     has_crashed = log.directory.stop_state is not StopState.CLEAN
     return log.scanned_bytes > 0 or (has_crashed and log.size_bytes > 0)

@@ -30,17 +30,18 @@ class WaitingRequests:
     def __init__(self, machine: PartitionMachine, log: Log | None) -> None:
         self._machine = machine
         self.log = log
-        """Only `Partition.use_log` replaces it."""
+        """The replica's log. Only `Partition.use_log` replaces it."""
         self._waiters: dict[int, Waiter] = {}
         """The waiting requests, by the ids that the state machine has given them."""
         self._dropped_in_epoch: int | None = None
         """The last leader epoch in which a full disk made this leader discard batches."""
 
     def notify(self, waiter: Waiter, acks: int, next_offset: int, leader_epoch: int) -> int | None:
-        """Like `Partition.wait_committed`, but pass the outcome to `waiter`.
+        """Call `waiter` when the records below `next_offset` are committed, or have failed.
 
-        With acks=1, wait only for the local write. Return an id for `forget`. If the outcome is
-        known at once, call `waiter` before returning, and return None.
+        With acks=1, wait only for the local write. The errors are those of
+        `Partition.wait_committed`. Return an id for `forget`. If the outcome is known at once, call
+        `waiter` before returning, and return None.
         """
         if self._dropped_in_epoch is not None and self._is_dropped(next_offset, leader_epoch):
             waiter.fail(ProtocolError(ErrorCode.KAFKA_STORAGE_ERROR, "the disk is full"))

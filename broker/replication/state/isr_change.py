@@ -59,7 +59,7 @@ class IsrFacts:
     epoch_start_offset: int
     replica_lag_ms_max: int
     required_in_sync: int = 1
-    """min(min.insync.replicas, replication factor)."""
+    """The smallest ISR that can commit: min(min.insync.replicas, replication factor)."""
     unreachable: frozenset[int] = frozenset()
     """Brokers that do not respond when this broker tries to replicate from them."""
     own_disk: DiskDelay = NO_DELAY

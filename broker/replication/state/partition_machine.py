@@ -598,13 +598,18 @@ class PartitionMachine:
         return self._waiters.add(next_offset)
 
     def wait_written(self, next_offset: int, leader_epoch: int) -> int | None:
-        """Like `wait`, but until the leader's own write is done (acks=1). Ignores the ISR size."""
+        """Register a wait for the leader's own write (acks=1), as `wait` does. Ignores the ISR
+        size.
+        """
         self._check_epoch(leader_epoch)
         return None if self.log_end_offset >= next_offset else self._write_waiters.add(next_offset)
 
     def wait_deleted(self, before_offset: int, leader_epoch: int) -> int | None:
-        """Like `wait`, but for DeleteRecords: until the leader and all live followers have saved a
-        log start offset of at least `before_offset`. Ignores the ISR size."""
+        """Register a wait for DeleteRecords, as `wait` does, but ignore the ISR size.
+
+        The wait ends when the leader and all live followers have saved a log start offset of at
+        least `before_offset`.
+        """
         self._check_epoch(leader_epoch)
         if self.low_watermark_offset >= before_offset:
             return None

@@ -94,7 +94,10 @@ class Subscribe:
     """How long the follower's disk writes take. Sent only if non-zero, and from metadata.version 27
     on."""
     last_batch: LastBatch | None = None
-    """Sent after a crash until a leader accepts the log, from metadata.version 29 on."""
+    """The follower's last batch.
+
+    It is sent after a crash until a leader accepts the log, from metadata.version 29 on.
+    """
 
 
 def frame(kind: int, number: int, body: bytes = b"") -> bytes:
@@ -102,7 +105,7 @@ def frame(kind: int, number: int, body: bytes = b"") -> bytes:
 
 
 def encode_subscribe(request: int, ask: Subscribe, level: int = 0) -> bytes:
-    """`level` is the cluster's metadata.version."""
+    """Encode a SUBSCRIBE frame for a cluster at metadata.version `level`."""
     body = SUBSCRIBE_BODY.pack(
         ask.topic_id,
         ask.partition,

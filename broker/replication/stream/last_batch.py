@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 
 
 def last_batch_of(log: Log) -> LastBatch | None:
-    """Describe the last batch of a follower's log. None if it is not an intact original."""
+    """Describe the last batch of a follower's log. Returns None unless it is an intact original."""
     # Nothing follows this batch. Without a limit, the read need not look up where it ends.
     header = _header_at(log, log.log_end_offset - 1, max_bytes=sys.maxsize)
     return _described(header) if header is not None and _is_original(header) else None
@@ -85,7 +85,7 @@ def dispute_problems(replicas: Iterable[Partition]) -> Iterator[Problem]:
 
 
 def _header_at(log: Log, offset: int, *, max_bytes: int) -> BatchHeader | None:
-    """The header of the intact batch that contains `offset`, if there is one."""
+    """Return the header of the intact batch that contains `offset`, or None."""
     try:
         found = log.read(offset, max_bytes, end_offset=log.written_end_offset)
         header = None if found is None else read_header(found.read())

@@ -14,7 +14,7 @@ from typing import Final, TypeAlias
 from broker.replication.stream.frames import Subscribe
 
 EpochEntry: TypeAlias = tuple[int, int]
-"""(leader epoch, start offset)."""
+"""An entry of a log's epoch history: (leader epoch, start offset)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,7 +65,7 @@ def end_offset_for(
 
 
 def last_record_epoch(entries: Sequence[EpochEntry], log_start: int, log_end: int) -> int | None:
-    """The leader epoch of the last record, or None for an empty log."""
+    """Return the leader epoch of the last record, or None for an empty log."""
     if log_start >= log_end:
         return None
     for epoch, start in reversed(entries):
