@@ -1,4 +1,4 @@
-"""Compares a follower's last batch with the leader's batch at that offset (SAFETY rule J).
+"""Compares a follower's last batch with the leader's batch at that offset (SAFETY rule 49).
 
 Leader epochs prove a common history only if the files are the ones that the broker wrote. After a
 crash, no manifest covers the unsynced tail of a log. The tail could be a foreign file with the same

@@ -1,4 +1,4 @@
-"""While one fault lasts, every partition serves librdkafka and aiokafka (rule U). Needs root."""
+"""While one fault lasts, every partition serves librdkafka and aiokafka (rule 61). Needs root."""
 
 from __future__ import annotations
 

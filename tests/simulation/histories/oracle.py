@@ -74,7 +74,7 @@ class HistoryOracle:
     def note_batch(self, *_: object) -> None:
         """The ledger has no part in these runs."""
 
-    # ---- rule E
+    # ---- SAFETY rule 43
 
     def owns(self, cluster: Cluster, history_id: str) -> bool:
         latest, own = self.promises.latest.get(history_id), cluster.past.manifests
@@ -184,7 +184,7 @@ class HistoryOracle:
         shared = set().union(*(self.committed[one].objects for one in own))
         return {crc for crc, name in latest.tiered.items() if name in shared}
 
-    # ---- rule H
+    # ---- SAFETY rule 46
 
     def note_change(self, key: str, before: bytes | None, after: bytes | None) -> None:
         if before == after or self._world.loop.over:

@@ -1,4 +1,4 @@
-"""A leader makes followers delete only what it can prove (SAFETY rules I and J)."""
+"""A leader makes followers delete only what it can prove (SAFETY rules 48 and 49)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""After a crash, a follower's last batch is compared with the leader's (SAFETY rule J)."""
+"""After a crash, a follower's last batch is compared with the leader's (SAFETY rule 49)."""
 
 from __future__ import annotations
 
