@@ -27,8 +27,6 @@ from ottla.core.health.definitions import lagging_replicas
 from ottla.core.health.lag import lag_of
 from storage.log.log import Log
 
-ENTRIES_PER_PAUSE = 100
-
 _TRAFFIC = (
     ("ottla_topic_received_bytes", "bytes_in", "Record batches appended for producers."),
     ("ottla_topic_received_records", "records_in", "Records appended for producers."),

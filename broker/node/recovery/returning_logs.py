@@ -12,6 +12,7 @@ import logging
 import os
 import random
 from collections.abc import Mapping, Sequence
+from contextlib import closing
 
 from broker.control.metadata_cache import MetadataCache, MetadataDelta
 from broker.node.recovery.log_folders import RECOVERED, LogFolder, log_folders
@@ -95,8 +96,12 @@ def _renames(
 
 
 def _bytes_in(vfs: Vfs, folder: str) -> int:
-    segments = (name for name in vfs.listdir(folder) if name.endswith(names.LOG_SUFFIX))
-    return sum(vfs.open(os.path.join(folder, name), OpenMode.READ).size() for name in segments)
+    total = 0
+    for name in vfs.listdir(folder):
+        if name.endswith(names.LOG_SUFFIX):
+            with closing(vfs.open(os.path.join(folder, name), OpenMode.READ)) as file:
+                total += file.size()
+    return total
 
 
 def _rename(vfs: Vfs, folder: LogFolder, topic: str) -> None:
