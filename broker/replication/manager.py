@@ -27,6 +27,7 @@ from broker.replication.interfaces import (
     RemoteTier,
 )
 from broker.replication.isr_proposals import IsrProposals
+from broker.replication.leader.disputes import dispute_problems
 from broker.replication.leader.service import ReplicationService
 from broker.replication.leader.uncommitted_damage import Action, decide_at_damage
 from broker.replication.log_moves import LogMoves
@@ -36,7 +37,6 @@ from broker.replication.partition import Partition
 from broker.replication.settings import ReplicationSettings
 from broker.replication.state.disk_delay import DiskDelay
 from broker.replication.state.isr import IsrChange
-from broker.replication.stream.last_batch import dispute_problems
 from broker.replication.stream.transport import Dial, call_dial
 from broker.replication.throttle import Throttle
 from broker.replication.traffic import TopicTraffic

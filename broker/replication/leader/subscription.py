@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING, NoReturn
 from broker.replication.compaction import Report, is_outdated
 from broker.replication.feed import Batches, Stream
 from broker.replication.leader.cold_reads import CheckedRun
+from broker.replication.leader.disputes import check_may_overrule
 from broker.replication.partition import Partition
 from broker.replication.state.disk_delay import SLOW_MS, DiskDelay
 from broker.replication.stream.frames import Subscribe
-from broker.replication.stream.last_batch import check_may_overrule
 from broker.replication.stream.truncation import (
     SET_ASIDE,
     Diverging,

@@ -6,9 +6,9 @@ import pytest
 
 from broker.replication.follower import followed_partition
 from broker.replication.leader import leader_session as leader_module
+from broker.replication.leader.disputes import dispute_problems
 from broker.replication.state.partition_machine import Role
 from broker.replication.state.progress import PartitionView
-from broker.replication.stream.last_batch import dispute_problems
 from controller.metadata.rules import RULES_FEATURE
 from storage.lookups import LOADS_MAX
 from storage.segments.placeholders import given_up
