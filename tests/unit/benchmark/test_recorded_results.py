@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from docs.generator.measurements import HEADLINES
+from docs.generator.measurements import PLOT_ROWS
 from docs.generator.results import load, objections
 from tests.conformance.compatibility.program import ROOT
 from tests.conformance.frameworks.table import split_page
@@ -18,7 +18,7 @@ def test_every_result_has_three_rounds():
 def test_the_readme_has_its_figures():
     results = load()
     rows = {figure.row for result in results.values() for figure in result.figures}
-    assert set(HEADLINES) <= rows, "run `make bench WHAT=compare RENDER=1`"
+    assert set(PLOT_ROWS) <= rows, "run `make bench WHAT=compare RENDER=1`"
     assert "services" in results, "run `make bench WHAT=services RENDER=1`"
 
 
