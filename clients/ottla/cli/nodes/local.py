@@ -23,7 +23,7 @@ from ottla.cli.options.folder import (
     running_bootstrap,
 )
 from ottla.cli.options.units import seconds
-from ottla.cli.terminal.output import say, suggest
+from ottla.cli.terminal.output import note, say, suggest
 from ottla.cli.terminal.status_view import (
     all_is_well,
     console,
@@ -311,7 +311,9 @@ def restart(
     began = time.monotonic()
     with locked(data), spinner("Restarting", quiet=json_output) as show:
         cluster = existing_cluster(data)
-        done = restart_nodes(cluster, node, timeout_seconds=timeout, force=force, on_step=show)
+        done = restart_nodes(
+            cluster, node, timeout_seconds=timeout, force=force, on_step=show, on_delay=note
+        )
     seconds = time.monotonic() - began
     if json_output:
         print_json_line(

@@ -22,6 +22,8 @@ from ottla.tools.local.lost_voters import lost_voters
 
 HEALTHY_SECONDS_MAX = 15.0
 """How long a restart waits for the other nodes before it refuses to begin."""
+EXPLAIN_AFTER_SECONDS = 10.0
+"""A node that needs longer to become ready may be waiting for the operator."""
 _POLL_SECONDS = 0.1
 
 
@@ -44,10 +46,12 @@ def restart(
     timeout_seconds: float,
     force: bool = False,
     on_step: Callable[[str], None] = lambda _: None,
+    on_delay: Callable[[str], None] = lambda _: None,
 ) -> Restarted:
     """Restart one node, or all nodes in turn. OttlaError names those that were not restarted.
 
     `timeout_seconds` limits the wait for each node. `force` skips the check of the other nodes.
+    `on_delay` receives the reasons why a started node is slow to become ready.
     """
     chosen = [node.node_id for node in cluster.plan.nodes] if node_id is None else [node_id]
     done = Restarted()
@@ -66,7 +70,7 @@ def restart(
         done.waiting = True
         return done
     for one in stopped:
-        _wait_ready(cluster, one, timeout_seconds, remaining)
+        _wait_ready(cluster, one, timeout_seconds, remaining, on_delay)
     while remaining:
         on_step("Waiting until the other nodes are ready")
         one = _next(cluster, remaining, force=force)
@@ -76,7 +80,7 @@ def restart(
             if not cluster.stop(one):
                 done.killed.append(one)
             _start(cluster, one)
-        _wait_ready(cluster, one, timeout_seconds, remaining)
+        _wait_ready(cluster, one, timeout_seconds, remaining, on_delay)
         done.restarted.append(one)
     return done
 
@@ -123,13 +127,22 @@ def _next(cluster: LocalCluster, remaining: Sequence[int], *, force: bool) -> in
 
 
 def _wait_ready(
-    cluster: LocalCluster, node_id: int, timeout_seconds: float, remaining: Sequence[int]
+    cluster: LocalCluster,
+    node_id: int,
+    timeout_seconds: float,
+    remaining: Sequence[int],
+    on_delay: Callable[[str], None],
 ) -> None:
-    deadline = time.monotonic() + timeout_seconds
+    began = time.monotonic()
+    is_explained = False
     while reasons := cluster.reasons(node_id):
         if cluster.process(node_id) is None:
             raise OttlaError(f"{cluster.why_ended(node_id)}; {_left(remaining)}")
-        if time.monotonic() > deadline:
+        waited_seconds = time.monotonic() - began
+        if waited_seconds > EXPLAIN_AFTER_SECONDS and not is_explained:
+            is_explained = True
+            on_delay(f"Node {node_id} is not ready yet: {'; '.join(reasons)}")
+        if waited_seconds > timeout_seconds:
             raise OttlaError(
                 f"node {node_id} is not ready {timeout_seconds:.0f} s after its start "
                 f"({'; '.join(reasons)}); {_left(remaining)}. 'ottla logs {node_id}' shows what it "

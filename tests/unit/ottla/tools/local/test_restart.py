@@ -58,6 +58,15 @@ def test_all_nodes_are_restarted_one_at_a_time_the_active_controller_last(nodes:
     assert (done.restarted, done.started, done.killed) == ([2, 3, 1], [], [])
 
 
+def test_a_long_wait_is_explained_once_before_the_time_out(nodes: Nodes, monkeypatch) -> None:
+    monkeypatch.setattr(module, "EXPLAIN_AFTER_SECONDS", 0.0)
+    nodes.sick_after_start = {2: ["a folder is missing"]}
+    notes: list[str] = []
+    with pytest.raises(OttlaError):
+        restart(nodes, 2, timeout_seconds=0.3, on_delay=notes.append)
+    assert notes == ["Node 2 is not ready yet: a folder is missing"]
+
+
 def test_a_node_that_does_not_stop_in_time_is_named(nodes: Nodes) -> None:
     nodes.clean = False
     assert restart(nodes, 3, timeout_seconds=1).killed == [3]
