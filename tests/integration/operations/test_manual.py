@@ -71,10 +71,11 @@ ELSEWHERE = (
     "kubectl ",
     "helm ",
     "mvn ",
+    "prometheus ",
     "deploy/",
     "source ",
 )
-"""Programs that are run by hand, by CI, by tests/compose or tests/conformance."""
+"""Programs that are run by hand, by CI, or by other tests."""
 
 
 def commands(text: str) -> list[str]:
@@ -82,7 +83,7 @@ def commands(text: str) -> list[str]:
     lines = [
         line.strip()
         for block in re.findall(r"^```sh\n(.*?)^```", text, re.M | re.S)
-        for line in block.splitlines()
+        for line in block.replace("\\\n", "").splitlines()
     ]
     return [line for line in lines if line]
 
@@ -133,11 +134,13 @@ def first_steps(cluster: Cluster) -> None:
 
 
 @pytest.fixture
-def cluster_of(request: pytest.FixtureRequest) -> Cluster:
-    """The cluster for the commands of a page."""
-    is_secure = request.getfixturevalue("file") in WITH_USERS
-    found: Cluster = request.getfixturevalue("secure_cluster" if is_secure else "cluster")
-    return found
+def cluster_of(request: pytest.FixtureRequest, file: Path) -> Iterator[Cluster]:
+    """The cluster for the commands of a page. A page that kills a node gets one of its own."""
+    if any(line.startswith("ottla kill") for line in runnable(file)):
+        with Cluster(brokers=3) as cluster:
+            yield cluster
+    else:
+        yield request.getfixturevalue("secure_cluster" if file in WITH_USERS else "cluster")
 
 
 def write_files_of_a_node(folder: Path) -> None:

@@ -29,7 +29,7 @@ def test_a_row_counts_what_happened_while_its_faults_held() -> None:
 def test_a_campaign_is_clean_without_violations_and_with_an_end() -> None:
     result = Result(1, 60.0, "loopback")
     assert result.is_clean
-    assert "nothing lost" in summary(result)
+    assert "passed: no record was lost" in summary(result)
     result.failure = "not in sync"
     assert not result.is_clean
     assert "FAILED: not in sync" in summary(result)

@@ -51,7 +51,7 @@ def test_a_plan_is_shown_and_written(
     file = tmp_path / "plan.json"
     done = ottla("reassign", "plan", "--out", str(file))
     assert done.code == 0, done
-    assert "3 replicas are copied: 3.0 kB to move." in done.text
+    assert "copies 3 replicas: 3.0 kB to move." in done.text
     assert f"'ottla reassign apply {file}' applies it" in done.text
     written = json.loads(file.read_text())
     found = ottla("reassign", "plan", "--json").json

@@ -26,6 +26,7 @@ class FakeLog:
         self.vfs, self.folder, self.clock = vfs, "/d/t-0", Disk().clock
         self.recorder = recorder
         self.health = SimpleNamespace(check_usable=lambda: None)
+        self.directory = SimpleNamespace(used_logs=None)
         self.listed = [
             Segment.create(vfs, "/d/t-0", 0, created_ms=0),
             Segment.create(vfs, "/d/t-0", 4, created_ms=0),

@@ -139,7 +139,7 @@ async def test_the_error_of_a_handler_becomes_its_response_and_counts_once(kind:
             raise error
         return later() if kind == "coroutine" else asyncio.ensure_future(later())
 
-    counts = SimpleNamespace(note=lambda key, code: errors.append(code))
+    counts = SimpleNamespace(note=lambda key, code, coordinator_key: errors.append(code))
     async with connected(handle, errors=counts) as client:
         client.writer.write(naming(MANY))
         response = await client.response()
