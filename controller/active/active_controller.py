@@ -269,20 +269,18 @@ class ActiveController:
         self._succession.restart()
         was_asked = self._voter is not None and self._voter.was_asked_to_lead(term)
         for broker in self._image.state.brokers.values():
-            # A predecessor that has handed over is alive, even if a firewall refuses its port.
-            is_alive = (
-                was_asked
-                and broker.broker_id == predecessor_id
-                and not broker.in_controlled_shutdown
-            )
+            # After a handover, a firewall may be what refuses the port of a confirmed broker.
+            may_be_confirmed = was_asked and not broker.in_controlled_shutdown
             if broker.fenced:
                 self._must_reach[broker.broker_id] = self._image.offset
+                is_alive = may_be_confirmed and broker.broker_id == predecessor_id
                 if broker.broker_id in handovers and not is_alive:
                     self._spawn(self._is_dead(broker))
             else:
                 self._leases.renew(broker.broker_id, broker.broker_epoch, now_ms)
-                if not is_alive:
-                    self._spawn(self._fence_if_refused(broker, (0,)))
+                confirmed_ms = max(self.confirmations.until_ms(broker.broker_id) - now_ms, 0)
+                pause_ms = confirmed_ms if may_be_confirmed else 0
+                self._spawn(self._fence_if_refused(broker, (pause_ms,)))
                 if broker.broker_id == predecessor_id != self._settings.node_id:
                     self._leases.ping(broker.broker_id, now_ms)
                     self._spawn(self._ping_by_dialing(broker))
