@@ -13,6 +13,8 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import Final
 
+from ottla.core.health.steps import Step, remedy_text, steps_as_json
+
 NAMES_MAX: Final = 3
 PROBLEMS_SETTING: Final = "ottla.problems"
 """A broker reports its problems as JSON to a DescribeConfigs that asks for this name."""
@@ -141,21 +143,27 @@ _WARNINGS: Final = frozenset(
 class Problem:
     """A bad state of a node, with its cause and its remedy.
 
-    `cause` and `remedy` are clauses for people: lower case, without a final full stop. The remedy
-    names the command that helps.
+    `cause` and `remedy` are clauses for people: lower case, without a final full stop. Build a
+    problem with `with_steps`, so that the remedy is the text of its steps.
     """
 
     kind: ProblemKind
     cause: str
     remedy: str
+    steps: tuple[Step, ...] = ()
+
+    @classmethod
+    def with_steps(cls, kind: ProblemKind, cause: str, *steps: Step) -> Problem:
+        return cls(kind, cause, remedy_text(steps), steps)
 
     @property
     def is_warning(self) -> bool:
         """Whether the node can be ready all the same, so that a rolling restart continues."""
         return self.kind in _WARNINGS
 
-    def as_json(self) -> dict[str, str]:
-        return {"kind": self.kind.value, "cause": self.cause, "remedy": self.remedy}
+    def as_json(self) -> dict[str, object]:
+        steps = {"steps": steps_as_json(self.steps)} if self.steps else {}
+        return {"kind": self.kind.value, "cause": self.cause, "remedy": self.remedy, **steps}
 
     def __str__(self) -> str:
         return f"{self.cause}; {self.remedy}"
