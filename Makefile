@@ -320,6 +320,10 @@ scenarios-mirror: $(GROUP)test
 scenarios-operations: $(GROUP)test
 	$(PYTEST) $(PARALLEL) $(call rest,tests/scenarios,$(SCENARIOS_APPS) $(SCENARIOS_DATA) tests/scenarios/mirror)
 
+advice: WORKERS = 3
+advice: $(GROUP)test #c# Break real nodes, and follow the printed advice until the doctor passes; SEED=s
+	ADVICE_SEED=$(SEED) $(PYTEST) -n $(WORKERS) --dist worksteal tests/advice
+
 CHAOS = $(PYTEST) -o faulthandler_timeout=1800
 CHAOS_CAMPAIGNS := $(patsubst %,tests/chaos/test_%.py,campaign damage listener_campaign mistakes)
 chaos-test: chaos-test-campaigns chaos-test-failovers chaos-test-year #c# Failovers under load, and the short form of each chaos campaign
