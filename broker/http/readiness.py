@@ -171,7 +171,7 @@ def controller_reasons(quorum: QuorumStanding) -> Iterator[str]:
 # serving the same with "serving" and "not serving"; the query `after=ready` is `after_ready`
 #
 # While the node has problems (ottla/core/health/problems.py), both responses of `ready` also
-# contain "problems": [{"kind": "…", "cause": "…", "remedy": "…"}, …].
+# contain "problems": [{"kind": "…", "cause": "…", "remedy": "…", "steps": […]}, …].
 
 
 def health_routes(readiness: Readiness) -> Mapping[str, Route]:

@@ -62,7 +62,12 @@ def test_the_doctor_and_the_alert_link_a_problem_to_the_symptom_that_names_it(ki
 
 
 def test_a_problem_of_a_later_release_is_reported_without_a_link():
-    assert finding_for("unheard_of") == {"problem": "node 1: cause", "remedy": "remedy"}
+    assert finding_for("unheard_of") == {
+        "kind": "unheard_of",
+        "problem": "node 1: cause",
+        "remedy": "remedy",
+        "steps": [],
+    }
 
 
 def test_the_links_of_the_doctors_own_findings_lead_to_procedures():

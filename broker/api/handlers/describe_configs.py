@@ -43,6 +43,7 @@ from broker.api.configs.resources import (
 from broker.api.handlers.silence import silence_entries
 from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
 from broker.api.security.access import Operation, ResourceType
+from broker.api.security.visible_topics import VisibleTopics
 from broker.control.commands import ask
 from broker.shares.state.interfaces import ShareKey
 from controller.decisions.bounds import check_count
@@ -241,6 +242,7 @@ def _respond(
                     resource.resource_name,
                 )
                 entries = _describe(services, resource, view, voters, defaults)
+                _hide_topics(entries, services, context.session)
             if resource.resource_type == GROUP_TYPE and resource.configuration_keys:
                 group_id, names = resource.resource_name, resource.configuration_keys
                 entries += in_flight.of_group(group_id, names)
@@ -257,6 +259,16 @@ def _respond(
                 config.documentation = None
         results.append(result)
     return DescribeConfigsResponse(results=results)
+
+
+def _hide_topics(
+    entries: list[DescribeConfigsResourceResult], services: BrokerServices, session: Session
+) -> None:
+    """Remove the topics that the user may not see from a report of problems."""
+    for entry in entries:
+        if entry.name == PROBLEMS_SETTING and entry.value:
+            visible = VisibleTopics(services.authorizer, session, services.metadata.state.topic_ids)
+            entry.value = visible.report(entry.value)
 
 
 def _call_entries(

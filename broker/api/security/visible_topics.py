@@ -2,16 +2,23 @@
 
 from __future__ import annotations
 
+import json
 import re
-from collections.abc import Container
+from collections.abc import Container, Set
 from typing import Final
 
 from broker.api.security.access import Access, Operation, ResourceType
 from broker.api.security.authorizer import Authorizer
 from broker.api.security.permissions import Permission
 from broker.api.security.session import Session
+from ottla.core.health.problems import fit_report
+from ottla.core.health.steps import Action, manual_step, steps_as_json
 
 HIDDEN: Final = "<hidden>"
+WITHHELD: Final = manual_step(
+    Action.INVESTIGATE, "a user who may describe all topics sees its cause and remedy"
+)
+"""Replaces the steps of a problem that concerns hidden topics."""
 DESCRIBABLE: Final = Access(Operation.DESCRIBE, ResourceType.TOPIC)
 _ACCESS: Final = Access(Operation.DESCRIBE, ResourceType.TOPIC, or_cluster=Operation.ALTER)
 """The right to see a topic's name.
@@ -25,6 +32,7 @@ _LIST: Final = re.compile(r"((topic|partition)s? \()([^()]*)")
 The list may name topics that only the archive has.
 """
 _NAME: Final = re.compile(r"[\w.-]+")
+_OPTION: Final = re.compile(r"--topic[ =]([\w.-]+)")
 _PARTITION: Final = re.compile(r"(?<![\w.-])[\w.-]+(?=-\d+\b)")
 
 
@@ -54,3 +62,25 @@ class VisibleTopics:
             return self.name(found[0]) if found[0] in self._existing else found[0]
 
         return _PARTITION.sub(elsewhere, _LIST.sub(in_list, sentence))
+
+    def report(self, report: str) -> str:
+        """Return a result of `encode_problems` without the hidden topics.
+
+        A remedy that names a hidden topic is withheld, since a masked command would not work.
+        """
+        entries = json.loads(report)
+        for entry in entries:
+            cause = self.text(entry["cause"])
+            masked = {*_NAME.findall(entry["cause"])} - {*_NAME.findall(cause)}
+            entry["cause"] = cause
+            paths = (step.get("path", "") for step in entry.get("steps", ()))
+            if self._names_hidden(" ".join([entry["remedy"], *paths]), masked):
+                entry.update(remedy=WITHHELD.text, steps=steps_as_json([WITHHELD]))
+        return fit_report(entries)
+
+    def _names_hidden(self, remedy: str, masked: Set[str]) -> bool:
+        """Return whether a remedy names a hidden topic, or a word that its cause has lost."""
+        words = {*_NAME.findall(remedy)}
+        topics = {word for word in words if word in self._existing} | {*_OPTION.findall(remedy)}
+        is_covered = all(map(self.covers, topics))
+        return not is_covered or not masked.isdisjoint(words) or self.text(remedy) != remedy

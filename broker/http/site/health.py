@@ -2,19 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from typing import Final
 
+from broker.api.security.visible_topics import WITHHELD, VisibleTopics
 from broker.http.site.history import Snapshot
 from broker.http.site.messages import BrokerRow
 from controller.metadata.state import ClusterState, TopicMetadata
 from controller.partitions.demotion import drained_brokers
 from ottla.core.configs.broker_configs import DRAINED
 from ottla.core.health.definitions import PartitionState, is_voter_absent, lagging_replicas
-from ottla.core.health.problems import decode_problems
+from ottla.core.health.problems import ReportedProblem, decode_problems
 from ottla.core.health.unseen import Reason, Unseen
-from ottla.tools.local.doctor import AddressFacts, BrokerPlace, ClusterFacts, ReportedProblem
+from ottla.tools.local.doctor import AddressFacts, BrokerPlace, ClusterFacts
 from storage.process.slicing import paced
 
 _WITH_PLAIN_LISTS: Final = ("archive_", "mirror_", "restore_")
@@ -90,9 +91,9 @@ def _host(address: str) -> str:
 
 
 def with_reports(
-    facts: ClusterFacts, snapshot: Snapshot, *, hide_topics: Callable[[str], str] | None
+    facts: ClusterFacts, snapshot: Snapshot, *, visible: VisibleTopics | None
 ) -> ClusterFacts:
-    """Add what the nodes have reported. `hide_topics` is None if the user may see every topic."""
+    """Add what the nodes have reported. `visible` is None if the user may see every topic."""
     unseen, silent_voters = [*facts.unseen], []
     reports = {
         broker_id: pulse.problems if pulse.HasField("problems") else None
@@ -114,18 +115,14 @@ def with_reports(
         if report is None:
             unseen.append(Unseen(f"the problems of node {node_id}", Reason.OLD_VERSION))
         else:
-            problems += _problems(f"node {node_id}", report, hide_topics)
+            problems += _problems(f"node {node_id}", report, visible)
     return replace(facts, problems=problems, silent_voters=silent_voters, unseen=unseen)
 
 
-def _problems(
-    node: str, report: str, hide_topics: Callable[[str], str] | None
-) -> Iterator[ReportedProblem]:
-    for kind, cause, remedy in decode_problems(report):
-        if hide_topics is None:
-            yield ReportedProblem(node, kind, cause, remedy)
-        elif kind.startswith(_WITH_PLAIN_LISTS):
-            yield ReportedProblem(node, kind, hide_topics(cause), remedy)
+def _problems(node: str, report: str, visible: VisibleTopics | None) -> Iterator[ReportedProblem]:
+    for problem in decode_problems(report if visible is None else visible.report(report), node):
+        if visible is None or problem.kind.startswith(_WITH_PLAIN_LISTS):
+            yield problem
         else:
-            remedy = "a user who may describe all topics sees its cause and remedy"
-            yield ReportedProblem(node, kind, f"it reports the problem {kind}", remedy)
+            cause = f"it reports the problem {problem.kind}"
+            yield replace(problem, cause=cause).with_steps(WITHHELD)

@@ -203,13 +203,12 @@ class UserView:
             ]
             health.samples = [*self._history.samples]
             health.restore_point = self._restore_point()
-            hide_topics = None
+            visible = None
             if len(topics) < len(everything):
                 facts = replace(facts, unseen=[Unseen(SOME_TOPICS, Reason.RIGHTS)])
                 visible = VisibleTopics(self._services.authorizer, self._session, state.topic_ids)
-                hide_topics = visible.text
             if snapshot is not None:
-                facts = with_reports(facts, snapshot, hide_topics=hide_topics)
+                facts = with_reports(facts, snapshot, visible=visible)
         else:
             subject = "the controllers and the problems of the nodes"
             facts = replace(facts, unseen=[Unseen(subject, Reason.RIGHTS)])

@@ -27,8 +27,8 @@ from ottla.cli.terminal.output import note, say, suggest
 from ottla.cli.terminal.status_view import (
     all_is_well,
     console,
-    escape,
     finding_json,
+    finding_markup,
     print_findings,
     print_json_line,
     spinner,
@@ -265,7 +265,7 @@ def doctor(
             summary = all_is_well(facts, has_risks=lacks_required(diagnosis))
             out.print(f"[green]✓[/green] {summary}", soft_wrap=True)
         for hint in diagnosis.hints if health.healthy else urgent_hints(facts):
-            out.print(f"[dim]Hint: {escape(str(hint))}.[/dim]", soft_wrap=True)
+            out.print(f"[dim]Hint: {finding_markup(hint)}[/dim]", soft_wrap=True)
     if not diagnosis.healthy:
         raise typer.Exit(_EXIT_FAILED)
 

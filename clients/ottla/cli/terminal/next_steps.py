@@ -9,10 +9,15 @@ from __future__ import annotations
 import os
 import re
 import shlex
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from ottla.client.settings import target
+
+if TYPE_CHECKING:
+    from ottla.core.health.steps import Step
 
 _OF_FOLDER: Final = frozenset({"up", "down", "logs", "kill", "restart"})
 _OF_BOTH: Final = frozenset({"status", "doctor", "console", "restore"})
@@ -56,25 +61,64 @@ def _overriding_variables() -> list[str]:
     return [name for name in ("OTTLA_BOOTSTRAP", "OTTLA_CLUSTER") if os.environ.get(name)]
 
 
+def step_with_cluster(step: Step) -> Step:
+    """Return the step with the options that chose the cluster, in its command and in its text.
+
+    The command may also need the variables of `step_environment`.
+    """
+    if not step.command:
+        return replace(step, text=with_cluster(step.text))
+    choice = _choice(step.command)
+    line = shlex.join(step.command)
+    # The arguments can contain quotes, so `with_cluster` would not find the end of the command.
+    around = map(with_cluster, step.text.split(f"'{line}'"))
+    words = ("ottla", *choice.leading, *step.command[1:], *choice.trailing)
+    return replace(step, text=f"'{choice.applied_to(line)}'".join(around), command=words)
+
+
+def step_environment(step: Step) -> dict[str, str]:
+    """Return the variables that lead a step's command to the cluster, if no option can."""
+    return _choice(step.command).environment if step.command else {}
+
+
+@dataclass(frozen=True, slots=True)
+class _Choice:
+    """What a command needs to reach the cluster in use."""
+
+    environment: dict[str, str] = field(default_factory=dict)
+    leading: list[str] = field(default_factory=list)
+    """The options before the command's name."""
+    trailing: list[str] = field(default_factory=list)
+
+    def applied_to(self, line: str) -> str:
+        variables = [
+            f"{name}={value and shlex.quote(value)}" for name, value in self.environment.items()
+        ]
+        leading, trailing = map(shlex.quote, self.leading), map(shlex.quote, self.trailing)
+        return " ".join([*variables, "ottla", *leading, line.removeprefix("ottla "), *trailing])
+
+
 def _with_cluster(line: str) -> str:
-    words = line.split()
-    name = words[1]
+    return _choice(line.split()).applied_to(line)
+
+
+def _choice(words: Sequence[str]) -> _Choice:
+    name, choice = words[1], _Choice()
     if not {"--bootstrap", "--cluster", "--data"}.isdisjoint(words):
-        return line
+        return choice
     options: dict[str, object] = {**target.typed, **own_options}
     data = options.pop("data", None)
     if name in _OF_FOLDER:
         options = {}
     elif name not in _OF_BOTH | _OF_CONNECTION:
-        return line
+        return choice
     if user := options.pop("user", None):  # after `quota` or `acl`, --user has another meaning
-        line = f"ottla --user {shlex.quote(str(user))}{line.removeprefix('ottla')}"
+        choice.leading.extend(["--user", str(user)])
     if data and name in _OF_CONNECTION:
-        cleared = "".join(f"{variable}= " for variable in _overriding_variables())
-        line = f"{cleared}OTTLA_DATA={shlex.quote(str(data))} {line}"
+        choice.environment.update(dict.fromkeys(_overriding_variables(), ""), OTTLA_DATA=str(data))
     elif data:
         options["data"] = data
     for key, value in options.items():
-        line += f" --{key.replace('_', '-')}"
-        line += "" if value is True else f" {shlex.quote(str(value))}"
-    return line
+        choice.trailing.append(f"--{key.replace('_', '-')}")
+        choice.trailing.extend([] if value is True else [str(value)])
+    return choice

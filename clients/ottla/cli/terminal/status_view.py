@@ -7,10 +7,11 @@ import json
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from ottla.cli.terminal.next_steps import with_cluster
+from ottla.cli.terminal.next_steps import step_environment, step_with_cluster, with_cluster
 from ottla.cli.terminal.output import say, visible
 from ottla.core.health.definitions import lagging_replicas
 from ottla.core.health.problems import named
+from ottla.core.health.steps import remedy_text, steps_as_json
 
 if TYPE_CHECKING:
     from rich.console import Console, ConsoleOptions, RenderableType, RenderResult
@@ -259,16 +260,40 @@ def status_json(seen: ClusterStatus) -> dict[str, Any]:
     }
 
 
-def finding_json(finding: Finding) -> dict[str, str]:
+def finding_json(finding: Finding) -> dict[str, Any]:
     check = {"check": finding.check} if finding.check else {}
     procedure = {"procedure": finding.procedure} if finding.procedure else {}
-    remedy = with_cluster(finding.remedy)
-    return {"problem": finding.problem, "remedy": remedy, **check, **procedure}
+    steps = steps_as_json(map(step_with_cluster, finding.steps))
+    for fields, step in zip(steps, finding.steps, strict=True):
+        if environment := step_environment(step):
+            fields["environment"] = environment
+    return {
+        "kind": finding.kind,
+        "problem": finding.problem,
+        "remedy": _remedy(finding),
+        "steps": steps,
+        **check,
+        **procedure,
+    }
+
+
+def _remedy(finding: Finding) -> str:
+    """Return the remedy, with commands that lead to the cluster in use."""
+    if not finding.steps:
+        return with_cluster(finding.remedy)
+    return remedy_text(map(step_with_cluster, finding.steps))
+
+
+def finding_markup(finding: Finding) -> str:
+    """Return the finding as a sentence for `Console.print`."""
+    from rich import markup
+
+    return markup.escape(visible(f"{with_cluster(finding.problem)}; {_remedy(finding)}."))
 
 
 def print_findings(out: Console, findings: Sequence[Finding]) -> None:
     for finding in findings:
-        out.print(f"[red]✗[/red] {escape(str(finding))}.", soft_wrap=True)
+        out.print(f"[red]✗[/red] {finding_markup(finding)}", soft_wrap=True)
         if finding.procedure:
             out.print(f"  [dim]See {finding.procedure}[/dim]", soft_wrap=True)
 

@@ -8,12 +8,12 @@ kind has an alert in deploy/prometheus/alerts.yml and a link in tools/local/proc
 from __future__ import annotations
 
 import json
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
 from enum import Enum
-from typing import Final
+from typing import Any, Final
 
-from ottla.core.health.steps import Step, remedy_text, steps_as_json
+from ottla.core.health.steps import Step, printable, remedy_text, steps_as_json, steps_from_json
 
 NAMES_MAX: Final = 3
 PROBLEMS_SETTING: Final = "ottla.problems"
@@ -45,6 +45,8 @@ class ProblemKind(Enum):
     """The active controller cannot replace the replicas of a dead broker, or fill a new one."""
     MOVE_BLOCKED = "move_blocked"
     """A reassignment or a goal of an operator cannot end."""
+    MOVE_PAUSED = "move_paused"
+    """A throttle of 0 keeps this broker from copying, or a move between its disks lacks space."""
     CLOCK_DIFFERS = "clock_differs"
     """The wall clock of this broker, or of a controller, differs from the cluster's time."""
     CLOCK_UNCONFIRMED = "clock_unconfirmed"
@@ -66,6 +68,8 @@ class ProblemKind(Enum):
     CERTIFICATE_REFUSED = "certificate_refused"
     """The certificate for clients does not cover a name that this broker advertises."""
     DISK_FULL = "disk_full"
+    DISK_LOW = "disk_low"
+    """The disk of a log directory or metadata folder has few bytes or inodes left."""
     DISK_SLOW = "disk_slow"
     """Writes to a log directory have taken 200 ms or more for several seconds."""
     LOG_DIRECTORY_OFFLINE = "log_directory_offline"
@@ -113,6 +117,7 @@ _WARNINGS: Final = frozenset(
         ProblemKind.BACKGROUND_WORK_FAILS,
         ProblemKind.HEALING_BLOCKED,
         ProblemKind.MOVE_BLOCKED,
+        ProblemKind.MOVE_PAUSED,
         ProblemKind.CLOCK_DIFFERS,
         ProblemKind.CLOCK_UNCONFIRMED,
         ProblemKind.DUPLICATE_NODE_ID,
@@ -121,6 +126,7 @@ _WARNINGS: Final = frozenset(
         ProblemKind.BROKER_UNREACHABLE,
         ProblemKind.REQUESTS_REFUSED,
         ProblemKind.CERTIFICATE_REFUSED,
+        ProblemKind.DISK_LOW,
         ProblemKind.DISK_SLOW,
         ProblemKind.MEMORY_SHORT,
         ProblemKind.UNKNOWN_LOGS,
@@ -169,20 +175,62 @@ class Problem:
         return f"{self.cause}; {self.remedy}"
 
 
+@dataclass(frozen=True, slots=True)
+class ReportedProblem:
+    """A `Problem` as an observer receives it. Later releases can add kinds."""
+
+    node: str
+    """The node's name, such as "node 2", or its address."""
+    kind: str
+    cause: str
+    remedy: str
+    steps: tuple[Step, ...] = ()
+    """Empty if the node is of release 0.6.0 or older, or if its report had no space for them."""
+
+    @classmethod
+    def from_json(cls, node: str, fields: Mapping[str, Any]) -> ReportedProblem:
+        """Read what `Problem.as_json` has written. Steps that cannot be read are left out.
+
+        Raises KeyError or TypeError if `fields` is not a problem.
+        """
+        kind, cause, remedy = (printable(fields[name]) for name in ("kind", "cause", "remedy"))
+        try:
+            steps = steps_from_json(fields.get("steps", ()))
+        except (ValueError, KeyError, TypeError, OverflowError):
+            steps = ()
+        return cls(node, kind, cause, remedy, steps)
+
+    def with_steps(self, *steps: Step) -> ReportedProblem:
+        """Return this problem with the remedy of an observer that knows more than the node."""
+        return replace(self, remedy=remedy_text(steps), steps=steps)
+
+
 def encode_problems(problems: Sequence[Problem]) -> str:
     """Return the first problems as JSON, as many as fit into a report."""
-    listed = [problem.as_json() for problem in problems[:_REPORTED_MAX]]
-    while len(text := json.dumps(listed)) > _REPORT_BYTES_MAX:
-        listed.pop()
-    return text
+    return fit_report([problem.as_json() for problem in problems[:_REPORTED_MAX]])
 
 
-def decode_problems(text: str) -> list[tuple[str, str, str]]:
-    """Decode a report into (kind, cause, remedy). Later releases can add kinds.
+def fit_report(entries: Sequence[Mapping[str, object]]) -> str:
+    """Return a report with the first entries, which are results of `Problem.as_json`.
 
-    Raises ValueError, KeyError or TypeError if the text is not a report.
+    Steps use only the space that the problems leave, since `remedy` has their text.
     """
-    return [(str(one["kind"]), str(one["cause"]), str(one["remedy"])) for one in json.loads(text)]
+    listed: list[Mapping[str, object]] = [
+        {name: value for name, value in entry.items() if name != "steps"} for entry in entries
+    ]
+    while (spare_bytes := _REPORT_BYTES_MAX - len(json.dumps(listed))) < 0:
+        listed.pop()
+    for index, short in enumerate(listed):
+        steps_bytes = len(json.dumps(entries[index])) - len(json.dumps(short))
+        if steps_bytes <= spare_bytes:
+            listed[index] = entries[index]
+            spare_bytes -= steps_bytes
+    return json.dumps(listed)
+
+
+def decode_problems(text: str, node: str = "") -> list[ReportedProblem]:
+    """Decode the report of a node. Raises ValueError, KeyError or TypeError if it is none."""
+    return [ReportedProblem.from_json(node, fields) for fields in json.loads(text)]
 
 
 def named(noun: str, names: Sequence[str]) -> str:

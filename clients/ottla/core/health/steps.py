@@ -41,6 +41,8 @@ class Action(StrEnum):
     REPAIR_ARCHIVE = "repair_archive"
     ADD_BROKER = "add_broker"
     CHANGE_CLIENTS = "change_clients"
+    CANCEL_DISK_MOVE = "cancel_disk_move"
+    """Cancel the moves to a log directory with one of Kafka's tools."""
     WAIT = "wait"
     """Do nothing, because the state ends by itself or with another finding."""
     INVESTIGATE = "investigate"
@@ -126,17 +128,26 @@ def steps_as_json(steps: Iterable[Step]) -> list[dict[str, object]]:
 def steps_from_json(listed: Sequence[Mapping[str, Any]]) -> tuple[Step, ...]:
     """Return the steps that `steps_as_json` has written. Unknown fields are ignored.
 
-    Raises ValueError, KeyError or TypeError if `listed` is not a list of steps.
+    Raises ValueError, KeyError or TypeError if `listed` is not a list of steps, or if a command
+    would run another program than `ottla`.
     """
-    return tuple(
+    steps = tuple(
         Step(
-            action=str(fields["action"]),
-            text=str(fields["text"]),
-            command=tuple(map(str, fields.get("command", ()))),
+            action=printable(fields["action"]),
+            text=printable(fields["text"]),
+            command=tuple(map(printable, fields.get("command", ()))),
             node_ids=tuple(map(int, fields.get("node_ids", ()))),
-            path=str(fields.get("path", "")),
-            condition=str(fields.get("condition", "")),
+            path=printable(fields.get("path", "")),
+            condition=printable(fields.get("condition", "")),
             loses_records=bool(fields.get("loses_records")),
         )
         for fields in listed
     )
+    if any(step.command and (step.command[0] != "ottla" or not step.command[1:]) for step in steps):
+        raise ValueError("a step has a command that is not one of ottla")
+    return steps
+
+
+def printable(value: object) -> str:
+    """Return a node's text with "?" for each character that could control the terminal."""
+    return "".join(character if character.isprintable() else "?" for character in str(value))

@@ -16,6 +16,8 @@ from ottla.core.health.definitions import PartitionState, lagging_replicas, requ
 from ottla.core.health.host import HostReport
 from ottla.core.health.load import WINDOW_SECONDS, BrokerLoad
 from ottla.core.health.problems import NAMES_MAX, ProblemKind, named
+from ottla.core.health.problems import ReportedProblem as ReportedProblem
+from ottla.core.health.steps import Step
 from ottla.core.health.unseen import Reason, Unseen
 from ottla.core.reassignment.throttles import LISTS, RATES, entries_of
 from ottla.tools.local import procedures
@@ -79,17 +81,6 @@ class BrokerPlace:
 
 
 @dataclass(frozen=True, slots=True)
-class ReportedProblem:
-    """What a node reports about itself (core/health/problems.py). Later releases can add kinds."""
-
-    node: str
-    """The node's name, such as "node 2", or its address."""
-    kind: str
-    cause: str
-    remedy: str
-
-
-@dataclass(frozen=True, slots=True)
 class ClusterFacts:
     """Everything that was observed about a cluster."""
 
@@ -142,6 +133,8 @@ class Finding:
     """The name of the unmet item of the checklist (checklist.py)."""
     procedure: str | None = field(default=None, compare=False)
     """The section of the manual to follow (procedures.py)."""
+    kind: str = field(default="", compare=False)
+    steps: tuple[Step, ...] = field(default=(), compare=False)
 
     def __str__(self) -> str:
         return f"{self.problem}; {self.remedy}"
@@ -187,19 +180,26 @@ def _nodes(facts: ClusterFacts) -> Iterator[Finding]:
 
 
 def _reported(facts: ClusterFacts) -> Iterator[Finding]:
-    nodes: dict[tuple[str, str, str], dict[str, None]] = {}
+    nodes: dict[tuple[str, str, str, tuple[Step, ...]], dict[str, None]] = {}
     active_id = _active_controller_id(facts)
     # Without a controller, nobody fences a dead broker, and its followers suspect the network.
     has_unfenced_dead = active_id is None and bool(_unreachable_brokers(facts))
     for problem in facts.problems:
         if has_unfenced_dead and problem.kind == ProblemKind.BROKER_UNREACHABLE.value:
             continue
-        remedy = problem.remedy
+        remedy, steps = problem.remedy, problem.steps
         if problem.kind == ProblemKind.NO_QUORUM.value and active_id is not None:
             remedy = f"controller {active_id} is active for other nodes: repair the network to it"
-        nodes.setdefault((problem.kind, problem.cause, remedy), {})[problem.node] = None
-    for (kind, cause, remedy), names in nodes.items():
-        yield Finding(f"{', '.join(names)}: {cause}", remedy, procedure=procedures.for_kind(kind))
+            steps = ()
+        nodes.setdefault((problem.kind, problem.cause, remedy, steps), {})[problem.node] = None
+    for (kind, cause, remedy, steps), names in nodes.items():
+        yield Finding(
+            f"{', '.join(names)}: {cause}",
+            remedy,
+            procedure=procedures.for_kind(kind),
+            kind=kind,
+            steps=steps,
+        )
 
 
 def _active_controller_id(facts: ClusterFacts) -> int | None:

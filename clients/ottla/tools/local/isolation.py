@@ -20,13 +20,12 @@ from ottla.client.model import BrokerDescription
 from ottla.client.options import ClientOptions
 from ottla.client.security import Security
 from ottla.core.errors import OttlaError
-from ottla.core.health.problems import ProblemKind
+from ottla.core.health.problems import ProblemKind, ReportedProblem
 from ottla.core.health.standing import Standing
+from ottla.core.health.steps import Action, manual_step, printable
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.metadata_request import MetadataRequest
 from ottla.protocol.messages.metadata_response import MetadataResponse
-from ottla.tools.local.doctor import ReportedProblem
-from ottla.tools.local.readiness import printable
 
 SECONDS_MAX: Final = 3.0
 
@@ -69,8 +68,11 @@ def isolation_at(address: str, security: Security | None) -> Isolation | None:
 def isolated_among_fenced(addresses: Iterable[str], security: Security | None) -> list[Isolation]:
     """Return the isolated brokers among `addresses`, which another broker reports as fenced."""
     found = _isolated_among(addresses, security)
-    remedy = "repair the network between this broker and the other nodes; it needs no restart"
-    return [replace(one, problem=replace(one.problem, remedy=remedy)) for one in found]
+    repair = manual_step(
+        Action.REPAIR_NETWORK,
+        "repair the network between this broker and the other nodes; it needs no restart",
+    )
+    return [replace(one, problem=one.problem.with_steps(repair)) for one in found]
 
 
 def check_others_are_down(address: str, bootstrap: str, security: Security | None) -> None:

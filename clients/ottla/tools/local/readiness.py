@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import http.client
 import json
-from collections.abc import Iterable, Mapping
 from contextlib import closing
 
 from ottla.client.admin import Admin
@@ -22,7 +21,7 @@ from ottla.client.options import ClientOptions
 from ottla.client.security import Security
 from ottla.core.errors import ErrorCode, OttlaError
 from ottla.core.health.definitions import lagging_replicas
-from ottla.core.health.problems import PROBLEMS_SETTING
+from ottla.core.health.problems import PROBLEMS_SETTING, ReportedProblem, decode_problems
 from ottla.core.health.unseen import Reason
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.describe_configs_request import (
@@ -30,7 +29,6 @@ from ottla.protocol.messages.describe_configs_request import (
     DescribeConfigsResource,
 )
 from ottla.protocol.messages.describe_configs_response import DescribeConfigsResponse
-from ottla.tools.local.doctor import ReportedProblem
 
 ANSWER_SECONDS_MAX = 5.0
 _BYTES_MAX = 1 << 20
@@ -56,7 +54,8 @@ def problems_at(http_address: str, node: str) -> list[ReportedProblem] | None:
     """Return the problems that a node reports on its HTTP port, or None if no node responds."""
     try:
         _, body = _get_ready(http_address, ANSWER_SECONDS_MAX)
-        return _problems(node, json.loads(body).get("problems", ()))
+        listed = json.loads(body).get("problems", ())
+        return [ReportedProblem.from_json(node, fields) for fields in listed]
     except (OSError, http.client.HTTPException, ValueError, KeyError, TypeError, AttributeError):
         return None
 
@@ -87,23 +86,11 @@ def report_of_node(
         if result.error_code != ErrorCode.INVALID_REQUEST:  # the broker knows no such node
             check_code(result.error_code, f"node {node_id}", result.error_message)
         text = next((one.value for one in result.configs if one.name == PROBLEMS_SETTING), None)
-        return _problems(f"node {node_id}", json.loads(text)) if text else Reason.OLD_VERSION
+        return decode_problems(text, f"node {node_id}") if text else Reason.OLD_VERSION
     except OttlaError as error:
         return why_unseen(error)
     except (ValueError, KeyError, TypeError):
         return Reason.NO_RESPONSE
-
-
-def _problems(node: str, listed: Iterable[Mapping[str, object]]) -> list[ReportedProblem]:
-    return [
-        ReportedProblem(node, *(printable(one[name]) for name in ("kind", "cause", "remedy")))
-        for one in listed
-    ]
-
-
-def printable(value: object) -> str:
-    """Return a node's text with "?" for each character that could control the terminal."""
-    return "".join(one if one.isprintable() else "?" for one in str(value))
 
 
 def _get_ready(http_address: str, timeout_seconds: float) -> tuple[int, bytes]:

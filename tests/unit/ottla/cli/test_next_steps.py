@@ -3,7 +3,10 @@ from pathlib import Path
 import pytest
 
 from ottla.cli.terminal import next_steps
+from ottla.cli.terminal.status_view import finding_json
 from ottla.client.settings import target
+from ottla.core.health.steps import command_step
+from ottla.tools.local.doctor import Finding
 
 
 @pytest.fixture(autouse=True)
@@ -46,4 +49,19 @@ def test_the_shell_is_led_to_a_new_cluster_from_any_folder(monkeypatch, tmp_path
     assert next_steps.shell_setup(Path("[my] data")) == [
         "unset OTTLA_BOOTSTRAP",
         f"export OTTLA_DATA='{Path.cwd()}/[my] data'",
+    ]
+
+
+def test_the_steps_in_json_lead_to_the_same_cluster_even_with_quoted_arguments(monkeypatch):
+    monkeypatch.setattr(target, "typed", {"data": "one", "user": "eve", "tls": True})
+    step = command_step("run {}", "group", "describe", "a b")
+    found = finding_json(Finding("cause", step.text, steps=(step,)))
+    assert found["remedy"] == "run 'OTTLA_DATA=one ottla --user eve group describe 'a b' --tls'"
+    assert found["steps"] == [
+        {
+            "action": "run",
+            "text": found["remedy"],
+            "command": ("ottla", "--user", "eve", "group", "describe", "a b", "--tls"),
+            "environment": {"OTTLA_DATA": "one"},
+        }
     ]

@@ -113,7 +113,12 @@ def test_json_has_the_same() -> None:
             "partitions": [{"index": 0, "leader": 1, "replicas": [1, 2], "isr": [1]}],
         }
     ]
-    assert finding_json(Finding("cause", "remedy")) == {"problem": "cause", "remedy": "remedy"}
+    assert finding_json(Finding("cause", "remedy")) == {
+        "kind": "",
+        "problem": "cause",
+        "remedy": "remedy",
+        "steps": [],
+    }
 
 
 @pytest.mark.parametrize(
