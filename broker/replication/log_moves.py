@@ -4,17 +4,22 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Final
 
 from broker.replication.logs.replica_logs import PartitionKey
-from broker.replication.throttle import Throttle
+from broker.replication.throttle import Throttle, pause_problems
 from ottla.core.clock import Clock
+from ottla.core.configs.broker_configs import ALTER_LOG_DIRS_RATE
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.health.problems import Problem, ProblemKind, named
+from ottla.core.health.steps import Action, manual_step
+from ottla.core.text.units import bytes_text
 from storage.damage.log_damage import NotRepaired
 from storage.errors import DISK_FULL, DamagedBatch, is_shortage
 from storage.lookups import when_cached
 from storage.manager.moving import take_over
+from storage.manager.pending_moves import PendingMove
 from storage.manifest.standing import Standing
 from storage.names import LOG_SUFFIX
 
@@ -35,7 +40,6 @@ SWAP_RETRY_MS: Final = 200
 THROTTLE_CHECK_MS: Final = 200
 RETRY_MS: Final = 5_000
 LOOK_MS: Final = 1_000
-WANTED_MAX: Final = 100_000
 
 
 class _GivenUp(Exception):
@@ -48,6 +52,12 @@ def _has_all_files(copy: Log) -> bool:
     return all(map(copy.vfs.exists, paths))
 
 
+def _lacking_bytes(size_bytes: int, directory: LogDirectory) -> int:
+    """Return how many more bytes `directory` needs to receive logs of this size, or 0."""
+    space = directory.free_space
+    return max(size_bytes + space.reserve - space.free, space.lacking_bytes * space.full, 0)
+
+
 class LogMoves:
     """Moves replicas between this broker's log directories (AlterReplicaLogDirs, KIP-113).
 
@@ -55,13 +65,19 @@ class LogMoves:
     complete, it is synced to disk. The broker then adds the newest batches and replaces the log
     with the copy. It does both without yielding to the event loop, so no append comes in between.
 
+    A move is stored before it is acknowledged (storage/manager/pending_moves.py). It ends early if
+    it is cancelled, the replica leaves the broker, or the target directory fails or is missing. A
+    move to such a directory would be invisible in DescribeLogDirs, so no tool could cancel it.
+
     A move is restarted or delayed in these cases:
 
     - Copying starts over if the log is truncated, the disk fills up, compaction removes a tombstone
       or transaction marker, retention deletes records that are not copied yet, or a file of the
       copy is removed.
-    - After a broker restart, the move in progress starts over, and queued moves are forgotten.
-      storage/manager/moving.py lists the states that a crash can leave.
+    - After a broker restart, the copy in progress starts over. storage/manager/moving.py lists the
+      states that a crash can leave.
+    - A copy does not begin while the target lacks the space for it, since it would fill that disk.
+    - A throttle of 0 pauses all moves.
     - The swap waits until the controller knows of the move (control/directory_reports.py).
     - A damaged log moves only after it is repaired, or `ottla scrub give-up` accepts the loss.
     - A log that is not SOUND moves only after it is compared with the leader's, because its copy
@@ -80,25 +96,35 @@ class LogMoves:
         self._find = find
         self._throttle = throttle
         self._clock = clock
-        self._wanted: dict[PartitionKey, LogDirectory] = {}
+        self._pending = logs.moving.pending
+        self._saving = asyncio.Lock()
         self._woken = asyncio.Event()
 
-    def request(self, topic: str, index: int, key: PartitionKey | None, path: str) -> None:
-        """Queue a replica's move to the log directory `path`.
+    def request(
+        self, topic: str, index: int, key: PartitionKey | None, path: str
+    ) -> LogDirectory | None:
+        """Queue a replica's move to the log directory `path`, and return that directory.
 
-        If the replica is already in `path`, cancel any pending move instead.
+        If the replica is already in `path`, cancel any pending move instead, and return None. Call
+        `save` and `confirm` before acknowledging either.
 
         `key` is (topic id, `index`), or None if this broker has no replica of the partition. In
         that case raise REPLICA_NOT_AVAILABLE, but remember `path`: if the partition is assigned to
         this broker later, its log is created there.
 
-        Also raises LOG_DIR_NOT_FOUND, or KAFKA_STORAGE_ERROR if the directory or the replica is
-        offline.
+        Also raises LOG_DIR_NOT_FOUND, INVALID_REPLICA_ASSIGNMENT if the directory is cordoned, or
+        KAFKA_STORAGE_ERROR if the directory or the replica is offline.
         """
         directory = next((one for one in self._logs.directories if one.path == path), None)
         if directory is None:
             raise ProtocolError(ErrorCode.LOG_DIR_NOT_FOUND, f"{path} is none of log.dirs")
         directory.check_online()
+        self._woken.set()
+        if key is not None and self._directory_of(key) is directory:
+            self._pending.remove(key)
+            return None
+        if directory.is_cordoned:
+            raise ProtocolError(ErrorCode.INVALID_REPLICA_ASSIGNMENT, f"{path} is cordoned")
         partition = None if key is None else self._find(key)
         if key is None or partition is None:
             self._logs.opener.prefer(topic, index, directory)
@@ -106,48 +132,116 @@ class LogMoves:
                 ErrorCode.REPLICA_NOT_AVAILABLE,
                 f"{topic}-{index} is not on this broker; its log will be made in {path}",
             )
-        log = partition.usable_log
-        if log.directory is directory:
-            self._wanted.pop(key, None)
-        elif len(self._wanted) < WANTED_MAX:
-            self._wanted[key] = directory
-        self._woken.set()
+        self._pending.put(PendingMove(topic, *key, partition.usable_log.directory, directory))
+        return directory
+
+    async def save(self) -> None:
+        """Store the requested moves and cancellations, as far as the disks allow."""
+        async with self._saving:
+            if self._pending.needs_save:
+                await asyncio.to_thread(self._pending.save)
+
+    def confirm(self, key: PartitionKey, target: LogDirectory | None) -> bool:
+        """Return whether `save` has stored the request for which `request` returned `target`.
+
+        If not, a new move is withdrawn. A cancellation stays in force, and is stored later.
+        """
+        if self._pending.stored_target(key) is target:
+            return True
+        if target is not None and self._target_of(key) is target:
+            self._pending.remove(key)
+        return target is not None and self._directory_of(key) is target
+
+    def set_rate(self, bytes_per_second: int) -> None:
+        """Limit the rate of copying. A rate of 0 pauses all moves."""
+        if self._throttle.is_paused:
+            self._woken.set()
+        self._throttle.set_rate(bytes_per_second)
+
+    def problems(self, broker_id: int) -> Iterator[Problem]:
+        """Yield the reasons for which moves wait until an operator acts."""
+        moves = self._pending.all()
+        if self._throttle.is_paused:
+            names = (move.name for move in moves)
+            yield from pause_problems(ALTER_LOG_DIRS_RATE.name, broker_id, names)
+        for directory in self._logs.directories:
+            waiting = [
+                move.name for move in moves if move.target is directory and self._lacks_space(move)
+            ]
+            if not waiting:
+                continue
+            path = directory.path
+            lacking = bytes_text(_lacking_bytes(self._logs.incoming_bytes(directory), directory))
+            enlarge = f"free {lacking} on the disk of {path}"
+            cancel = "cancel those moves with 'kafka-reassign-partitions --cancel'"
+            yield Problem.with_steps(
+                ProblemKind.MOVE_PAUSED,
+                f"the move of {named('partition', waiting)} to {path} waits for space",
+                manual_step(Action.ENLARGE_DISK, enlarge, node_ids=[broker_id], path=path),
+                manual_step(
+                    Action.CANCEL_DISK_MOVE, cancel, node_ids=[broker_id], path=path
+                ).only_if("if that is impossible"),
+            )
 
     async def run(self) -> None:
         while True:
             self._woken.clear()
-            self._take_up_interrupted()
-            for key, directory in [*self._wanted.items()]:
-                await self._maybe_move(key, directory)
-            # Wake periodically to retry failed moves and those that a restart interrupted.
-            pause_ms = RETRY_MS if self._wanted else LOOK_MS
-            if not self._wanted and not self._logs.moving.interrupted:
+            await self.save()
+            for move in self._pending.all():
+                if self._pending.get(move.key) is move:
+                    await self._maybe_move(move)
+            await self.save()
+            if not (self._pending or self._pending.needs_save):
                 await self._woken.wait()
                 continue
+            # Wake periodically to retry failed moves, and sooner for logs that a start will open.
+            are_open = all(
+                self._logs.get_log(*move.key) is not None for move in self._pending.all()
+            )
             try:
-                async with asyncio.timeout(pause_ms / 1_000):
+                async with asyncio.timeout((RETRY_MS if are_open else LOOK_MS) / 1_000):
                     await self._woken.wait()
             except TimeoutError:
                 pass
 
-    def _take_up_interrupted(self) -> None:
-        interrupted = self._logs.moving.interrupted
-        for key, directory in [*interrupted.items()]:
-            partition = self._find(key)
-            if partition is not None and partition.log is not None:
-                del interrupted[key]
-                self._wanted.setdefault(key, directory)
+    def _target_of(self, key: PartitionKey) -> LogDirectory | None:
+        move = self._pending.get(key)
+        return None if move is None else move.target
 
-    async def _maybe_move(self, key: PartitionKey, directory: LogDirectory) -> None:
+    def _directory_of(self, key: PartitionKey) -> LogDirectory | None:
+        """Return the directory of a log, or None if the log is neither open nor about to move."""
+        if (log := self._logs.get_log(*key)) is not None:
+            return log.directory
+        move = self._pending.get(key)
+        return None if move is None else move.source
+
+    def _lacks_space(self, move: PendingMove) -> bool:
+        """Whether a move has no copy yet, and its target cannot hold one."""
+        log = self._logs.get_log(*move.key)
+        if log is None or log.directory is move.target or move.key in self._logs.moving.copies:
+            return False
+        return _lacking_bytes(log.size_bytes, move.target) > 0
+
+    async def _maybe_move(self, move: PendingMove) -> None:
         """Try to move one replica. Keep the request if a retry may succeed."""
+        key, name, directory = move.key, move.name, move.target
+        if directory.offline:
+            logger.warning("the move of %s has ended: %s is offline", name, directory.path)
+            self._end(move)
+            return
         partition = self._find(key)
-        if partition is None or directory.offline:
-            self._wanted.pop(key, None)
+        if partition is None:  # it is not assigned yet, or it has left while the broker was down
+            if not await asyncio.to_thread(self._pending.has_source, move):
+                self._end(move)
             return
         log = partition.log
-        if log is not None and (log.damage.ranges or log.facts.standing is not Standing.SOUND):
+        if log is None or log.damage.ranges or log.facts.standing is not Standing.SOUND:
             return
-        name = f"{partition.topic}-{partition.index}"
+        if log.directory is directory:  # a damaged log was replicated again, into the target
+            self._end(move)
+            return
+        if self._throttle.is_paused or self._lacks_space(move):
+            return
         try:
             await self._move(key, partition, partition.usable_log, directory)
         except _GivenUp:
@@ -161,28 +255,24 @@ class LogMoves:
         except ProtocolError as error:
             logger.warning("%s is not moved to %s: %s", name, directory.path, error)
             if error.code is not ErrorCode.KAFKA_STORAGE_ERROR:
-                self._wanted.pop(key, None)  # the source log is invalid, so a retry cannot help
-        # Skipped at shutdown, so that the next start finds the copy and restarts the move.
+                self._end(move)  # the source log is invalid, so a retry cannot help
         self._logs.drop_copy(*key)
         self._logs.note_placed()
-        if self._wanted.get(key) is directory and self._is_there(key, directory):
-            del self._wanted[key]
 
-    def _is_there(self, key: PartitionKey, directory: LogDirectory) -> bool:
-        log = self._logs.get_log(*key)
-        return log is not None and log.directory is directory
+    def _end(self, move: PendingMove) -> None:
+        """Forget a move, unless a later request has replaced it."""
+        if self._pending.get(move.key) is move:
+            self._pending.remove(move.key)
 
     async def _move(
         self, key: PartitionKey, partition: Partition, log: Log, directory: LogDirectory
     ) -> None:
-        if log.directory is directory:
-            return
         truncations, removed = log.truncations, log.deletions.removed
 
         def check() -> None:
             """Raise _GivenUp if the copy is stale or unwanted. Call this after every await."""
             if (
-                self._wanted.get(key) is not directory
+                self._target_of(key) is not directory
                 or self._find(key) is not partition
                 or partition.log is not log
                 or log.truncations != truncations
@@ -287,6 +377,7 @@ class LogMoves:
         except OSError as error:
             log.directory.fail(error)
             raise _GivenUp from None
+        self._pending.remove((log.topic_id, log.partition))
         take_over(copy, log)
         partition.use_log(copy)
         if partition.flush_due:

@@ -38,13 +38,14 @@ from broker.replication.settings import ReplicationSettings
 from broker.replication.state.disk_delay import DiskDelay
 from broker.replication.state.isr import IsrChange
 from broker.replication.stream.transport import Dial, call_dial
-from broker.replication.throttle import Throttle
+from broker.replication.throttle import Throttle, pause_problems
 from broker.replication.traffic import TopicTraffic
 from broker.replication.without_archive import NoRemoteTier
 from broker.rpc.server import GrpcServer
 from controller.metadata.rules import rules_of
 from controller.metadata.state import PartitionMetadata, TopicMetadata
 from ottla.core.clock import Clock
+from ottla.core.configs.broker_configs import FOLLOWER_THROTTLED_RATE, LEADER_THROTTLED_RATE
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.problems import Problem
 from ottla.core.identifiers import Uuid
@@ -127,8 +128,9 @@ class ReplicaManager:
         self._group_commit = GroupCommit(
             log_manager.directories, Partition.written, log_manager.housekeeping.counts, clock
         )
-        self._throttle_moves = Throttle(settings.log_dirs_rate)
-        self.log_moves = LogMoves(log_manager, self._partitions.get, self._throttle_moves, clock)
+        self.log_moves = LogMoves(
+            log_manager, self._partitions.get, Throttle(settings.log_dirs_rate), clock
+        )
         self._log_starts = LogStartCommit(log_manager, self._log_start_saved)
         self._service = ReplicationService(
             self.partition_by_id, settings, clock, lambda: self.level
@@ -274,6 +276,28 @@ class ReplicaManager:
         yield from self._no_tier.problems() if self._no_tier else ()
         yield from self._replica_logs.problems()
         yield from self._assigned.missing_logs.problems()
+        yield from self._paused_replication()
+        yield from self.log_moves.problems(self._settings.node_id)
+
+    def _paused_replication(self) -> Iterator[Problem]:
+        """Yield the problems of the throttles of 0 that keep followers out of the ISR."""
+        node_id, partitions = self._settings.node_id, self._partitions.values()
+        if self._service.throttle.is_paused:
+            unsent = (
+                f"{partition.topic}-{partition.index}"
+                for partition in partitions
+                if partition.is_leader
+                and partition.throttled.sends(node_id)
+                and partition.machine.followers.keys() - {*partition.isr}
+            )
+            yield from pause_problems(LEADER_THROTTLED_RATE.name, node_id, unsent)
+        if self.throttle_in.is_paused:
+            unreceived = (
+                f"{partition.topic}-{partition.index}"
+                for partition in partitions
+                if partition.throttled.takes(node_id) and node_id not in partition.isr
+            )
+            yield from pause_problems(FOLLOWER_THROTTLED_RATE.name, node_id, unreceived)
 
     def add_leadership_listener(self, listener: Callable[[LeadershipChange], None]) -> None:
         """Call `listener` now for each partition led here, and on every leadership change."""
@@ -330,7 +354,7 @@ class ReplicaManager:
 
     def set_log_dirs_rate(self, rate: int) -> None:
         """Limit moves between log directories to `rate` bytes per second."""
-        self._throttle_moves.set_rate(rate)
+        self.log_moves.set_rate(rate)
 
     def add_to_server(self, server: GrpcServer) -> None:
         self._service.add_to_server(server)

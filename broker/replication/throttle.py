@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import math
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import lru_cache
 from typing import Final
@@ -13,6 +14,8 @@ from ottla.core.configs.topic_configs import (
     FOLLOWER_THROTTLED_REPLICAS,
     LEADER_THROTTLED_REPLICAS,
 )
+from ottla.core.health.problems import Problem, ProblemKind, named
+from ottla.core.reassignment.throttles import resume_step
 
 UNLIMITED = 2**63 - 1
 """Kafka's default throttle rate."""
@@ -24,8 +27,8 @@ _NOBODY: Final[frozenset[int]] = frozenset()
 class Throttle:
     """A token bucket that limits a broker's replication traffic in one direction.
 
-    The rate must be positive. The bucket holds the bytes that the rate allows in BURST_MS. A
-    message is never split: it may overdraw the bucket, and the next message then waits longer.
+    The bucket holds the bytes that the rate allows in BURST_MS. A message is never split: it may
+    overdraw the bucket, and the next message then waits longer. A rate of 0 pauses the traffic.
     """
 
     __slots__ = ("_bytes_per_second", "_paid_until_ms", "bytes_taken")
@@ -39,6 +42,10 @@ class Throttle:
     def bytes_per_second(self) -> int:
         return self._bytes_per_second
 
+    @property
+    def is_paused(self) -> bool:
+        return not self._bytes_per_second
+
     def set_rate(self, bytes_per_second: int) -> None:
         """Set the rate. A change cancels any wait caused by the old rate."""
         if bytes_per_second != self._bytes_per_second:
@@ -46,15 +53,30 @@ class Throttle:
             self._paid_until_ms = None
 
     def wait_ms(self, now_ms: int) -> float:
+        """Return how long the next message must wait. The wait is infinite during a pause."""
+        if self.is_paused:
+            return math.inf
         return 0.0 if self._paid_until_ms is None else max(0.0, self._paid_until_ms - now_ms)
 
     def take(self, size: int, now_ms: int) -> None:
         """Count `size` bytes against the rate."""
         self.bytes_taken += size
+        if self.is_paused:
+            return
         unused_since_ms = float(now_ms - BURST_MS)
         paid = self._paid_until_ms
         start_ms = unused_since_ms if paid is None else max(paid, unused_since_ms)
         self._paid_until_ms = start_ms + size * 1_000 / self._bytes_per_second
+
+
+def pause_problems(setting: str, broker_id: int, names: Iterable[str]) -> Iterator[Problem]:
+    """Yield the problem of a throttle of 0, if it keeps any of the named partitions waiting."""
+    if waiting := sorted(names):
+        yield Problem.with_steps(
+            ProblemKind.MOVE_PAUSED,
+            f"the copying of {named('partition', waiting)} is paused, because {setting} is 0",
+            resume_step(setting, broker_id),
+        )
 
 
 @dataclass(frozen=True, slots=True)

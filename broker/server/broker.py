@@ -24,7 +24,7 @@ from broker.control.client import ControllerClient
 from broker.control.directory_reports import DirectoryReports
 from broker.control.disk_reports import measure_disks
 from broker.control.locator import open_channel
-from broker.control.metadata_cache import MetadataCache
+from broker.control.metadata_cache import MetadataCache, MetadataDelta
 from broker.control.move_rates import MoveRates
 from broker.control.requests import BrokerIdentity, DirectoryReport
 from broker.control.set_aside_reports import SetAsideReports
@@ -57,7 +57,9 @@ from broker.shares.state.share_coordinator import ShareCoordinator
 from broker.tls.certificates import Renewed
 from controller.active.fencing import refuses
 from controller.metadata.state import Endpoint
+from controller.partitions.cordons import cordon_setting
 from ottla.core.clock import Clock
+from ottla.core.configs.broker_configs import cordoned_paths
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import random_uuid
 from ottla.core.security.authorization import AccessRules
@@ -258,6 +260,7 @@ class Broker:
             settings.node_id, cache, lambda: self._apply_settings(self.live_settings.now)
         )
         self.live_settings.subscribe(self._apply_settings)
+        cache.subscribe(partial(_apply_cordons, settings.node_id, cache, logs))
 
     def _open_share_state(
         self,
@@ -507,6 +510,14 @@ class Broker:
         self.services.admissions.verifies = settings.transactions.verifies_partitions
         ageing = self._logs.housekeeping.ageing
         ageing.producer_expiration_ms = settings.storage.producer_expiration_ms
+
+
+def _apply_cordons(
+    node_id: int, cache: MetadataCache, logs: LogManager, delta: MetadataDelta
+) -> None:
+    if delta.snapshot or delta.configs:
+        paths = (directory.path for directory in logs.directories)
+        logs.cordon(cordoned_paths(cordon_setting(cache.state, node_id), paths))
 
 
 async def _no_archive(_request: bytes) -> bytes:

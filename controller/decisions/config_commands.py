@@ -31,9 +31,11 @@ from controller.metadata.state import (
     ConfigsChanged,
     Record,
 )
+from controller.partitions import cordons
 from controller.partitions.demotion import is_demoted, preferred_leader
 from controller.partitions.elections import ElectionRules, Electorate, elect
 from ottla.core.configs.broker_configs import (
+    CORDONED_LOG_DIRS,
     DEMOTED,
     DRAINED,
     RUN_TIME_BROKER_CONFIGS,
@@ -101,6 +103,13 @@ def alter_configs(state: ClusterState, command: pb.AlterConfigs) -> Decision:
             raise ProtocolError(
                 resource.fault_code, f"{name} is set for one broker: use 'ottla broker {verb}'"
             )
+    if command.resource_type == BROKER and CORDONED_LOG_DIRS.name in after:
+        if command.resource_name == ALL_BROKERS:
+            fault = f"{CORDONED_LOG_DIRS.name} is set for one broker, not as the default of all"
+        else:
+            fault = cordons.setting_fault(state.brokers[int(command.resource_name)], before, after)
+        if fault is not None:
+            raise ProtocolError(resource.fault_code, fault)
     if command.resource_type == TOPIC:
         for name in sorted(before.keys() | after.keys()):
             if before.get(name) != after.get(name) and is_followed(name):

@@ -15,6 +15,7 @@ from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import goal_from_message
 from controller.metadata.goals import Goal, GoalKind, GoalState
 from controller.metadata.state import ClusterState, MoveReason, PartitionMetadata, Record
+from controller.partitions.cordons import is_cordoned
 from controller.partitions.demotion import drained_brokers, with_drained
 from controller.partitions.elections import ElectionRules, Electorate
 from controller.partitions.healing_policy import is_paused
@@ -98,7 +99,7 @@ def _begin_moves(state: ClusterState, command: pb.PursueGoals) -> Decision:
         if paused and reason.is_of_healing:
             continue
         added = {*target} - {*before.replicas}
-        if any(b in drained or not state.is_active(b) for b in added):
+        if any(b in drained or is_cordoned(state, b) or not state.is_active(b) for b in added):
             continue
         name = state.topics[move.topic_id].name
         rules = ElectionRules.of(state, name)

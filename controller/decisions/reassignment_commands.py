@@ -32,6 +32,7 @@ from controller.metadata.state import (
     PartitionMetadata,
     ReplicaDirectory,
 )
+from controller.partitions.cordons import assignment_fault
 from controller.partitions.elections import (
     ElectionRules,
     Electorate,
@@ -69,6 +70,8 @@ def reassign_partitions(state: ClusterState, command: pb.ReassignPartitions) -> 
             if wanted.HasField("target"):
                 target = tuple(wanted.target.replicas)
                 _check_target(state, target)
+                if fault := assignment_fault(state, sorted({*target} - {*before.replicas})):
+                    raise ProtocolError(ErrorCode.INVALID_REPLICA_ASSIGNMENT, fault)
                 if not command.replication_factor_may_change:
                     _check_factor(before, target)
             elif before.is_reassigning:

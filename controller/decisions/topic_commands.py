@@ -23,6 +23,7 @@ from controller.metadata.state import (
     TopicMetadata,
     partition_records,
 )
+from controller.partitions.cordons import assignment_fault, cordoned_brokers
 from controller.partitions.demotion import demoted_brokers, drained_brokers, possible_leaders
 from controller.partitions.placement import (
     UsableBroker,
@@ -244,10 +245,20 @@ def _placed(
 ) -> list[tuple[int, ...]]:
     """Return the replicas of `count` new partitions.
 
-    Drained brokers receive replicas only if there are too few other brokers. Full brokers count as
-    fenced, unless all live brokers are full.
+    Cordoned brokers receive no replicas, and drained brokers only if there are too few others. Full
+    brokers count as fenced, unless all live brokers are full.
     """
     brokers = [UsableBroker(b.broker_id, b.rack, b.active) for b in state.brokers.values()]
+    if cordoned := cordoned_brokers(state):
+        brokers = [broker for broker in brokers if broker.broker_id not in cordoned]
+        if len(brokers) < factor or not any(broker.live for broker in brokers):
+            raise ProtocolError(
+                ErrorCode.INVALID_REPLICATION_FACTOR,
+                f"Unable to replicate the partition {factor} time(s): too few brokers remain, "
+                "because cordoned.log.dirs names all directories of the brokers "
+                f"{shown_ids(sorted(cordoned))}. Uncordon a directory, start more brokers or ask "
+                "for fewer replicas.",
+            )
     drained = drained_brokers(state)
     others = [broker for broker in brokers if broker.broker_id not in drained]
     if len(others) >= factor and any(broker.live for broker in others):
@@ -278,7 +289,7 @@ def _assigned(
     """Return the replicas of an explicit assignment.
 
     Raises INVALID_REPLICA_ASSIGNMENT unless every partition has `factor` different registered
-    replicas, of which at least one is live.
+    replicas, of which at least one is live and none is cordoned.
     """
     layout: list[tuple[int, ...]] = []
     for assignment in assignments:
@@ -296,6 +307,8 @@ def _assigned(
             fault = f"broker {unknown[0]} is not registered"
         elif not any(state.is_active(broker_id) for broker_id in replicas):
             fault = f"none of the brokers {shown_ids(replicas)} is live"
+        elif (cordon_fault := assignment_fault(state, replicas)) is not None:
+            fault = cordon_fault
         else:
             layout.append(replicas)
             continue

@@ -33,10 +33,12 @@ from controller.metadata.state import (
 )
 from ottla.core.configs.broker_configs import (
     ASSIGNMENT_INTERVALS,
+    CORDONED_LOG_DIRS,
     DEFAULT_ONLY_BROKER_CONFIGS,
     DEMOTED,
     DRAINED,
     HEALING_CONFIGS,
+    THROTTLES,
 )
 from ottla.core.configs.config_spec import split_list
 from ottla.core.configs.group_configs import (
@@ -75,6 +77,7 @@ _KAFKA_SETTINGS: Final[Mapping[str, frozenset[str]]] = {
 }
 _RUN_TIME_LEVELS: Final[Mapping[str, int]] = {
     DEMOTED.name: Level.DEMOTED_BROKERS,
+    CORDONED_LOG_DIRS.name: Level.CORDONED_DIRECTORIES,
     **{config.name: Level.HEALING for config in (DRAINED, *HEALING_CONFIGS)},
     **{config.name: Level.ASSIGNMENT_INTERVALS for config in ASSIGNMENT_INTERVALS.values()},
 }
@@ -147,6 +150,8 @@ def _level_of_value(name: str, value: str) -> int:
     """Return the level that this value needs, which can be later than the level of its setting."""
     if name in _GROUP_INTERVALS and value.strip() != GROUP_CONFIGS[name].default:
         return Level.ASSIGNMENT_INTERVALS
+    if any(name == rate.name and rate.canonical(value) == "0" for rate in THROTTLES):
+        return Level.PAUSING_THROTTLES
     if is_tiered({name: value}):
         return Level.ARCHIVE
     if name == _ADDRESS_LIMITS and value.strip():

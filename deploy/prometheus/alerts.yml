@@ -309,6 +309,15 @@ groups:
           remedy: "Run 'ottla reassign status', which names the cause and the remedy."
           procedure: "docs/operate/moving.md#why-a-move-waits"
 
+      - alert: OttlaMovePaused
+        expr: ottla_node_problem{kind="move_paused"} == 1
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} copies no replicas, because a throttle is 0 or a target disk lacks space"
+          remedy: "Run 'ottla doctor', which names the throttle or the disk."
+          procedure: "docs/operate/moving.md#a-move-is-paused"
+
       - alert: OttlaClockDiffers
         expr: ottla_node_problem{kind="clock_differs"} == 1
         for: 2m

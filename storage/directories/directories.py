@@ -276,7 +276,7 @@ class Directories:
         each directory. Raises KAFKA_STORAGE_ERROR if all directories are offline.
         """
         return min(
-            self._online(),
+            self._candidates(),
             key=lambda one: (one.free_space.full, one.is_hanging, counts[one]),
         )
 
@@ -293,15 +293,19 @@ class Directories:
             share = (space.free - space.reserve) // (1 + self._copy_counts[directory])
             return is_planned, not space.full, not directory.is_hanging, share
 
-        chosen = max(self._online(), key=rank)
+        chosen = max(self._candidates(), key=rank)
         self._copy_counts[chosen] += chosen.directory_id != planned_id
         return chosen
 
-    def _online(self) -> list[LogDirectory]:
+    def _candidates(self) -> list[LogDirectory]:
+        """Return the online directories that are not cordoned, or all online ones if none is left.
+
+        The controller may have assigned a replica just before the last directory was cordoned.
+        """
         online = [directory for directory in self.all if not directory.offline]
         if not online:
             raise ProtocolError(ErrorCode.KAFKA_STORAGE_ERROR, "all log directories are offline")
-        return online
+        return [directory for directory in online if not directory.is_cordoned] or online
 
     def check_all_online(self, name: str) -> None:
         """Raise KAFKA_STORAGE_ERROR if a directory is offline, since it may hold the log `name`.

@@ -75,8 +75,9 @@ def _fate(name: str, suffix: str, found: Collection[str]) -> tuple[Severity, str
 def leftovers_of_directory(found: Collection[str]) -> Iterator[Leftover]:
     """Find leftovers among the names in a log directory."""
     known = (names.META_PROPERTIES, names.STOP_MARK, names.LOCK, names.CHECKPOINTS, STATE_NAME)
+    optional = (names.BALLAST, names.USED_LOGS, names.PENDING_MOVES)
     for name in sorted(found):
-        if name in (*known, names.BALLAST, names.USED_LOGS) or names.parse_folder(name) is not None:
+        if name in (*known, *optional) or names.parse_folder(name) is not None:
             continue
         if name.endswith(names.DELETE_ENDING):
             yield Severity.INFO, name, "a deleted log; removed at the next start at the latest"

@@ -22,7 +22,7 @@ import asyncio
 import contextlib
 import os
 import threading
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
@@ -340,8 +340,26 @@ class LogManager:
         """Remove a folder after `file.delete.delay.ms`."""
         self._retired.add(self._clock.now_ms() + config.file_delete_delay_ms, path)
 
+    def incoming_bytes(self, directory: LogDirectory) -> int:
+        """Return the bytes that accepted moves between directories have yet to copy to `directory`.
+
+        This includes the moves that wait for their turn, if their logs are open.
+        """
+        total = 0
+        for move in self.moving.pending.all():
+            if move.target is directory and (log := self._logs.get(move.key)) is not None:
+                copy = self.moving.copies.get(move.key)
+                copied = copy.size_bytes if copy is not None and copy.directory is directory else 0
+                total += max(log.size_bytes - copied, 0)
+        return total
+
+    def cordon(self, paths: Collection[str]) -> None:
+        """Let the directories with these paths, and only these, receive no new logs (KIP-1066)."""
+        for directory in self.directories:
+            directory.is_cordoned = directory.path in paths
+
     def drop_copy(self, topic_id: Uuid, partition: int) -> None:
-        """Cancel the move of a log to another directory. Does nothing if there is no copy."""
+        """Remove a log's unfinished copy in another directory, if it has one."""
         copy = self.moving.copies.get((topic_id, partition))
         if copy is None:
             return
@@ -358,6 +376,7 @@ class LogManager:
         open.
         """
         if (log := self._logs.get((topic_id, partition))) is not None:
+            self.moving.pending.remove((topic_id, partition))
             self.drop_copy(topic_id, partition)
             self.unused.release(log)
 
@@ -368,6 +387,7 @@ class LogManager:
         The files are removed after `file.delete.delay.ms`.
         """
         if (log := self._logs.get((topic_id, partition))) is not None:
+            self.moving.pending.remove((topic_id, partition))
             self.drop_copy(topic_id, partition)
             self.unused.delete(log, why)
 

@@ -36,6 +36,7 @@ from storage.directories.directories import Directories
 from storage.directories.directory import LogDirectory
 from storage.directories.folders import Folders
 from storage.log.log import Log
+from storage.manager.pending_moves import PendingMove, PendingMoves
 from storage.process.descriptors import with_descriptors
 from storage.vfs import OpenMode, Vfs, replace_file, write_all
 
@@ -65,7 +66,7 @@ def take_over(copy: Log, log: Log) -> None:
 
 
 class MovingLogs:
-    """The unfinished copies of a broker's logs.
+    """The accepted moves of a broker's logs, and their unfinished copies.
 
     `begin`, `note_complete` and `finish` run in worker threads and change none of the attributes.
     All other methods run in the event loop's thread.
@@ -80,8 +81,7 @@ class MovingLogs:
         vfs: Vfs,
     ) -> None:
         self.copies: dict[tuple[Uuid, int], Log] = {}
-        self.interrupted: dict[tuple[Uuid, int], LogDirectory] = {}
-        """The target directories of the moves that the last process did not finish."""
+        self.pending = PendingMoves(directories.all, folders, vfs)
         self._directories = directories
         self._folders = folders
         self._checkpoints = checkpoints
@@ -92,9 +92,10 @@ class MovingLogs:
         """Settle all unfinished moves at the start of the broker. Blocks.
 
         Each copy either becomes the log, or its folder is renamed for deletion. Returns the paths
-        of the renamed folders.
+        of the renamed folders. The accepted moves are in `pending` afterwards.
         """
         removed: list[str] = []
+        interrupted: list[PendingMove] = []
         for directory in self._directories.all:
             if directory.offline:
                 continue
@@ -102,12 +103,15 @@ class MovingLogs:
                 for topic, partition in self._folders.all_in(directory):
                     folder = self._folders.path(directory, topic, partition)
                     if self._vfs.exists(self._marker(folder)):
-                        removed += self._settle(directory, topic, partition)
+                        removed += self._settle(directory, topic, partition, interrupted)
             except OSError as error:
                 directory.fail(error)
+        self.pending.load(interrupted)
         return removed
 
-    def _settle(self, directory: LogDirectory, topic: str, partition: int) -> list[str]:
+    def _settle(
+        self, directory: LogDirectory, topic: str, partition: int, interrupted: list[PendingMove]
+    ) -> list[str]:
         folder = self._folders.path(directory, topic, partition)
         topic_id = self._folders.topic_id(directory, topic, partition)
         elsewhere = [
@@ -124,8 +128,8 @@ class MovingLogs:
             self._end(folder)
             return []
         if topic_id is not None and elsewhere:
-            self.interrupted[topic_id, partition] = directory
-        _log.warning("the move to %s was interrupted: the copy starts again", folder)
+            interrupted.append(PendingMove(topic, topic_id, partition, elsewhere[0], directory))
+        _log.warning("the move to %s was interrupted: its unfinished copy is removed", folder)
         return [self._folders.rename_away(directory, topic, partition, names.DELETE_ENDING)]
 
     def check_settled(self, directory: LogDirectory, topic: str, partition: int) -> None:

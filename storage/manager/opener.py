@@ -240,7 +240,7 @@ class LogOpener:
         Precedence: the operator's choice, the controller's choice, this broker's own choice.
         """
         preferred = self._preferred.pop((topic, partition), None)
-        if preferred is not None and not preferred.offline:
+        if preferred is not None and not (preferred.offline or preferred.is_cordoned):
             return preferred
         if copy is not None:
             return self._directories.for_copy(copy.directory_id)

@@ -10,6 +10,7 @@ from broker.control.requests import NewPartitions, NewTopic
 from broker.control.topic_creation import too_few_brokers
 from controller.metadata.rules import rules_of
 from controller.metadata.state import TopicMetadata
+from controller.partitions.cordons import cordoned_brokers
 from controller.partitions.demotion import drained_brokers
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.levels import Level
@@ -53,7 +54,8 @@ class AuditTopic:
 
     Each broker writes to a partition that it leads, with acks=all. It therefore needs neither a
     connection nor a password, and its own writes are not requests that it would have to log. A
-    broker that is the preferred leader of no partition adds one for itself, unless it is drained.
+    broker that is the preferred leader of no partition adds one for itself, unless it is drained
+    or cordoned.
 
     While another broker leads its partition, as after a restart or a demotion, a broker sends its
     entries to that leader. Below level 27 they wait until it leads again (journal.py). An entry is
@@ -129,7 +131,7 @@ class AuditTopic:
             topic = self._metadata.state.topic_named(self._name)
             partitions = () if topic is None else topic.partitions
             own = next((one for one in partitions if one.replicas[0] == self._node_id), None)
-            if own is None and self._node_id in drained_brokers(self._metadata.state):
+            if own is None and self._node_id in self._closed_brokers():
                 own = min(partitions, key=lambda one: one.leader_id is None, default=None)
             if own is None:
                 await self._add_partition(topic)
@@ -144,6 +146,10 @@ class AuditTopic:
                 return partition
             await asyncio.sleep(_LOOK_SECONDS)
         raise _not_leader()
+
+    def _closed_brokers(self) -> frozenset[int]:
+        """Return the brokers that are drained or cordoned."""
+        return drained_brokers(self._metadata.state) | cordoned_brokers(self._metadata.state)
 
     async def _add_partition(self, topic: TopicMetadata | None) -> None:
         if topic is None:
@@ -165,21 +171,25 @@ class AuditTopic:
         """Return this broker and the next brokers by id as replicas, so that brokers share the
         work.
 
-        Brokers that are down or drained are chosen only if the others are too few.
+        Brokers that are down or drained are chosen only if the others are too few. Cordoned brokers
+        are never chosen.
         """
         brokers = self._metadata.state.brokers.values()
         drained = drained_brokers(self._metadata.state)
+        cordoned = cordoned_brokers(self._metadata.state)
         others = sorted(
             (one.broker_id in drained, one.fenced, one.broker_id <= self._node_id, one.broker_id)
             for one in brokers
             if one.broker_id != self._node_id
         )
-        if len(others) + 1 < count:
+        ranked = [self._node_id, *(broker_id for *_, broker_id in others)]
+        usable = [broker_id for broker_id in ranked if broker_id not in cordoned]
+        if len(usable) < count:
             raise ProtocolError(
                 ErrorCode.INVALID_REPLICATION_FACTOR,
-                too_few_brokers(self._name, count, len(others) + 1, "default.replication.factor"),
+                too_few_brokers(self._name, count, len(usable), "default.replication.factor"),
             )
-        return [self._node_id, *(broker_id for *_, broker_id in others[: count - 1])]
+        return usable[:count]
 
 
 async def _append(partition: Partition, batch: bytearray) -> None:

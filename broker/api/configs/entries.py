@@ -28,6 +28,7 @@ from controller.metadata.state import ALL_BROKERS, BROKER, MIN_INSYNC_REPLICAS, 
 from ottla import __version__
 from ottla.core.configs.broker_configs import (
     ALTER_LOG_DIRS_RATE,
+    CORDONED_LOG_DIRS,
     FOLLOWER_THROTTLED_RATE,
     LEADER_THROTTLED_RATE,
     RUN_TIME_BROKER_CONFIGS,
@@ -139,8 +140,8 @@ class ConfigView:
         # As in Kafka (KIP-966), the cluster always has this default.
         if rules_of(state) >= Level.DEFAULT_MIN_ISR:
             self._of_all.setdefault(MIN_INSYNC_REPLICAS, str(state.default_min_insync_replicas))
-        for name in (*self._of_broker, *self._of_all):
-            if name not in self._file:  # one of Kafka's settings, at its default
+        for name in (*self._of_broker, *self._of_all, CORDONED_LOG_DIRS.name):
+            if name not in self._file:  # it exists only at run time, or only in Kafka
                 self._file[name] = _setting_of(RUN_TIME_BROKER_CONFIGS[name])
         self._file[VERSION] = BrokerSetting(
             VERSION, "The version of Ottla that this node runs.", _STRING, __version__, None

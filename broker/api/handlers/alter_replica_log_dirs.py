@@ -1,16 +1,17 @@
 """AlterReplicaLogDirs (key 34), versions 1–2: move replicas to other log directories (KIP-113).
 
-The response is sent as soon as the broker knows whether the move can begin. DescribeLogDirs reports
-the progress of a copy. If the broker does not have the replica, the error is REPLICA_NOT_AVAILABLE,
-or UNKNOWN_TOPIC_OR_PARTITION if no broker has one. In both cases the broker remembers the
-directory, and creates the replica there if it gets one later. This is how a reassignment between
-brokers chooses directories.
+The response is sent as soon as the moves are stored. A move to the replica's present directory is a
+cancellation. DescribeLogDirs reports the progress.
+
+If the broker does not have the replica, the error is REPLICA_NOT_AVAILABLE, or
+UNKNOWN_TOPIC_OR_PARTITION if no broker has one. In both cases the broker remembers the directory,
+and creates the replica there if it gets one later. This is how a reassignment between brokers
+chooses directories.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from functools import partial
 from typing import TYPE_CHECKING
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
@@ -27,26 +28,43 @@ from storage.process.slicing import paced
 
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
+    from broker.replication.logs.replica_logs import PartitionKey
+    from storage.directories.directory import LogDirectory
 
 
-def handle(
+async def handle(
     services: BrokerServices, context: RequestContext, request: AlterReplicaLogDirsRequest
 ) -> AlterReplicaLogDirsResponse:
-    return _response(request, partial(_move, services))
+    moves = services.replicas.log_moves
+    accepted: dict[tuple[str, int], tuple[PartitionKey, LogDirectory | None]] = {}
 
+    def request_move(topic: str, index: int, path: str) -> ErrorCode:
+        found = services.replicas.maybe_partition(topic, index)
+        key = None if found is None else (found.topic_id, index)
+        try:
+            target = moves.request(topic, index, key, path)
+        except ProtocolError as error:
+            code = error.code
+            if code is ErrorCode.REPLICA_NOT_AVAILABLE and not _exists(services, topic, index):
+                code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+            services.errors.note(ApiKey.ALTER_REPLICA_LOG_DIRS, code)
+            return code
+        if key is not None:
+            accepted[topic, index] = (key, target)
+        return ErrorCode.NONE
 
-def _move(services: BrokerServices, topic: str, index: int, path: str) -> ErrorCode:
-    found = services.replicas.maybe_partition(topic, index)
-    key = None if found is None else (found.topic_id, index)
-    try:
-        services.replicas.log_moves.request(topic, index, key, path)
-    except ProtocolError as error:
-        code = error.code
-        if code is ErrorCode.REPLICA_NOT_AVAILABLE and not _exists(services, topic, index):
-            code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-        services.errors.note(ApiKey.ALTER_REPLICA_LOG_DIRS, code)
-        return code
-    return ErrorCode.NONE
+    response = _response(request, request_move)
+    if accepted:
+        await moves.save()
+        for result in paced(response.results):
+            for row in paced(result.partitions):
+                change = accepted.get((result.topic_name, row.partition_index))
+                if change is not None and not row.error_code and not moves.confirm(*change):
+                    row.error_code = int(ErrorCode.KAFKA_STORAGE_ERROR)
+                    services.errors.note(
+                        ApiKey.ALTER_REPLICA_LOG_DIRS, ErrorCode.KAFKA_STORAGE_ERROR
+                    )
+    return response
 
 
 def _exists(services: BrokerServices, topic: str, index: int) -> bool:

@@ -2,10 +2,11 @@
 
 3   an error for the whole request
 4   total and usable bytes of the disk (KIP-827)
-5   cordoned directories (KIP-1066), which Ottla never has
+5   cordoned directories (KIP-1066)
 
-Only a future log has an offset lag. It is going to replace another log (AlterReplicaLogDirs). The
-lag of all other logs is 0, in Kafka too.
+Each accepted move (AlterReplicaLogDirs) is a future log in its target directory, also while it
+waits for its turn. Kafka's tool cancels only the moves that it finds here. Only a future log has an
+offset lag, in Kafka too.
 """
 
 from __future__ import annotations
@@ -30,6 +31,8 @@ from storage.process.slicing import paced
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
     from storage.directories.directory import LogDirectory
+    from storage.manager.manager import LogManager
+    from storage.manager.pending_moves import PendingMove
 
 
 async def handle(
@@ -41,6 +44,7 @@ async def handle(
             int(ErrorCode.KAFKA_STORAGE_ERROR if directory.offline else ErrorCode.NONE),
             directory.path,
             _topics(services, request, directory),
+            is_cordoned=directory.is_cordoned,
         )
         for directory in logs.directories
     ]
@@ -72,18 +76,19 @@ def _topics(
             found.setdefault(log.topic, DescribeLogDirsTopic(log.topic)).partitions.append(
                 DescribeLogDirsPartition(log.partition, log.size_bytes)
             )
-    for key, copy in [*logs.moving.copies.items()]:
-        log_or_none = logs.get_log(*key)
-        if (
-            copy.directory is directory
-            and log_or_none is not None
-            and is_wanted(copy.topic, copy.partition)
-        ):
-            lag = max(log_or_none.log_end_offset - copy.log_end_offset, 0)
-            found.setdefault(copy.topic, DescribeLogDirsTopic(copy.topic)).partitions.append(
-                DescribeLogDirsPartition(copy.partition, copy.size_bytes, lag, True)
-            )
+    for move in paced(logs.moving.pending.all()):
+        if move.target is directory and is_wanted(move.topic, move.partition):
+            future = _future_log(logs, move)
+            found.setdefault(move.topic, DescribeLogDirsTopic(move.topic)).partitions.append(future)
     return [*found.values()]
+
+
+def _future_log(logs: LogManager, move: PendingMove) -> DescribeLogDirsPartition:
+    log, copy = logs.get_log(*move.key), logs.moving.copies.get(move.key)
+    size_bytes, lag = 0, 0 if log is None else log.log_end_offset - log.log_start_offset
+    if log is not None and copy is not None and copy.directory is move.target:
+        size_bytes, lag = copy.size_bytes, max(log.log_end_offset - copy.log_end_offset, 0)
+    return DescribeLogDirsPartition(move.partition, size_bytes, lag, is_future_key=True)
 
 
 HANDLER = HandlerSpec(

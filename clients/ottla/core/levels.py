@@ -119,6 +119,10 @@ class Level:
     """A log directory lists its logs with records. A lost log's offsets are not used again."""
     MIRROR_NOTES: Final = 31
     """A mirror link stores its findings, and what it has declined to copy."""
+    CORDONED_DIRECTORIES: Final = 31
+    """The setting cordoned.log.dirs (KIP-1066)."""
+    PAUSING_THROTTLES: Final = 31
+    """A throttle can be 0."""
 
     LATEST: Final = 31
     """The highest level that this release supports."""

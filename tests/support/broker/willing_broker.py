@@ -103,11 +103,13 @@ def make_willing(fake_broker: FakeBroker, forwarded: list[str] | None = None) ->
     changed: list[str] = []
     fake_broker.services.settings = node_settings()
     topic_id = _add_topics(fake_broker, changed)
-    fake_broker.__dict__["log_moves"] = Part(changed, changes={"request": None})
+    fake_broker.__dict__["log_moves"] = Part(
+        changed, reads={"save": None}, changes={"request": None}, confirm=lambda *_: True
+    )
     fake_broker.__dict__["log_manager"] = SimpleNamespace(
-        directories=[SimpleNamespace(path="/a", offline=False)],
+        directories=[SimpleNamespace(path="/a", offline=False, is_cordoned=False)],
         logs=list,
-        moving=SimpleNamespace(copies={}),
+        moving=SimpleNamespace(pending=SimpleNamespace(all=list)),
         disk_space=lambda directory: (2, 1),
     )
     fake_broker.__dict__["maybe_partition"] = lambda name, index: fake_broker.partitions.get(

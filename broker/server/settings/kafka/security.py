@@ -34,7 +34,7 @@ _BUILT_IN: Final = re.compile(
 """Matches the Java classes whose behaviour Ottla has built in."""
 _LIMITS: Final = re.compile(
     r"(listener\.name\.\w+\.)?max\.connection\.creation\.rate|listener\.name\.\w+\.max\.connections"
-    r"|quota\.(producer|consumer)\.default|max\.decompressed\.message\.bytes|cordoned\.log\.dirs"
+    r"|quota\.(producer|consumer)\.default|max\.decompressed\.message\.bytes"
 )
 _STORE_TYPES: Final = ("JKS", "PKCS12", "PEM")
 _STORE_PASSWORDS: Final = ("ssl.keystore.password", "ssl.truststore.password")
@@ -68,6 +68,8 @@ def convert_security(draft: Draft, clients: list[ListenerAddress]) -> None:
             _refuse_loss(draft, name, "Ottla loads no classes of Java")
         elif name == CHECKS_REVOCATION and not draft.values.get("ssl.crl.location"):
             _refuse_loss(draft, name, "Ottla needs the revoked certificates in ssl.crl.location")
+        elif name == "cordoned.log.dirs" and value:
+            _refuse_loss(draft, name, "Ottla has it only at run time, with 'ottla config set'")
         elif _LIMITS.fullmatch(name) and value not in _UNLIMITED:
             _refuse_loss(draft, name, "Ottla does not have this limit")
 

@@ -13,8 +13,9 @@ the whole cluster, so no broker can have its own value.
 from __future__ import annotations
 
 import dataclasses
+import posixpath
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Final
 
 from ottla.core.configs.config_spec import (
@@ -25,8 +26,10 @@ from ottla.core.configs.config_spec import (
     boolean_config,
     default_only_config,
     int_config,
+    list_config,
     long_config,
     shown,
+    split_list,
 )
 from ottla.core.configs.topic_configs import TOPIC_CONFIGS, topic_configs_fault, topic_defaults
 
@@ -64,22 +67,24 @@ LEADER_THROTTLED_RATE: Final = long_config(
     "leader.replication.throttled.rate",
     LONG_MAX,
     "The most bytes per second that a broker sends to followers that are not in sync, for all "
-    "replicas in leader.replication.throttled.replicas together.",
-    minimum=1,
+    "replicas in leader.replication.throttled.replicas together. 0 pauses them.",
+    minimum=0,
 )
 FOLLOWER_THROTTLED_RATE: Final = long_config(
     "follower.replication.throttled.rate",
     LONG_MAX,
     "The most bytes per second that a broker receives for followers that are not in sync, for "
-    "all replicas in follower.replication.throttled.replicas together.",
-    minimum=1,
+    "all replicas in follower.replication.throttled.replicas together. 0 pauses them.",
+    minimum=0,
 )
 ALTER_LOG_DIRS_RATE: Final = long_config(
     "replica.alter.log.dirs.io.max.bytes.per.second",
     LONG_MAX,
-    "The most bytes per second that a broker copies between its log directories.",
-    minimum=1,
+    "The most bytes per second that a broker copies between its log directories. 0 pauses the "
+    "moves.",
+    minimum=0,
 )
+THROTTLES: Final = (LEADER_THROTTLED_RATE, FOLLOWER_THROTTLED_RATE, ALTER_LOG_DIRS_RATE)
 MAX_CONNECTIONS: Final = int_config(
     "max.connections", 10_000, "The most client connections of a node.", minimum=1
 )
@@ -145,6 +150,16 @@ DEMOTED: Final = boolean_config(
 )
 DRAINED: Final = boolean_config(
     "ottla.broker.drained", "The broker receives no replicas of new topics, and none from healing."
+)
+ALL_DIRECTORIES: Final = "*"
+CORDONED_LOG_DIRS: Final = list_config(
+    "cordoned.log.dirs",
+    "",
+    "The log directories of one broker that receive no new replicas (KIP-1066).",
+    "'*', or a list of entries of log.dirs",
+    lambda entries: (
+        "'*' must be the only entry" if ALL_DIRECTORIES in entries and len(entries) > 1 else None
+    ),
 )
 HEALING_ENABLE: Final = boolean_config(
     "ottla.healing.enable", "Replace the replicas of dead brokers, and fill new brokers."
@@ -247,7 +262,7 @@ RUN_TIME_BROKER_CONFIGS: Final[Mapping[str, ConfigSpec]] = {
     **DYNAMIC_BROKER_CONFIGS,
     **DEFAULT_ONLY_BROKER_CONFIGS,
     # Commands set these, so no file of a node has them.
-    **{config.name: config for config in (DEMOTED, DRAINED, HEALING_PAUSED)},
+    **{config.name: config for config in (DEMOTED, DRAINED, CORDONED_LOG_DIRS, HEALING_PAUSED)},
 }
 """All settings that can be changed at run time."""
 
@@ -256,6 +271,12 @@ CLUSTER_WIDE_ONLY: Final = frozenset(
     | {config.name for config in HEALING_CONFIGS if config is not HEALING_RATE}
 )
 """Settings that the controller applies. They have one value for all brokers."""
+
+
+def cordoned_paths(value: str, paths: Iterable[str]) -> set[str]:
+    """Return those of a broker's log directories that a value of `cordoned.log.dirs` names."""
+    entries = {*map(posixpath.normpath, split_list(value))}
+    return {path for path in paths if entries & {ALL_DIRECTORIES, posixpath.normpath(path)}}
 
 
 def broker_configs_fault(values: Mapping[str, str], *, of_one_broker: bool) -> str | None:

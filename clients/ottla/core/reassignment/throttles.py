@@ -6,9 +6,14 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Final
 
-from ottla.core.configs.broker_configs import FOLLOWER_THROTTLED_RATE, LEADER_THROTTLED_RATE
+from ottla.core.configs.broker_configs import (
+    FOLLOWER_THROTTLED_RATE,
+    HEALING_RATE,
+    LEADER_THROTTLED_RATE,
+)
 from ottla.core.configs.config_spec import split_list
 from ottla.core.configs.topic_configs import FOLLOWER_THROTTLED_REPLICAS, LEADER_THROTTLED_REPLICAS
+from ottla.core.health.steps import Step, command_step
 from ottla.core.reassignment.progress import Copying
 
 RATES: Final = (LEADER_THROTTLED_RATE.name, FOLLOWER_THROTTLED_RATE.name)
@@ -25,6 +30,15 @@ class ListEntries:
     topic: str
     name: str
     entries: tuple[str, ...]
+
+
+def resume_step(setting: str, broker_id: int) -> Step:
+    """Return the step that ends the pause of a throttle of 0, with the default rate of healing.
+
+    It sets the broker's own value, which overrides the 0 wherever that is set.
+    """
+    assignment = f"{setting}={HEALING_RATE.default}"
+    return command_step("to continue, run {}", "config", "set", assignment, "--broker", broker_id)
 
 
 def wanted_entries(copying: Iterable[Copying]) -> list[ListEntries]:

@@ -21,6 +21,7 @@ STATE_SETTINGS: Final = frozenset(
         broker_configs.ALTER_LOG_DIRS_RATE.name,
         broker_configs.DEMOTED.name,
         broker_configs.DRAINED.name,
+        broker_configs.CORDONED_LOG_DIRS.name,
         broker_configs.HEALING_PAUSED.name,
     }
 )

@@ -110,11 +110,12 @@ class Broker:
         """Until all that was asked for is done; `meanwhile` runs between the steps."""
 
         async def run() -> None:
-            self.moves._woken = asyncio.Event()  # each run has an event loop of its own
+            # Each run has an event loop of its own.
+            self.moves._woken, self.moves._saving = asyncio.Event(), asyncio.Lock()
             task = asyncio.ensure_future(self.moves.run())
             try:
                 for _ in attempts("the end of all moves", pause_seconds=0):
-                    if not (self.moves._wanted or self.manager.moving.interrupted):
+                    if not self.is_moving():
                         break
                     await asyncio.sleep(0)
                     meanwhile()
@@ -127,6 +128,12 @@ class Broker:
                 task.result()
 
         asyncio.run(run())
+
+    def is_moving(self) -> bool:
+        """Whether a move is pending, or its end has steps left."""
+        moving = self.manager.moving
+        pending = moving.pending
+        return bool(pending or pending.needs_save or moving.copies or self.moves._saving.locked())
 
     def where(self) -> str:
         return self.log.directory.path
@@ -237,7 +244,7 @@ def test_a_log_that_is_not_sound_moves_only_after_it_is_compared() -> None:
     broker = moved_broker()
     broker.log.facts.standing = Standing.UNPROVEN
     broker.request()
-    asyncio.run(broker.moves._maybe_move(KEY, broker.manager.directories[1]))
+    asyncio.run(broker.moves._maybe_move(*broker.manager.moving.pending.all()))
     assert broker.where() == ONE
     broker.log.facts.note_compared()
     broker.move()
@@ -544,7 +551,6 @@ def test_a_higher_rate_ends_the_wait_of_a_move():
 def test_a_cancelled_move_that_waited_does_not_delay_the_next_one():
     def cancel(broker):
         broker.request(ONE)
-        broker.moves._wanted[b"the next", 0] = broker.log.directory
 
     assert move_at_one_byte_per_second(cancel) == ONE
 

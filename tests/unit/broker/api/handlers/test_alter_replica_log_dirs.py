@@ -1,6 +1,7 @@
 from __future__ import annotations
 
-from typing import Any, cast
+import asyncio
+from typing import Any
 
 import pytest
 
@@ -17,7 +18,8 @@ from tests.support.broker.fake_broker import FakeBroker
 
 
 class Moves:
-    def __init__(self) -> None:
+    def __init__(self, *, is_full: bool) -> None:
+        self.is_full, self.is_saved = is_full, False
         self.asked: list[tuple[str, int, bool, str]] = []
 
     def request(self, topic: str, index: int, key: Any, path: str) -> None:
@@ -25,11 +27,20 @@ class Moves:
         if key is None:
             raise ProtocolError(ErrorCode.REPLICA_NOT_AVAILABLE, "not here")
 
+    async def save(self) -> None:
+        self.is_saved = not self.is_full
+
+    def confirm(self, key: Any, target: Any) -> bool:
+        return self.is_saved
+
 
 @pytest.mark.parametrize("version", [1, 2])
-def test_each_requested_replica_has_a_result(fake_broker: FakeBroker, version: int) -> None:
+@pytest.mark.parametrize("is_full", [False, True])
+def test_each_requested_replica_has_a_result(
+    fake_broker: FakeBroker, version: int, is_full: bool
+) -> None:
     found, _ = fake_broker.add_topic("t", 2)
-    moves = Moves()
+    moves = Moves(is_full=is_full)
     fake_broker.log_moves = moves  # type: ignore[attr-defined]
     fake_broker.maybe_partition = (  # type: ignore[attr-defined]
         lambda topic, index: found if (topic, index) == ("t", 0) else None
@@ -41,7 +52,7 @@ def test_each_requested_replica_has_a_result(fake_broker: FakeBroker, version: i
         ]
     )
     context = fake_broker.context(ApiKey.ALTER_REPLICA_LOG_DIRS, version)
-    reply = cast(Any, alter_replica_log_dirs.handle(fake_broker.services, context, request))
+    reply = asyncio.run(alter_replica_log_dirs.handle(fake_broker.services, context, request))
     reply = AlterReplicaLogDirsResponse.decode(reply.encode(version), version)
     told = {
         (topic.topic_name, one.partition_index): one.error_code
@@ -49,7 +60,7 @@ def test_each_requested_replica_has_a_result(fake_broker: FakeBroker, version: i
         for one in topic.partitions
     }
     assert told == {
-        ("t", 0): 0,
+        ("t", 0): ErrorCode.KAFKA_STORAGE_ERROR if is_full else 0,
         ("t", 1): ErrorCode.REPLICA_NOT_AVAILABLE,
         ("t", 2): ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
     }

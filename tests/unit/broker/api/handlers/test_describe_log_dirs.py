@@ -16,6 +16,7 @@ from ottla.protocol.messages.describe_log_dirs_response import DescribeLogDirsRe
 from storage.checkpoints.cache import Checkpoints, MemoryStore
 from storage.config import LogConfig
 from storage.manager.manager import LogManager
+from storage.manager.pending_moves import PendingMove
 from tests.support.broker.fake_broker import FakeBroker
 from tests.support.storage.disk import append, batch
 from tests.support.storage.memory_vfs import MemoryVfs
@@ -90,12 +91,20 @@ def test_a_directory_that_failed_says_so(fake_broker: FakeBroker, logs: LogManag
     assert list(sizes(response)) == [("/b", "t", 1)]
 
 
-def test_a_copy_that_is_being_made_is_told_with_its_lag(
-    fake_broker: FakeBroker, logs: LogManager
+@pytest.mark.parametrize("has_begun", [False, True])
+def test_an_accepted_move_is_a_future_log_with_its_lag(
+    fake_broker: FakeBroker, logs: LogManager, has_begun: bool
 ) -> None:
     log = logs.logs()[0]
     other = next(one for one in logs.directories if one is not log.directory)
-    logs.moving.add(logs.moving.begin(log, other))
+    logs.moving.pending.put(PendingMove("t", log.topic_id, 0, log.directory, other))
+    if has_begun:
+        logs.moving.add(logs.moving.begin(log, other))
     (result,) = (one for one in call(fake_broker).results if one.log_dir == other.path)
     copies = [p for topic in result.topics for p in topic.partitions if p.is_future_key]
     assert [(p.partition_index, p.partition_size, p.offset_lag) for p in copies] == [(0, 0, 1)]
+
+
+def test_a_cordoned_directory_is_marked(fake_broker: FakeBroker, logs: LogManager) -> None:
+    logs.cordon({"/b"})
+    assert [result.is_cordoned for result in call(fake_broker).results] == [False, True]
