@@ -165,6 +165,11 @@ class RealSite(Site):
         self.signal(node_id, number)
         assert self._processes[node_id].wait_ended(SECONDS_MAX), f"node {node_id} does not end"
 
+    def erase(self, node_id: int) -> None:
+        folder = self.folder(node_id)
+        for disk in (folder / "metadata", *folder.glob("disk-*")):
+            shutil.rmtree(disk, ignore_errors=True)
+
     def add_broker(self) -> int:
         node_id = max(self.broker_ids) + 1
         self.broker_ids.append(node_id)

@@ -22,6 +22,8 @@ Key = tuple[str, int]
 Records = set[tuple[int, bytes]]
 """The offset and the value of each record."""
 T = TypeVar("T")
+_WITHOUT_MACHINE = (Action.RUN, Action.ADD_BROKER, Action.STOP_NODE, Action.REPLACE_NODE)
+"""The actions that are possible for a node that is gone."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,6 +60,7 @@ class Site(ABC):
             Action.START_NODE: self._start_nodes,
             Action.STOP_NODE: self._stop_nodes,
             Action.RESTART_NODE: self._restart_nodes,
+            Action.REPLACE_NODE: self._replace_nodes,
             Action.ADD_BROKER: lambda _: self.wait_serving(self.add_broker()),
         }
         self._impossible_commands: list[list[str]] = []
@@ -84,6 +87,10 @@ class Site(ABC):
 
     @abstractmethod
     def kill(self, node_id: int) -> None: ...
+
+    @abstractmethod
+    def erase(self, node_id: int) -> None:
+        """Give a stopped node empty disks."""
 
     @abstractmethod
     def add_broker(self) -> int:
@@ -211,8 +218,7 @@ class Site(ABC):
             return False
         if step.action == Action.START_NODE:  # An operator starts those that still exist.
             return not step.node_ids or not self.gone.issuperset(step.node_ids)
-        needs_machine = step.action not in (Action.RUN, Action.ADD_BROKER, Action.STOP_NODE)
-        return not needs_machine or self.gone.isdisjoint(step.node_ids)
+        return step.action in _WITHOUT_MACHINE or self.gone.isdisjoint(step.node_ids)
 
     def execute(self, step: Step) -> None:
         if step.action != Action.WAIT:
@@ -227,6 +233,13 @@ class Site(ABC):
         node_ids = {*(step.node_ids or (*self.broker_ids, *self.setup.controller_ids))}
         for node_id in sorted(node_ids - self.running() - self.gone):
             self.start(node_id, *re.findall(r"with (--[a-z-]+)", step.text))
+
+    def _replace_nodes(self, step: Step) -> None:
+        assert self.gone.issuperset(step.node_ids), f"a healthy node is replaced: {step.text}"
+        for node_id in step.node_ids:
+            self.erase(node_id)
+            self.gone.remove(node_id)
+        self._start_nodes(step)
 
     def _stop_nodes(self, step: Step) -> None:
         for node_id in sorted(self.running().intersection(step.node_ids)):
