@@ -1,7 +1,5 @@
 """Each problem that the doctor or an alert names links to a short procedure in the manual."""
 
-import ast
-import inspect
 import re
 
 import pytest
@@ -9,9 +7,10 @@ import yaml
 
 from ottla.cli.terminal.status_view import finding_json
 from ottla.core.health.problems import ProblemKind
-from ottla.tools.local import doctor, health, procedures
+from ottla.tools.local import procedures
 from ottla.tools.local.checklist import with_checklist
 from ottla.tools.local.doctor import BrokerPlace, ClusterFacts, ReportedProblem, diagnose
+from ottla.tools.local.findings import Finding, FindingKind
 from tests.support.paths import ROOT
 
 WORDS_MAX = 250
@@ -77,14 +76,10 @@ def test_the_links_of_the_doctors_own_findings_lead_to_procedures():
         assert_is_procedure(link)
 
 
-@pytest.mark.parametrize("module", [doctor, health], ids=lambda module: module.__name__)
-def test_the_doctor_creates_no_finding_without_a_link(module):
-    nodes = ast.walk(ast.parse(inspect.getsource(module)))
-    calls = [node for node in nodes if isinstance(node, ast.Call)]
-    findings = [call for call in calls if ast.unparse(call.func) == "Finding"]
-    assert findings
-    for call in findings:
-        assert "procedure" in [keyword.arg for keyword in call.keywords], ast.unparse(call)
+def test_each_kind_of_the_doctors_own_findings_has_a_link_and_a_name_of_its_own():
+    assert {*FindingKind}.isdisjoint(kind.value for kind in ProblemKind)
+    for kind in FindingKind:
+        assert_is_procedure(Finding.with_steps(kind, "problem").procedure)
 
 
 def test_unmet_and_unchecked_items_of_the_checklist_have_a_link():

@@ -9,12 +9,16 @@ from typing import Final
 from broker.api.security.visible_topics import WITHHELD, VisibleTopics
 from broker.http.site.history import Snapshot
 from broker.http.site.messages import BrokerRow
+from controller.metadata.rules import rules_of
 from controller.metadata.state import ClusterState, TopicMetadata
 from controller.partitions.demotion import drained_brokers
 from ottla.core.configs.broker_configs import DRAINED
 from ottla.core.health.definitions import PartitionState, is_voter_absent, lagging_replicas
 from ottla.core.health.problems import ReportedProblem, decode_problems
 from ottla.core.health.unseen import Reason, Unseen
+from ottla.core.identifiers import uuid_text
+from ottla.core.levels import Level
+from ottla.tools.local.diagnosis.partitions import UNCLEAN
 from ottla.tools.local.doctor import AddressFacts, BrokerPlace, ClusterFacts
 from storage.process.slicing import paced
 
@@ -57,9 +61,11 @@ def metadata_facts(
     controller_id: int | None,
 ) -> ClusterFacts:
     """Return what the broker `node_id` knows about the brokers and about `topics`."""
-    partitions, targets = [], {}
+    partitions, targets, unclean = [], {}, {}
     for topic in topics:
         minimum = state.min_insync_replicas(topic.name)
+        if state.unclean_election_allowed(topic.name):
+            unclean[topic.name] = {UNCLEAN: "true"}
         for one in paced(topic.partitions):
             where = (topic.name, one.index, one.leader_id, one.replicas, one.isr)
             partitions.append(PartitionState(*where, minimum, one.adding_replicas))
@@ -81,7 +87,9 @@ def metadata_facts(
         partitions=partitions,
         places={i: BrokerPlace(_host(row.address), row.rack) for i, row in members.items()},
         settings={broker_id: {DRAINED.name: "true"} for broker_id in drained_brokers(state)},
+        topic_settings=unclean,
         targets=targets,
+        has_goals=rules_of(state) >= Level.GOALS,
         fenced_brokers={i: row.address for i, row in rows.items() if i not in members},
     )
 
@@ -94,7 +102,7 @@ def with_reports(
     facts: ClusterFacts, snapshot: Snapshot, *, visible: VisibleTopics | None
 ) -> ClusterFacts:
     """Add what the nodes have reported. `visible` is None if the user may see every topic."""
-    unseen, silent_voters = [*facts.unseen], []
+    unseen, silent_voters, voters = [*facts.unseen], [], {}
     reports = {
         broker_id: pulse.problems if pulse.HasField("problems") else None
         for broker_id, pulse in snapshot.pulses.items()
@@ -103,6 +111,10 @@ def with_reports(
         reports.setdefault(
             quorum.leader_id, quorum.problems if quorum.HasField("problems") else None
         )
+        voters = {
+            voter.node_id: uuid_text(voter.directory_id) if voter.directory_id else ""
+            for voter in quorum.voters
+        }
         silent_voters = [
             one.node_id
             for one in quorum.voters
@@ -116,7 +128,9 @@ def with_reports(
             unseen.append(Unseen(f"the problems of node {node_id}", Reason.OLD_VERSION))
         else:
             problems += _problems(f"node {node_id}", report, visible)
-    return replace(facts, problems=problems, silent_voters=silent_voters, unseen=unseen)
+    return replace(
+        facts, problems=problems, voters=voters, silent_voters=silent_voters, unseen=unseen
+    )
 
 
 def _problems(node: str, report: str, visible: VisibleTopics | None) -> Iterator[ReportedProblem]:

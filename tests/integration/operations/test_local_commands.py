@@ -92,7 +92,8 @@ def test_the_life_of_a_cluster(user: User) -> None:
     assert user.well("doctor").output == (
         "✓ All is well: all 3 brokers answer; each of 3 partitions has a leader and all its "
         "replicas in sync.\n"
-        "Hint: the cluster has no backup; add one with 'ottla up --archive DIR'.\n"
+        "Hint: the cluster has no backup; stop it, and add one with the option --archive of "
+        "'ottla up'.\n"
     )
 
     pids = user.pids()
@@ -112,7 +113,7 @@ def test_the_life_of_a_cluster(user: User) -> None:
     stopped = user.ottla("doctor")
     assert (stopped.code, stopped.output) == (
         1,
-        "✗ the cluster is stopped; start it with 'ottla up'.\n"
+        "✗ the cluster is stopped; start it with 'ottla up --detach'.\n"
         "  See docs/operate/recovery.md#a-node-is-down\n",
     )
     assert "the cluster is stopped; start it with 'ottla up'" in user.ottla("status").error

@@ -6,16 +6,19 @@ A setting that a broker does not report, as in another release or in Apache Kafk
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
 from ottla.core.health.problems import NAMES_MAX, named
-from ottla.tools.local import procedures
+from ottla.core.health.steps import Action, Step, command_step, manual_step
+from ottla.tools.local.diagnosis.partitions import UNCLEAN as UNCLEAN
+from ottla.tools.local.diagnosis.placement import plan_steps
 from ottla.tools.local.doctor import ClusterFacts, Diagnosis, Finding, backup_hints, machine_of
+from ottla.tools.local.findings import FindingKind, in_order
 from ottla.tools.local.reachability import is_loopback
 
-UNCLEAN: Final = "unclean.leader.election.enable"
+_MIN_ISR: Final = "min.insync.replicas"
 _COPIES: Final = 3
 _OWN_SETTINGS: Final = re.compile(
     r"(node|broker)\.(id|rack)|process\.roles|controller\.quorum\..*|ottla\.broker\..*"
@@ -26,14 +29,50 @@ _OWN_SETTINGS: Final = re.compile(
 
 
 def _setting(
-    facts: ClusterFacts, name: str, is_wrong: Callable[[str], bool], effect: str, remedy: str
+    facts: ClusterFacts,
+    name: str,
+    is_wrong: Callable[[str], bool],
+    effect: str,
+    change: str,
+    *,
+    before: Sequence[Step] = (),
+    value: str = "",
 ) -> Iterator[Finding]:
+    """Report the brokers with a wrong value. `change` describes the edit of their files.
+
+    `value` is the right value of a setting that can also be set at run time.
+    """
     brokers: dict[str, list[int]] = {}
     for broker_id, settings in facts.settings.items():
         if name in settings and is_wrong(settings[name]):
             brokers.setdefault(settings[name], []).append(broker_id)
-    for value, ids in brokers.items():
-        yield Finding(f"{name} is {value or 'not set'} on {_brokers(ids)}, so {effect}", remedy)
+    for wrong, ids in brokers.items():
+        if value and name in facts.run_time_defaults:
+            step = command_step("run {}", "config", "set", f"{name}={value}", "--all-brokers")
+        else:
+            step = _change(change, ids)
+        problem = f"{name} is {wrong or 'not set'} on {_brokers(ids)}, so {effect}"
+        yield Finding.with_steps(FindingKind.UNSAFE_SETTING, problem, *before, step)
+
+
+def _change(text: str, node_ids: Iterable[int]) -> Step:
+    return manual_step(Action.CHANGE_SETTINGS, text, node_ids=node_ids)
+
+
+def _set_for_topics(changes: Mapping[str, str]) -> list[Step]:
+    """Return the commands for the first topics. The next verdict names those that are left."""
+    return [
+        command_step("run {}", "config", "set", changes[topic], "--topic", topic)
+        for topic in in_order(changes)[:NAMES_MAX]
+    ]
+
+
+def _three_brokers(facts: ClusterFacts) -> list[Step]:
+    """Return the step that three replicas need first, if there is one."""
+    usable_count = sum(not facts.is_drained(broker_id) for broker_id in facts.places)
+    if usable_count >= _COPIES:
+        return []
+    return [manual_step(Action.ADD_BROKER, "start or add brokers until three can take replicas")]
 
 
 def _is(*values: str) -> Callable[[str], bool]:
@@ -45,11 +84,7 @@ def _brokers(ids: Iterable[int]) -> str:
 
 
 def _topics(names: Collection[str]) -> str:
-    return named("topic", _in_order(names))
-
-
-def _in_order(topics: Collection[str]) -> list[str]:
-    return sorted(topics, key=lambda name: (name.startswith("_"), name))
+    return named("topic", in_order(names))
 
 
 def _machines(facts: ClusterFacts) -> Iterator[Finding]:
@@ -57,23 +92,33 @@ def _machines(facts: ClusterFacts) -> Iterator[Finding]:
     stopped = {replica for one in facts.partitions for replica in one.replicas} - {*facts.places}
     if count + len(stopped) < _COPIES:
         where = "one machine" if count == 1 else f"{count} machines"
-        yield Finding(f"the brokers run on {where}", "run brokers on three or more")
+        add = manual_step(Action.ADD_BROKER, "run brokers on three or more")
+        yield Finding.with_steps(FindingKind.FEW_MACHINES, f"the brokers run on {where}", add)
     machines = [machine_of(host) for host in facts.voter_hosts]
     if machines and 2 * max(map(machines.count, machines)) >= len(machines):
-        yield Finding(
+        yield Finding.with_steps(
+            FindingKind.FEW_MACHINES,
             "the loss of one machine stops the quorum",
-            "run three or five controllers on separate machines",
+            manual_step(
+                Action.CHANGE_SETTINGS, "run three or five controllers on separate machines"
+            ),
         )
     if others := [i for i, host in facts.hosts.items() if host.platform != "linux"]:
-        yield Finding(f"the system of {_brokers(others)} is not Linux", "use Linux in production")
+        yield Finding.with_steps(
+            FindingKind.NOT_LINUX,
+            f"the system of {_brokers(others)} is not Linux",
+            manual_step(Action.REPAIR_HOST, "use Linux in production", node_ids=others),
+        )
 
 
 def _defaults(facts: ClusterFacts) -> Iterator[Finding]:
-    effect = "new topics have fewer than three replicas"
-    remedy = "set it to 3 on all nodes"
-    yield from _setting(facts, "default.replication.factor", _is("1", "2"), effect, remedy)
+    before = _three_brokers(facts)
+    name, effect = "default.replication.factor", "new topics have fewer than three replicas"
+    change = "set it to 3 on all nodes"
+    yield from _setting(facts, name, _is("1", "2"), effect, change, before=before)
     effect = "new topics can acknowledge a record that is on one disk"
-    yield from _setting(facts, "min.insync.replicas", _is("1"), effect, "set it to 2 on all nodes")
+    change = "set it to 2 on all nodes"
+    yield from _setting(facts, _MIN_ISR, _is("1"), effect, change, before=before, value="2")
 
 
 def _replicas(facts: ClusterFacts) -> Iterator[Finding]:
@@ -83,36 +128,60 @@ def _replicas(facts: ClusterFacts) -> Iterator[Finding]:
     ):
         if names := {one.topic for one in facts.partitions if len(one.replicas) == count}:
             # Without --topic, the plan would also lower the factor of topics with more replicas.
-            options = " ".join(f"--topic {name}" for name in _in_order(names)[:NAMES_MAX])
-            remedy = (
-                f"add replicas with 'ottla reassign plan --replication-factor 3 {options} "
-                "--out plan.json' and 'ottla reassign apply plan.json'"
+            options = [word for name in in_order(names)[:NAMES_MAX] for word in ("--topic", name)]
+            yield Finding.with_steps(
+                FindingKind.FEW_REPLICAS,
+                f"{_topics(names)} with {problem}",
+                *_three_brokers(facts),
+                *plan_steps("plan more with {}", "--replication-factor", _COPIES, *options),
             )
-            yield Finding(f"{_topics(names)} with {problem}", remedy)
-    known = [one for one in facts.partitions if one.topic in facts.topic_settings]
-    remedy = "run 'ottla config set --topic TOPIC min.insync.replicas=2'"
+    yield from _min_isr(facts)
+
+
+def _min_isr(facts: ClusterFacts) -> Iterator[Finding]:
+    known = [partition for partition in facts.partitions if partition.topic in facts.topic_settings]
     if names := {one.topic for one in known if one.min_insync_replicas == 1 < len(one.replicas)}:
+        # With fewer replicas in sync, the higher minimum would block writes at the next restart.
+        weak = {partition.topic for partition in known if len(partition.isr) < _COPIES}
         problem = "min.insync.replicas=1, so an acknowledged record may be on only one disk"
-        yield Finding(f"{_topics(names)} with {problem}", remedy)
-    if names := {one.topic for one in known if one.min_insync_replicas >= len(one.replicas) > 2}:
+        wait = manual_step(Action.WAIT, "raise it once each partition has three in-sync replicas")
+        steps = _set_for_topics(dict.fromkeys(names - weak, f"{_MIN_ISR}=2")) or [wait]
+        yield Finding.with_steps(
+            FindingKind.UNSAFE_MIN_ISR, f"{_topics(names)} with {problem}", *steps
+        )
+    changes = {
+        partition.topic: f"{_MIN_ISR}={len(partition.replicas) - 1}"
+        for partition in known
+        if partition.min_insync_replicas >= len(partition.replicas) > 2
+    }
+    if changes:
         problem = "a min.insync.replicas that requires every replica, so each restart blocks writes"
-        yield Finding(f"{_topics(names)} with {problem}", remedy)
+        steps = _set_for_topics(changes)
+        yield Finding.with_steps(
+            FindingKind.UNSAFE_MIN_ISR, f"{_topics(changes)} with {problem}", *steps
+        )
 
 
 def _elections(facts: ClusterFacts) -> Iterator[Finding]:
-    effect, remedy = "a replica that lacks records can become the leader", "set it to false"
-    yield from _setting(facts, UNCLEAN, _is("true"), effect, remedy)
+    effect = "a replica that lacks records can become the leader"
+    yield from _setting(facts, UNCLEAN, _is("true"), effect, "set it to false", value="false")
     if names := [name for name, own in facts.topic_settings.items() if own.get(UNCLEAN) == "true"]:
-        yield Finding(f"{_topics(names)} with {UNCLEAN}=true, so {effect}", remedy)
+        yield Finding.with_steps(
+            FindingKind.UNCLEAN_TOPICS,
+            f"{_topics(names)} with {UNCLEAN}=true, so {effect}",
+            *_set_for_topics(dict.fromkeys(names, f"{UNCLEAN}=false")),
+        )
 
 
 def _disks(facts: ClusterFacts) -> Iterator[Finding]:
     for broker_id, host in sorted(facts.hosts.items()):
         if host.volatile_directories:
-            yield Finding(
+            text = "move the data to a persistent volume"
+            yield Finding.with_steps(
+                FindingKind.VOLATILE_DISK,
                 f"broker {broker_id} keeps {', '.join(host.volatile_directories)} in memory or "
                 "inside its container",
-                "move the data to a persistent volume",
+                manual_step(Action.REPAIR_HOST, text, node_ids=[broker_id]),
             )
 
 
@@ -126,22 +195,28 @@ def _initialize(facts: ClusterFacts) -> Iterator[Finding]:
         if settings.get("controller.quorum.auto.join.enable") != "true"
     ]
     if ids:
-        yield Finding(
+        yield Finding.with_steps(
+            FindingKind.INITIALIZE_FLAG,
             f"--initialize is set on {_brokers(ids)}, so a controller that loses its disk can "
             "vote twice",
-            "restart without that flag",
+            _change("restart without that flag", ids),
         )
 
 
 def _security(facts: ClusterFacts) -> Iterator[Finding]:
     for name, value, effect, remedy in (
         ("allow.plaintext", "true", "ports may lack TLS", "add certificates, and remove it"),
-        ("authorizer.class.name", "", "every client may do everything", "set an authorizer"),
+        (
+            "authorizer.class.name",
+            "",
+            "every client may do everything",
+            "name the super.users, grant the other users their rights, and set an authorizer",
+        ),
         (
             "allow.everyone.if.no.acl.found",
             "true",
             "a resource without entries is open to all users",
-            "grant rights with 'ottla acl allow', and remove it",
+            "grant each user the rights that it needs, and remove it",
         ),
     ):
         yield from _setting(facts, name, _is(value), effect, remedy)
@@ -188,7 +263,8 @@ def _limits(facts: ClusterFacts) -> Iterator[Finding]:
     ]
     if ids and facts.has_quotas is False:
         problem = f"one client may use all connections and all capacity of {_brokers(ids)}"
-        yield Finding(problem, "lower max.connections.per.ip, or run 'ottla quota set'")
+        step = _change("lower max.connections.per.ip, or set a quota", ids)
+        yield Finding.with_steps(FindingKind.NO_CLIENT_LIMITS, problem, step)
 
 
 def _verified_email(facts: ClusterFacts) -> Iterator[Finding]:
@@ -211,9 +287,12 @@ def _same_settings(facts: ClusterFacts) -> Iterator[Finding]:
     for name, by_value in sorted(brokers.items()):
         if len(by_value) > 1 and not _OWN_SETTINGS.fullmatch(name):
             values = [f"{one or 'not set'} on {_brokers(ids)}" for one, ids in by_value.items()]
-            yield Finding(
+            yield Finding.with_steps(
+                FindingKind.SETTINGS_DIFFER,
                 f"{name} differs: {' but '.join(values[:NAMES_MAX])}",
-                "finish the upgrade" if name == "ottla.version" else "set one value on all nodes",
+                manual_step(Action.UPGRADE_NODE, "finish the upgrade")
+                if name == "ottla.version"
+                else _change("set one value on all nodes", facts.settings),
             )
 
 
@@ -253,17 +332,15 @@ def with_checklist(diagnosis: Diagnosis, facts: ClusterFacts, *, is_production: 
     required = findings if is_production else hints
     checks = CHECKS if is_production else _fitting_checks(facts)
     for check in checks:
-        found = (
-            replace(one, check=check.name, procedure=one.procedure or procedures.CHECKLIST)
-            for one in check.find(facts)
-        )
+        found = (replace(finding, check=check.name) for finding in check.find(facts))
         (required if check.is_required else hints).extend(found)
     if facts.unread and checks == CHECKS:
         problem = f"the checklist is not checked for {', '.join(facts.unread)}"
-        remedy = (
-            "it needs Ottla 0.4, and Describe and DescribeConfigs on the cluster and all topics"
+        step = manual_step(
+            Action.INVESTIGATE,
+            "it needs Ottla 0.4, and Describe and DescribeConfigs on the cluster and all topics",
         )
-        required.append(Finding(problem, remedy, procedure=procedures.CHECKLIST))
+        required.append(Finding.with_steps(FindingKind.CHECKLIST_UNCHECKED, problem, step))
     return Diagnosis(findings, hints)
 
 

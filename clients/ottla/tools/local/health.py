@@ -40,10 +40,11 @@ from ottla.core.health.definitions import VOTER_SILENT_MS as VOTER_SILENT_MS
 from ottla.core.health.definitions import is_voter_absent, lagging_replicas
 from ottla.core.health.host import HOST_SETTING, HostReport
 from ottla.core.health.load import LOAD_SETTING, BrokerLoad
+from ottla.core.health.steps import Action, manual_step, printable
 from ottla.core.health.unseen import Reason, Unseen
+from ottla.core.identifiers import uuid_text
 from ottla.core.reassignment.throttles import LISTS, RATES
 from ottla.protocol.extensions.hidden import Listing
-from ottla.tools.local import procedures
 from ottla.tools.local.archive import URL_SETTING
 from ottla.tools.local.checklist import UNCLEAN
 from ottla.tools.local.cluster import LocalCluster
@@ -57,7 +58,9 @@ from ottla.tools.local.doctor import (
     ReportedProblem,
     machine_of,
 )
+from ottla.tools.local.findings import FindingKind
 from ottla.tools.local.isolation import Isolation, isolated_among_fenced, isolation_at
+from ottla.tools.local.lost_voters import lost_voters
 from ottla.tools.local.plan import EVERYWHERE
 from ottla.tools.local.probes import brokers_seen as brokers_seen
 from ottla.tools.local.probes import cluster_at as cluster_at
@@ -67,6 +70,7 @@ from ottla.tools.local.readiness import problems_at, report_of_node, why_not_rea
 DIAL_SECONDS_MAX = 3.0
 QUORUM_SECONDS_MAX = 2.0
 QUORUM_ATTEMPTS_MAX = 2
+_OF_CLUSTER = "cluster (dynamic)"
 GROUPS_MAX = 1_000
 """The doctor looks for stalled members in this many stable groups."""
 
@@ -89,6 +93,7 @@ class _Quorum:
     hosts: Sequence[str] = ()
     unseen: Reason | None = None
     """Why the voters are unknown. `leader_id` is then the broker that DescribeCluster names."""
+    voters: Mapping[int, str] = field(default_factory=dict)
 
 
 def _quorum_at(address: str, security: Security | None) -> _Quorum:
@@ -107,6 +112,10 @@ def _quorum_at(address: str, security: Security | None) -> _Quorum:
         quorum.leader_id if quorum.leader_id >= 0 else None,
         [one.node_id for one in voter_states(quorum) if is_voter_absent(one.silent_ms)],
         [addresses[0].rpartition(":")[0].strip("[]") for addresses in listeners if addresses],
+        voters={
+            voter.node_id: uuid_text(voter.directory_id) if voter.directory_id else ""
+            for voter in quorum.voters
+        },
     )
 
 
@@ -312,6 +321,7 @@ def observe_for_doctor(
         facts,
         addresses=[replace(one, controller_id=quorum.leader_id) for one in facts.addresses],
         silent_voters=quorum.silent_voters,
+        voters=quorum.voters,
         voter_hosts=quorum.hosts,
         unread=() if quorum.hosts else ("the controllers",),
         unseen=[Unseen("the controllers", quorum.unseen)] if quorum.unseen else [],
@@ -336,12 +346,13 @@ def _dial_all(
     asked = [str(address) for address in parse_bootstrap(bootstrap)]
     known: dict[str, int | None] = dict.fromkeys(asked)
     if local is not None:
+        lost_ids = lost_voters(local)
         for node in local.plan.nodes:
             address = local.plan.address(node.node_id)
             known[address] = node.node_id
             alive = local.process(node.node_id) is not None
             why = "" if alive else local.why_ended(node.node_id)
-            nodes.append(NodeFacts(node.node_id, address, alive, why))
+            nodes.append(NodeFacts(node.node_id, address, alive, why, node.node_id in lost_ids))
     advertised: dict[str, int] = {}
     dialled: dict[str, AddressFacts] = {}
     places: dict[int, BrokerPlace] = {}
@@ -395,6 +406,9 @@ def _with_fenced(facts: ClusterFacts, admin: Admin, security: Security | None) -
     unasked = {*fenced.values()} - {one.address for one in facts.addresses}
     isolated = isolated_among_fenced(sorted(unasked), security)
     problems = [*facts.problems, *(one.problem for one in isolated)]
+    if fenced:  # only the advice on a fenced broker depends on it
+        with contextlib.suppress(OttlaError):
+            facts = replace(facts, has_goals=admin.has_goals())
     return replace(facts, fenced_brokers=fenced, problems=problems, unseen=unseen)
 
 
@@ -404,9 +418,10 @@ def _stalled_members(admin: Admin) -> list[Finding]:
         positions = positions_of_all(admin, stable[:GROUPS_MAX])
         lags = lags_of(admin, positions, may_read=lambda topic: False)
         groups = zip((one.group for one in positions), lags, strict=True)
+        step = manual_step(Action.CHANGE_CLIENTS, REMEDY)
         return [
-            Finding(str(one), REMEDY, procedure=procedures.STALLED_MEMBER)
-            for one in stalled_members(admin.cluster, groups)
+            Finding.with_steps(FindingKind.STALLED_MEMBER, str(member), step)
+            for member in stalled_members(admin.cluster, groups)
         ]
     except OttlaError:
         return []
@@ -468,6 +483,7 @@ def _with_brokers(facts: ClusterFacts, security: Security | None) -> ClusterFact
     """Add what only each broker knows."""
     settings, loads, hosts, unread, unseen = {}, {}, {}, [*facts.unread], [*facts.unseen]
     throttled: list[int | None] = []
+    run_time_defaults: set[str] = set()
     for broker_id, address in _responding_brokers(facts).items():
         if broker_id in facts.fenced_brokers:
             continue  # A fenced broker is a finding already, and a client sends no request to it.
@@ -475,7 +491,9 @@ def _with_brokers(facts: ClusterFacts, security: Security | None) -> ClusterFact
             _checking(f"the settings of broker {broker_id}", unseen),
             Admin(address, timeout_seconds=DIAL_SECONDS_MAX, security=security) as admin,
         ):
-            settings[broker_id] = _settings(admin, broker_id)
+            entries = admin.describe_configs(ConfigResource(ResourceKind.BROKER, str(broker_id)))
+            settings[broker_id] = {entry.name: entry.value or "" for entry in entries}
+            run_time_defaults |= {entry.name for entry in entries if entry.source == _OF_CLUSTER}
             throttled += _throttle_owners(admin, broker_id)
             if load := BrokerLoad.decode(_report(admin, broker_id, LOAD_SETTING)):
                 loads[broker_id] = load
@@ -489,25 +507,22 @@ def _with_brokers(facts: ClusterFacts, security: Security | None) -> ClusterFact
         loads=loads,
         settings=settings,
         hosts=hosts,
+        run_time_defaults=frozenset(run_time_defaults),
         throttled_brokers=[*dict.fromkeys(throttled)],
         unread=unread,
         unseen=unseen,
     )
 
 
-def _settings(admin: Admin, broker_id: int, names: Sequence[str] | None = None) -> dict[str, str]:
-    entries = admin.describe_configs(ConfigResource(ResourceKind.BROKER, str(broker_id)), names)
-    return {entry.name: entry.value or "" for entry in entries}
-
-
 def _throttle_owners(admin: Admin, broker_id: int) -> list[int | None]:
-    owners = {"broker (dynamic)": broker_id, "cluster (dynamic)": None}
+    owners = {"broker (dynamic)": broker_id, _OF_CLUSTER: None}
     entries = admin.describe_configs(ConfigResource(ResourceKind.BROKER, str(broker_id)), RATES)
     return [owners[entry.source] for entry in entries if entry.source in owners]
 
 
 def _report(admin: Admin, broker_id: int, name: str) -> str:
-    return _settings(admin, broker_id, [name]).get(name, "")
+    entries = admin.describe_configs(ConfigResource(ResourceKind.BROKER, str(broker_id)), [name])
+    return next((entry.value or "" for entry in entries if entry.name == name), "")
 
 
 def _with_problems(
@@ -553,11 +568,23 @@ def _problems_at_ports(http_addresses: Sequence[str]) -> Iterator[ReportedProble
     for address in http_addresses:
         found = problems_at(address, address)
         if found is None:
-            remedy = "start the node, or name the address of its http.listener"
-            found = [ReportedProblem(address, "", "no node responds to /health/ready", remedy)]
+            cause = "no node responds to /health/ready"
+            correct = manual_step(Action.CHANGE_CLIENTS, "name the address of its http.listener")
+            found = [
+                ReportedProblem(
+                    address, FindingKind.ADDRESS_UNREACHABLE.value, cause, ""
+                ).with_steps(
+                    manual_step(Action.START_NODE, "start the node"), correct.only_if("if it runs")
+                )
+            ]
         elif not found and (reasons := why_not_ready(address)):
-            cause = f"it is not ready ({'; '.join(reasons)})"
-            found = [ReportedProblem(address, "", cause, "ask again in 15 s for the cause")]
+            cause = printable(f"it is not ready ({'; '.join(reasons)})")
+            wait = manual_step(Action.WAIT, "ask again in 15 s for the cause")
+            found = [
+                ReportedProblem(address, FindingKind.NODE_NOT_READY.value, cause, "").with_steps(
+                    wait
+                )
+            ]
         yield from found
 
 

@@ -12,6 +12,9 @@ from collections.abc import Iterable
 from enum import Enum
 from typing import NamedTuple
 
+from ottla.core.health.steps import Action, Step, manual_step
+from ottla.tools.local.findings import Finding, FindingKind, start_step
+
 
 class DialFailure(Enum):
     """How a connection attempt failed."""
@@ -32,83 +35,121 @@ class Explanation(NamedTuple):
     remedy: str
 
 
-_OTHER_SIDE = (
+def _explained(problem: str, *steps: Step) -> Finding:
+    return Finding.with_steps(FindingKind.ADDRESS_UNREACHABLE, problem, *steps)
+
+
+_OTHER_SIDE = manual_step(
+    Action.CHANGE_CLIENTS,
     "connect to the listener that is meant for clients where you are (docker-compose.yml has "
-    "127.0.0.1:9092 for this machine and broker-1:9092 for containers)"
+    "127.0.0.1:9092 for this machine and broker-1:9092 for containers)",
+)
+_PUBLISHED = manual_step(
+    Action.INVESTIGATE,
+    "a published port must lead to the port of a listener that is bound to 0.0.0.0 inside the "
+    "container: compare 'ports' with listeners, and see whether the broker runs; a broker at its "
+    "limit of connections or open files closes them too, which --http shows",
 )
 
 
 def explain_advertised(
     broker_id: int, address: str, failure: DialFailure, asked: Iterable[str]
 ) -> Explanation | None:
+    """Return the texts of `advertised_finding`."""
+    finding = advertised_finding(broker_id, address, failure, asked)
+    return None if finding is None else Explanation(finding.problem, finding.remedy)
+
+
+def explain_given(address: str, failure: DialFailure) -> Explanation | None:
+    """Return the texts of `given_finding`."""
+    finding = given_finding(address, failure)
+    return None if finding is None else Explanation(finding.problem, finding.remedy)
+
+
+def advertised_finding(
+    broker_id: int, address: str, failure: DialFailure, asked: Iterable[str]
+) -> Finding | None:
     """Explain why a broker's advertised address does not work here.
 
     Returns None if no specific reason is known. `asked` are the addresses that the user gave, to
     which the first connections were made.
     """
+
+    def change(text: str) -> Step:
+        return manual_step(Action.CHANGE_SETTINGS, text, node_ids=[broker_id])
+
     who = f"broker {broker_id} advertises {address}"
-    host = _host(address)
-    asked_hosts = {_host(one) for one in asked}
+    host = host_of(address)
+    asked_hosts = {*map(host_of, asked)}
     match failure:
         case DialFailure.UNRESOLVED:
-            return Explanation(
+            advertise = change("set advertised.listeners to a name that clients can resolve")
+            return _explained(
                 f"{who}, a name that does not resolve here (the name of a container resolves "
                 "only in its own network)",
-                f"{_OTHER_SIDE}, or set advertised.listeners to a name that clients can resolve",
+                _OTHER_SIDE,
+                advertise.only_if("if there is none"),
             )
         case DialFailure.REFUSED | DialFailure.SILENT if is_loopback(host) and not any(
             map(is_loopback, asked_hosts)
         ):
-            return Explanation(
+            advertise = change("set advertised.listeners to an address that clients can reach")
+            return _explained(
                 f"{who}, which works only on the broker's own machine: here it refers to this "
                 "machine",
-                f"{_OTHER_SIDE}, or set advertised.listeners to an address that clients can reach",
+                _OTHER_SIDE,
+                advertise.only_if("if there is none"),
             )
         case DialFailure.SILENT if _is_private(host) and host not in asked_hosts:
-            return Explanation(
-                f"{who}, an address of a private network that cannot be reached from here; it may "
-                "be inside a container's network",
+            advertise = change(
                 "give the broker a separate listener for outside clients, and advertise the "
                 "machine's name there: advertised.listeners=INSIDE://broker-1:9092,"
-                "OUTSIDE://machine.example:9094",
+                "OUTSIDE://machine.example:9094"
+            )
+            return _explained(
+                f"{who}, an address of a private network that cannot be reached from here; it may "
+                "be inside a container's network",
+                start_step("broker", [broker_id]),
+                advertise.only_if("if it runs"),
             )
         case DialFailure.REFUSED:
-            return Explanation(
+            publish = change("publish the port under the advertised number")
+            return _explained(
                 f"{who}, where the port is closed",
-                "start the broker; if it runs in a container, publish the port under the "
-                "advertised number",
+                start_step("broker", [broker_id]),
+                publish.only_if("if it runs in a container"),
             )
         case DialFailure.CLOSED:
-            return Explanation(f"{who}, where connections are closed at once", _PUBLISHED)
+            return _explained(f"{who}, where connections are closed at once", _PUBLISHED)
     return None
 
 
-def explain_given(address: str, failure: DialFailure) -> Explanation | None:
+def given_finding(address: str, failure: DialFailure) -> Finding | None:
     """Explain why an address from the user does not work. Returns None if no reason is known."""
     match failure:
         case DialFailure.UNRESOLVED:
-            return Explanation(
-                f"{address} is a name that does not resolve here",
+            correct = manual_step(
+                Action.CHANGE_CLIENTS,
                 "correct it; names of containers resolve only in their own network, where "
                 "'docker run --network ottla_default …' starts a container",
             )
+            return _explained(f"{address} is a name that does not resolve here", correct)
         case DialFailure.CLOSED:
-            return Explanation(
+            read = manual_step(
+                Action.INVESTIGATE,
+                "the broker's log shows whether it needs or refuses a client certificate "
+                "(--tls-cert)",
+            )
+            return _explained(
                 f"{address} closes connections at once",
-                "if the port uses TLS, add --tls-ca; if you did, the broker's log shows whether it "
-                f"needs or refuses a client certificate (--tls-cert); {_PUBLISHED}",
+                manual_step(Action.CHANGE_CLIENTS, "if the port uses TLS, add --tls-ca"),
+                read.only_if("if you did"),
+                _PUBLISHED.only_if("if it uses none"),
             )
     return None
 
 
-_PUBLISHED = (
-    "a published port must lead to the port of a listener that is bound to 0.0.0.0 inside the "
-    "container: compare 'ports' with listeners, and see whether the broker runs; a broker at its "
-    "limit of connections or open files closes them too, which --http shows"
-)
-
-
-def _host(address: str) -> str:
+def host_of(address: str) -> str:
     return address.rpartition(":")[0].strip("[]")
 
 

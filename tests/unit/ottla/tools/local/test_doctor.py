@@ -50,7 +50,7 @@ def test_no_archive_is_a_hint_and_an_archive_on_some_brokers_is_a_finding() -> N
 
 def test_a_stopped_cluster_is_one_finding() -> None:
     facts = ClusterFacts([node(1, False), node(2, False)], [address(1, error="refused")])
-    assert problems(facts) == ["the cluster is stopped; start it with 'ottla up'"]
+    assert problems(facts) == ["the cluster is stopped; start it with 'ottla up --detach'"]
 
 
 def test_a_dead_node_is_named_once_in_its_own_words() -> None:
@@ -100,8 +100,8 @@ def test_a_node_that_is_cut_off_is_not_advised_to_recover_the_quorum() -> None:
 def test_an_advertised_address_that_does_not_respond() -> None:
     facts = ClusterFacts(addresses=[address(1), address(2, error="timed out")])
     assert problems(facts) == [
-        "broker 2 advertises 127.0.0.1:9093, which does not answer (timed out); start the broker, "
-        "or correct its advertised.listeners"
+        "broker 2 advertises 127.0.0.1:9093, which does not answer (timed out); start broker 2; "
+        "if it runs, correct its advertised.listeners"
     ]
 
 
@@ -164,7 +164,8 @@ def test_partitions_that_are_offline_under_minimum_or_behind() -> None:
     found = problems(ClusterFacts(addresses=[address(1), address(2)], partitions=partitions))
     assert found == [
         "4 partitions (lost-0, lost-1, lost-2, …) without a leader; start broker 3, which has "
-        "the data; if that is impossible, 'ottla leader elect --unclean' accepts the loss",
+        "the data; if its disk is lost for good, accept the loss of records with "
+        "'ottla leader elect --unclean --topic lost'",
         "1 partition (short-0) with fewer in-sync replicas than min.insync.replicas, so "
         "writes with acks=all are refused; start broker 3",
         "1 partition (slow-0) with a replica that is not in sync; start broker 3",
@@ -178,7 +179,7 @@ def test_a_replica_that_a_move_is_adding_is_no_fault_and_hides_none() -> None:
 
     assert found((1, 3), (1,)) == found((1, 2, 3), (1, 2)) == []
     assert (
-        "are refused; if it does not catch up by itself, check broker 2"
+        "are refused; wait; if it does not catch up by itself, check broker 2"
         in found((1, 2, 3), (1,))[0]
     )
     assert "not in sync" in found((1, 2, 3), (1, 3))[0]

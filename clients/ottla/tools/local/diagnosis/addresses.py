@@ -1,0 +1,142 @@
+"""Findings on the addresses that clients use, and on what the brokers there report. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import Final
+
+from ottla.core.health.problems import ProblemKind
+from ottla.core.health.steps import Action, Step, manual_step
+from ottla.tools.local.diagnosis.facts import (
+    NOT_REGISTERED,
+    AddressFacts,
+    ClusterFacts,
+)
+from ottla.tools.local.findings import (
+    MEND_CAUSES,
+    Finding,
+    FindingKind,
+    start_step,
+)
+from ottla.tools.local.reachability import (
+    DialFailure,
+    advertised_finding,
+    given_finding,
+    host_of,
+    is_loopback,
+)
+
+_CORRECT_ADDRESS: Final = manual_step(
+    Action.CHANGE_CLIENTS, "name another with --bootstrap"
+).only_if("if the address is wrong")
+
+
+def failed_addresses(facts: ClusterFacts) -> Iterator[Finding]:
+    alive = {node.address: node.node_id for node in facts.nodes if node.process_alive}
+    stopped = {node.address for node in facts.nodes} - alive.keys()
+    for address in facts.addresses:
+        if address.error is None or address.address in stopped:
+            continue
+        if address.address in facts.fenced_brokers.values() and address.address not in alive:
+            continue  # see `fenced_brokers`
+        if address.address in alive and facts.has_problem(*NOT_REGISTERED):
+            continue
+        if address.failure is DialFailure.ISOLATED:
+            continue  # it is among the reported problems
+        if address.failure is DialFailure.REFUSED_CLIENT:
+            text = "name your user with --user, or the cluster with --cluster"
+            step = manual_step(Action.CHANGE_CLIENTS, text)
+            yield Finding.with_steps(FindingKind.CLIENT_REFUSED, address.error, step)
+        else:
+            yield _unreachable(facts, address, local_id=alive.get(address.address))
+
+
+def _unreachable(facts: ClusterFacts, address: AddressFacts, *, local_id: int | None) -> Finding:
+    """Explain a failed connection. `local_id` is the running local node with this address."""
+    kind, broker_id = FindingKind.ADDRESS_UNREACHABLE, address.broker_id
+    if broker_id is None:
+        subject = address.address
+        explained = given_finding(address.address, address.failure)
+    else:
+        subject = f"broker {broker_id} advertises {address.address}, which"
+        explained = advertised_finding(broker_id, address.address, address.failure, facts.asked)
+    problem = f"{subject} does not answer ({address.error})"
+    if local_id is not None:
+        text = f"the process runs but does not serve: 'ottla logs {local_id}' says why"
+        step = manual_step(Action.INVESTIGATE, text, node_ids=[local_id])
+        return Finding.with_steps(kind, problem, step)
+    if explained is not None:
+        return explained
+    if broker_id is None:
+        return Finding.with_steps(kind, problem, *_steps_for_given(facts, address.address))
+    correct = manual_step(
+        Action.CHANGE_SETTINGS, "correct its advertised.listeners", node_ids=[broker_id]
+    )
+    start = start_step("broker", [broker_id])
+    return Finding.with_steps(kind, problem, start, correct.only_if("if it runs"))
+
+
+def _steps_for_given(facts: ClusterFacts, address: str) -> list[Step]:
+    """Return the steps for an address of the user at which nothing responds."""
+    if facts.problems:
+        return [MEND_CAUSES]
+    if any(other.error is None for other in facts.addresses):
+        forget = manual_step(Action.CHANGE_CLIENTS, "replace it or remove its address")
+        return [
+            manual_step(Action.START_NODE, "other brokers respond, so start this one"),
+            forget.only_if("if its machine is gone"),
+        ]
+    ask = manual_step(Action.INVESTIGATE, "ask it with --http and its http.listener")
+    start = "start the node at this address"
+    if is_loopback(host_of(address)):
+        start += ", or start a cluster with 'ottla up'"
+    return [
+        manual_step(Action.START_NODE, start),
+        _CORRECT_ADDRESS,
+        ask.only_if("if the node runs"),
+    ]
+
+
+def differing_views(facts: ClusterFacts) -> Iterator[Finding]:
+    responding = [address for address in facts.addresses if address.error is None]
+    clusters = {address.cluster_id for address in responding if address.cluster_id}
+    if len(clusters) > 1:
+        yield Finding.with_steps(
+            FindingKind.SEVERAL_CLUSTERS,
+            f"the addresses belong to {len(clusters)} clusters ({', '.join(sorted(clusters))})",
+            manual_step(Action.CHANGE_CLIENTS, "name the brokers of one cluster with --bootstrap"),
+        )
+        return
+    if facts.has_problem(ProblemKind.CONTROLLER_STUCK, *NOT_REGISTERED):
+        return
+    if all(address.controller_id is None for address in responding):
+        yield Finding.with_steps(
+            FindingKind.NO_CONTROLLER,
+            "no broker knows an active controller, so nothing can be created or elected",
+            manual_step(
+                Action.START_NODE, "start the controllers again: a majority of them must run"
+            ),
+        )
+    everyone = frozenset().union(*(address.brokers_seen for address in responding))
+    wait = manual_step(Action.WAIT, "wait a few seconds")
+    for address in responding:
+        if unseen := everyone - address.brokers_seen:
+            node_ids = [] if address.broker_id is None else [address.broker_id]
+            restart = manual_step(Action.RESTART_NODE, "restart that broker", node_ids=node_ids)
+            yield Finding.with_steps(
+                FindingKind.METADATA_LAGS,
+                f"{address.address} does not see broker {', '.join(map(str, sorted(unseen)))}",
+                replace(wait, text=f"its metadata lags: {wait.text}"),
+                restart.only_if("if it still lags"),
+            )
+    for node_id in sorted({node.node_id for node in facts.nodes if node.process_alive} - everyone):
+        read = manual_step(
+            Action.INVESTIGATE, f"'ottla logs {node_id}' says why", node_ids=[node_id]
+        )
+        yield Finding.with_steps(
+            FindingKind.NODE_NOT_READY,
+            f"node {node_id} runs but is not part of the cluster yet",
+            wait,
+            read.only_if("if this does not change"),
+        )

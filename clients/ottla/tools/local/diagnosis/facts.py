@@ -1,0 +1,164 @@
+"""What an observer has seen of a cluster. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Final
+
+from ottla.core.configs.broker_configs import DRAINED
+from ottla.core.health.definitions import PartitionState
+from ottla.core.health.host import HostReport
+from ottla.core.health.load import BrokerLoad
+from ottla.core.health.problems import ProblemKind, ReportedProblem
+from ottla.core.health.unseen import Unseen
+from ottla.tools.local.findings import Finding
+from ottla.tools.local.reachability import DialFailure, is_loopback
+
+SOME_TOPICS: Final = "some topics"
+"""The entry of `ClusterFacts.unread` for a user who may not see every topic."""
+NOT_REGISTERED: Final = (
+    ProblemKind.UNKNOWN_QUORUM,
+    ProblemKind.NO_QUORUM,
+    ProblemKind.DUPLICATE_NODE_ID,
+)
+"""The problems that explain why a running broker is no member of the cluster."""
+
+
+@dataclass(frozen=True, slots=True)
+class NodeFacts:
+    """One node of a local cluster."""
+
+    node_id: int
+    address: str
+    process_alive: bool
+    why_ended: str = ""
+    has_lost_metadata: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class AddressFacts:
+    """One address that clients use, and the result of connecting to it."""
+
+    address: str
+    broker_id: int | None
+    """The broker that advertises the address, or None if the user gave the address."""
+    error: str | None = None
+    failure: DialFailure = DialFailure.OTHER
+    """The kind of the error."""
+    brokers_seen: frozenset[int] = frozenset()
+    cluster_id: str | None = None
+    controller_id: int | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class BrokerPlace:
+    """Where a broker runs. Brokers that advertise the same host are on one machine."""
+
+    host: str
+    rack: str | None
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterFacts:
+    """Everything that was observed about a cluster."""
+
+    nodes: Sequence[NodeFacts] = ()
+    addresses: Sequence[AddressFacts] = ()
+    partitions: Sequence[PartitionState] = ()
+    data_folder: str | None = None
+    free_bytes: int | None = None
+    asked: Sequence[str] = ()
+    """The addresses that the user gave."""
+    problems: Sequence[ReportedProblem] = ()
+    silent_voters: Sequence[int] = ()
+    """The controllers that do not respond to the active one."""
+    places: Mapping[int, BrokerPlace] = field(default_factory=dict)
+    """The host and rack of each broker, by broker id."""
+    has_archive: Mapping[int, bool] = field(default_factory=dict)
+    """Whether a broker has an archive, for each broker that has shown its ottla.archive.url."""
+    loads: Mapping[int, BrokerLoad] = field(default_factory=dict)
+    """The load of each broker that has reported it, by broker id."""
+    settings: Mapping[int, Mapping[str, str]] = field(default_factory=dict)
+    """The settings of each broker that has shown them. Unset values and secrets are empty."""
+    hosts: Mapping[int, HostReport] = field(default_factory=dict)
+    topic_settings: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
+    """For each topic, only the settings that the checks need."""
+    voter_hosts: Sequence[str] = ()
+    has_quotas: bool | None = None
+    stalled_members: Sequence[Finding] = ()
+    """The members of groups that do not fetch their partitions."""
+    unread: Sequence[str] = ()
+    """What the checklist needs and the cluster has not shown, such as "broker 2"."""
+    targets: Mapping[tuple[str, int], tuple[int, ...]] | None = None
+    """The target replicas of each moving partition, or None if the cluster has not listed them."""
+    throttled_brokers: Sequence[int | None] = ()
+    """The brokers with a throttled rate that was set at run time. The entry None is the
+    cluster-wide default.
+    """
+    fenced_brokers: Mapping[int, str] = field(default_factory=dict)
+    """The address of each broker that is registered and fenced."""
+    unseen: Sequence[Unseen] = ()
+    """What the verdict needs and the cluster has not shown."""
+    voters: Mapping[int, str] = field(default_factory=dict)
+    """The directory id of each voter, by node id. An unknown directory id is empty."""
+    has_goals: bool = True
+    """Whether the cluster accepts `ottla broker remove`, which needs metadata.version 29."""
+    run_time_defaults: frozenset[str] = frozenset()
+    """The settings that were set at run time for all brokers, which overrides their files."""
+
+    @property
+    def active_controller_id(self) -> int | None:
+        known = (address.controller_id for address in self.addresses)
+        return next((node_id for node_id in known if node_id is not None), None)
+
+    @property
+    def members(self) -> frozenset[int]:
+        """The brokers that any responding broker lists."""
+        return frozenset().union(*(address.brokers_seen for address in self.addresses))
+
+    @property
+    def stopped_nodes(self) -> frozenset[int]:
+        """The nodes of a local cluster whose processes do not run."""
+        return frozenset(node.node_id for node in self.nodes if not node.process_alive)
+
+    @property
+    def unreachable_brokers(self) -> frozenset[int]:
+        """The brokers that are stopped or serve no client.
+
+        A broker that refuses only this user is not among them.
+        """
+        failed = {
+            address.broker_id
+            for address in self.addresses
+            if address.error is not None and address.failure is not DialFailure.REFUSED_CLIENT
+        }
+        failed -= {address.broker_id for address in self.addresses if address.error is None}
+        return self.stopped_nodes.union(broker_id for broker_id in failed if broker_id is not None)
+
+    @property
+    def live_brokers(self) -> frozenset[int]:
+        return self.members - self.unreachable_brokers - self.fenced_brokers.keys()
+
+    def is_drained(self, broker_id: int) -> bool:
+        return self.settings.get(broker_id, {}).get(DRAINED.name) == "true"
+
+    def has_problem(self, *kinds: ProblemKind) -> bool:
+        """Return whether a node reports such a problem, so that no guess at its cause is needed."""
+        return any(problem.kind == kind.value for problem in self.problems for kind in kinds)
+
+    def kinds_reported_by(self, node_id: int) -> set[str]:
+        return {problem.kind for problem in self.problems if problem.node == f"node {node_id}"}
+
+    def is_reached(self, node_id: int) -> bool:
+        """Return whether the node has responded to the observer, which proves that it runs."""
+        fenced_address = self.fenced_brokers.get(node_id)
+        return bool(self.kinds_reported_by(node_id)) or any(
+            address.error is None
+            and (address.broker_id == node_id or address.address == fenced_address)
+            for address in self.addresses
+        )
+
+
+def machine_of(host: str) -> str:
+    return "localhost" if is_loopback(host) else host.lower()

@@ -1,0 +1,118 @@
+"""Advice that does not count against the health of a cluster. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from ottla.core.configs.config_spec import split_list
+from ottla.core.health.load import WINDOW_SECONDS, BrokerLoad
+from ottla.core.health.problems import NAMES_MAX, named
+from ottla.core.health.steps import Action, Step, command_step, manual_step
+from ottla.core.reassignment.throttles import LISTS, RATES, entries_of
+from ottla.tools.local.diagnosis.facts import (
+    SOME_TOPICS,
+    ClusterFacts,
+)
+from ottla.tools.local.findings import (
+    Finding,
+    FindingKind,
+)
+
+_UTILIZATION_HIGH = 0.7
+_RUNNING_MIN = 0.1
+"""Below this share of running time, a broker has almost no load, however long it waits for a core.
+"""
+_LAG_MS_HIGH = 10
+_THROTTLES_SHOWN_MAX = 10
+
+
+def urgent_hints(facts: ClusterFacts) -> Iterator[Finding]:
+    """Yield the hints that are shown even if there are findings.
+
+    A stalled member is only a hint, because it is its client's problem.
+    """
+    yield from facts.stalled_members
+    yield from load_hints(facts)
+    yield from _leftover_throttles(facts)
+
+
+def _leftover_throttles(facts: ClusterFacts) -> Iterator[Finding]:
+    """Report throttles that no move uses. They are hints, since an operator may want them."""
+    if facts.targets is None:
+        return
+    lists = {
+        topic: [entry for name in LISTS for entry in split_list(settings.get(name, ""))]
+        for topic, settings in facts.topic_settings.items()
+    }
+    in_use = {one.topic for one in entries_of(facts.targets, facts.topic_settings)}
+    in_use |= {topic for topic, _ in facts.targets if "*" in lists.get(topic, ())}
+    # The rates also serve the moves of topics that this user cannot see.
+    for broker_id in () if in_use or SOME_TOPICS in facts.unread else facts.throttled_brokers:
+        if broker_id is None:
+            yield _leftover("the default of all brokers", _unset(*RATES, "--all-brokers"))
+        else:
+            yield _leftover(f"broker {broker_id}", _unset(*RATES, "--broker", broker_id))
+    topics = sorted(topic for topic in lists.keys() - in_use if lists[topic])
+    for topic in topics[:_THROTTLES_SHOWN_MAX]:
+        yield _leftover(f"topic {topic}", _unset(*LISTS, "--topic", topic))
+    if more := topics[_THROTTLES_SHOWN_MAX:]:
+        again = manual_step(Action.WAIT, "remove the throttles above, and ask again for the next")
+        yield _leftover(f"each of {named('more topic', more)}", again)
+
+
+def _unset(*words: str | int) -> Step:
+    return command_step("remove it with {}", "config", "unset", *words)
+
+
+def _leftover(owner: str, step: Step) -> Finding:
+    return Finding.with_steps(
+        FindingKind.LEFTOVER_THROTTLE,
+        f"{owner} has a replication throttle that no reassignment uses, which can keep a follower "
+        "out of sync",
+        step,
+    )
+
+
+def load_hints(facts: ClusterFacts) -> Iterator[Finding]:
+    """Report the brokers that were near their CPU limit for a minute. They are slow but healthy."""
+    for broker_id, load in sorted(facts.loads.items()):
+        lacks_quota = load.quota_used >= _UTILIZATION_HIGH
+        is_busy = load.utilization >= _UTILIZATION_HIGH and load.running >= _RUNNING_MIN
+        if load.seconds < WINDOW_SECONDS or not (lacks_quota or is_busy):
+            continue
+        problem = f"broker {broker_id} was {load.utilization:.0%} busy in the last minute, "
+        if load.lag_ms >= _LAG_MS_HIGH:
+            problem += f"and each step of a request waited about {load.lag_ms:.0f} ms"
+        else:
+            problem += "so more load will raise its latency"
+        if load.clients:
+            problem += "; its busiest clients are " + ", ".join(
+                f"{one.client_id!r} of user {one.user!r} ({one.share:.0%})"
+                for one in load.clients[:NAMES_MAX]
+            )
+        yield Finding.with_steps(FindingKind.OVERLOADED, problem, *_relieve(broker_id, load))
+
+
+def _relieve(broker_id: int, load: BrokerLoad) -> list[Step]:
+    if load.quota_used >= _UTILIZATION_HIGH > load.running:
+        text = f"raise the CPU limit of its container, which is {load.quota_used:.0%} used"
+        return [manual_step(Action.REPAIR_HOST, text, node_ids=[broker_id])]
+    if load.waiting > load.running / 2:
+        text = f"give it a core of its own: it waited for one {load.waiting:.0%} of the time"
+        return [manual_step(Action.REPAIR_HOST, text, node_ids=[broker_id])]
+    text = "raise linger.ms of producers, or limit a client with a quota of request_percentage"
+    add = manual_step(Action.ADD_BROKER, "add a broker and fill it")
+    return [manual_step(Action.CHANGE_CLIENTS, text), add.only_if("if that is not enough")]
+
+
+def backup_hints(facts: ClusterFacts) -> Iterator[Finding]:
+    if facts.has_archive and not any(facts.has_archive.values()):
+        text = (
+            "stop it, and add one with the option --archive of 'ottla up'"
+            if facts.nodes
+            else "set ottla.archive.url on all brokers"
+        )
+        step = manual_step(Action.CHANGE_SETTINGS, text, node_ids=facts.has_archive)
+        hint = Finding.with_steps(FindingKind.NO_BACKUP, "the cluster has no backup", step)
+        yield replace(hint, check="backup")

@@ -1,0 +1,211 @@
+"""Findings on nodes: those that are stopped, fenced or silent, and what they report. Pure.
+
+A step removes a broker or a voter only if nothing shows that the node runs, and if the cluster can
+do without it (rule 63).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import Final
+
+from ottla.core.health.problems import ProblemKind, ReportedProblem
+from ottla.core.health.steps import Action, Step, command_step, manual_step
+from ottla.tools.local.diagnosis.facts import (
+    NOT_REGISTERED,
+    SOME_TOPICS,
+    ClusterFacts,
+    NodeFacts,
+)
+from ottla.tools.local.findings import (
+    MEND_CAUSES,
+    Finding,
+    FindingKind,
+    procedure_for,
+    start_step,
+)
+
+_AUTO_JOIN: Final = "controller.quorum.auto.join.enable"
+_VOTERS_MIN: Final = 3
+"""A smaller quorum does not survive the loss of a voter."""
+_OF_MISSING_NODES: Final = {ProblemKind.NO_QUORUM.value, ProblemKind.BROKER_ISOLATED.value}
+_EXPLAIN_SILENCE: Final = {
+    ProblemKind.NOT_A_VOTER.value,
+    ProblemKind.CONTROLLER_STUCK.value,
+    ProblemKind.METADATA_REMOVED.value,
+}
+
+
+def stopped_nodes(facts: ClusterFacts) -> Iterator[Finding]:
+    """Report the stopped nodes of a local cluster."""
+    stopped = [node for node in facts.nodes if not node.process_alive]
+    if stopped and len(stopped) == len(facts.nodes):
+        start = command_step("start it with {}", "up", "--detach", node_ids=facts.stopped_nodes)
+        yield Finding.with_steps(FindingKind.CLUSTER_STOPPED, "the cluster is stopped", start)
+        return
+    for node in stopped:
+        problem = node.why_ended or f"node {node.node_id} does not run"
+        yield Finding.with_steps(FindingKind.NODE_STOPPED, problem, _start_local(facts, node))
+
+
+def _start_local(facts: ClusterFacts, node: NodeFacts) -> Step:
+    if node.has_lost_metadata:
+        text = "rebuild it from the other nodes with {}"
+        return command_step(text, "up", "--detach", node_ids=[node.node_id])
+    if len(facts.stopped_nodes) > 1:
+        # `ottla restart` waits until its node is ready, which may need another stopped node.
+        text = "start the stopped nodes with {}; their data is kept"
+        return command_step(text, "up", "--detach", node_ids=facts.stopped_nodes)
+    text = "start it again with {}; its data is kept"
+    return command_step(text, "restart", node.node_id, node_ids=[node.node_id])
+
+
+def reported_problems(facts: ClusterFacts) -> Iterator[Finding]:
+    """Report the problems of the nodes. Equal problems of several nodes are one finding."""
+    reporters: dict[ReportedProblem, dict[str, None]] = {}
+    # Without a controller, nobody fences a dead broker, and its followers suspect the network.
+    has_unfenced_dead = facts.active_controller_id is None and bool(facts.unreachable_brokers)
+    for problem in facts.problems:
+        if not (has_unfenced_dead and problem.kind == ProblemKind.BROKER_UNREACHABLE.value):
+            shared = replace(_corrected(facts, problem), node="")
+            reporters.setdefault(shared, {})[problem.node] = None
+    for problem, names in reporters.items():
+        yield Finding(
+            f"{', '.join(names)}: {problem.cause}",
+            problem.remedy,
+            procedure=procedure_for(problem.kind),
+            kind=problem.kind,
+            steps=problem.steps,
+        )
+
+
+def _corrected(facts: ClusterFacts, problem: ReportedProblem) -> ReportedProblem:
+    """Replace the remedy of a node that misses other nodes, if the observer knows their state."""
+    active_id = facts.active_controller_id
+    if problem.kind == ProblemKind.NO_QUORUM.value and active_id is not None:
+        text = f"controller {active_id} is active for other nodes: repair the network to it"
+        return problem.with_steps(manual_step(Action.REPAIR_NETWORK, text, node_ids=[active_id]))
+    is_intact = not any(node.has_lost_metadata for node in facts.nodes)
+    if (
+        problem.kind in _OF_MISSING_NODES
+        and active_id is None
+        and facts.stopped_nodes
+        and is_intact
+    ):
+        return problem.with_steps(start_step("node", facts.stopped_nodes))
+    return problem
+
+
+def fenced_brokers(facts: ClusterFacts) -> Iterator[Finding]:
+    """Report fenced brokers, even those without replicas. Local nodes have their own findings."""
+    local_ids = {node.node_id for node in facts.nodes}
+    explaining = {kind.value for kind in (ProblemKind.BROKER_ISOLATED, *NOT_REGISTERED)}
+    for broker_id, address in sorted(facts.fenced_brokers.items()):
+        if broker_id in local_ids or facts.kinds_reported_by(broker_id) & explaining:
+            continue
+        if facts.is_reached(broker_id):
+            yield Finding.with_steps(
+                FindingKind.BROKER_CUT_OFF,
+                f"broker {broker_id} at {address} runs, but is fenced",
+                *_check_link(facts, broker_id),
+            )
+        else:
+            yield Finding.with_steps(
+                FindingKind.BROKER_DOWN,
+                f"broker {broker_id} at {address} does not answer the controller, and is fenced",
+                start_step("broker", [broker_id]),
+                _check_running(broker_id),
+                _give_up_broker(facts, broker_id),
+            )
+
+
+def _give_up_broker(facts: ClusterFacts, broker_id: int) -> Step:
+    """Return the step for a broker that does not return."""
+    if _can_remove_broker(facts, broker_id):
+        step = command_step("run {}", "broker", "remove", broker_id, node_ids=[broker_id])
+    else:
+        text = "start a node with the same node.id on an empty disk"
+        step = manual_step(Action.REPLACE_NODE, text, node_ids=[broker_id])
+    return step.only_if("if it is gone for good")
+
+
+def _can_remove_broker(facts: ClusterFacts, broker_id: int) -> bool:
+    """Return whether each replica of the broker has a leader, and another broker to move to."""
+    is_known = all(unseen.subject not in (SOME_TOPICS, "the partitions") for unseen in facts.unseen)
+    if not is_known or not facts.has_goals or facts.active_controller_id is None:
+        return False
+    usable = {live_id for live_id in facts.live_brokers if not facts.is_drained(live_id)}
+    return all(
+        partition.leader_id is not None
+        and not usable.issubset({*partition.replicas} - {*partition.adding_replicas})
+        for partition in facts.partitions
+        if broker_id in partition.replicas
+    )
+
+
+def silent_voters(facts: ClusterFacts) -> Iterator[Finding]:
+    """Report the controllers that do not respond to the active one."""
+    for node_id in sorted(set(facts.silent_voters) - facts.stopped_nodes):
+        if facts.is_reached(node_id):
+            is_explained = facts.kinds_reported_by(node_id) & _EXPLAIN_SILENCE
+            yield Finding.with_steps(
+                FindingKind.VOTER_CUT_OFF,
+                f"node {node_id} runs, but its controller does not respond to the active one",
+                *([MEND_CAUSES] if is_explained else _check_link(facts, node_id)),
+            )
+        else:
+            yield Finding.with_steps(
+                FindingKind.VOTER_SILENT,
+                f"controller {node_id} does not respond to the active controller",
+                start_step("controller", [node_id]),
+                _check_running(node_id),
+                *_give_up_voter(facts, node_id),
+            )
+
+
+def _give_up_voter(facts: ClusterFacts, node_id: int) -> list[Step]:
+    """Return the alternative for a voter that does not return, or none if it may still run."""
+    is_unfenced = node_id in facts.members and node_id not in facts.fenced_brokers
+    # A node that was asked with --http is known only by its address, so it may be this voter.
+    may_be_reporting = any(
+        problem.kind in _EXPLAIN_SILENCE and not problem.node.startswith("node ")
+        for problem in facts.problems
+    )
+    responding_count = len(facts.voters.keys() - {*facts.silent_voters})
+    if is_unfenced or may_be_reporting or 2 * responding_count <= len(facts.voters):
+        return []
+    condition = "if it is gone for good"
+    # With the directory id, a late command cannot remove the voter's successor.
+    directory = ("--directory-id", facts.voters[node_id]) if facts.voters.get(node_id) else ()
+    remove = command_step(
+        "run {}", "quorum", "remove-voter", node_id, *directory, node_ids=[node_id]
+    )
+    if responding_count >= _VOTERS_MIN and responding_count % 2 == 1:
+        return [remove.only_if(condition)]
+    text = "start a node with the same node.id on an empty disk"
+    if any(settings.get(_AUTO_JOIN) == "true" for settings in facts.settings.values()):
+        text += ", which replaces the voter by itself"
+        return [manual_step(Action.REPLACE_NODE, text, node_ids=[node_id]).only_if(condition)]
+    text += " with --join, and follow what it reports"
+    return [remove.only_if(condition), manual_step(Action.REPLACE_NODE, text, node_ids=[node_id])]
+
+
+def _check_running(node_id: int) -> Step:
+    step = manual_step(Action.REPAIR_NETWORK, "check its log and its network", node_ids=[node_id])
+    return step.only_if("if it runs")
+
+
+def _check_link(facts: ClusterFacts, node_id: int) -> list[Step]:
+    """Return the steps for a node that runs, and that the active controller does not hear."""
+    read = manual_step(Action.INVESTIGATE, f"read the log of node {node_id}", node_ids=[node_id])
+    active_id = facts.active_controller_id
+    if active_id is None or active_id == node_id:
+        return [read]
+    repair = manual_step(
+        Action.REPAIR_NETWORK,
+        f"check the network and the firewalls between node {node_id} and node {active_id}, which "
+        "is the active controller",
+        node_ids=[node_id, active_id],
+    )
+    return [repair, read.only_if("if that link works")]

@@ -1,0 +1,164 @@
+"""Findings on partitions that lack a leader or an in-sync replica. Pure."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import Final
+
+from ottla.core.health.definitions import PartitionState, lagging_replicas, required_in_sync
+from ottla.core.health.problems import NAMES_MAX, ProblemKind
+from ottla.core.health.steps import Action, Step, command_step, manual_step
+from ottla.tools.local.diagnosis.facts import (
+    ClusterFacts,
+)
+from ottla.tools.local.findings import (
+    MEND_CAUSES,
+    Finding,
+    FindingKind,
+    in_order,
+    listed,
+    named_partitions,
+    start_step,
+)
+
+UNCLEAN: Final = "unclean.leader.election.enable"
+_OPTIONS_MAX: Final = 20
+"""The most topics or partitions in one command. The next verdict names those that are left."""
+
+
+def faulty_partitions(facts: ClusterFacts, pause: Callable[[], None]) -> Iterator[Finding]:
+    # Without a controller, the metadata keeps dead brokers as leaders and in the ISR. With one, a
+    # broker that stays in the ISR is alive, even if the observer cannot reach it.
+    dead = facts.unreachable_brokers if facts.active_controller_id is None else frozenset()
+    offline, stuck, under_min, behind = [], [], [], []
+    for partition in facts.partitions:
+        if partition.leader_id is None or partition.leader_id in dead:
+            offline.append(partition)
+        elif not dead.isdisjoint(partition.isr):
+            stuck.append(partition)
+        elif len(partition.isr) < required_in_sync(partition, partition.min_insync_replicas):
+            under_min.append(partition)
+        elif lagging_replicas(partition):
+            behind.append(partition)
+        pause()
+    yield from _without_leader(facts, offline)
+    if stuck:
+        yield Finding.with_steps(
+            FindingKind.ISR_STUCK,
+            f"{named_partitions(stuck)} with an in-sync replica that does not respond and that no "
+            "controller can remove, so writes with acks=all time out",
+            start_step("broker", dead & _holders(stuck)),
+        )
+    if under_min:
+        yield Finding.with_steps(
+            FindingKind.UNDER_MIN_ISR,
+            f"{named_partitions(under_min)} with fewer in-sync replicas than min.insync.replicas, "
+            "so writes with acks=all are refused",
+            *_start_or_wait(facts, under_min),
+        )
+    if behind:
+        yield Finding.with_steps(
+            FindingKind.REPLICA_LAGS,
+            f"{named_partitions(behind)} with a replica that is not in sync",
+            *_start_or_wait(facts, behind),
+        )
+
+
+def _holders(partitions: Iterable[PartitionState]) -> set[int]:
+    """Return the brokers that may have all committed records of one of these partitions."""
+    return {replica for partition in partitions for replica in partition.isr or partition.replicas}
+
+
+def _without_leader(facts: ClusterFacts, partitions: Sequence[PartitionState]) -> Iterator[Finding]:
+    live = facts.live_brokers
+    waiting = [partition for partition in partitions if not _holders([partition]) <= live]
+    others = [partition for partition in partitions if _holders([partition]) <= live]
+    if waiting:
+        steps = [MEND_CAUSES]
+        if stopped := _stopped(facts, _holders(waiting)):
+            verb = "has" if len(stopped) == 1 else "have"
+            steps = [start_step("broker", stopped, f", which {verb} the data")]
+            steps += _accept_loss(facts, waiting, stopped)
+        problem = f"{named_partitions(waiting)} without a leader"
+        yield Finding.with_steps(FindingKind.NO_LEADER, problem, *steps)
+    if others and facts.active_controller_id is None:
+        yield Finding.with_steps(
+            FindingKind.NO_CONTROLLER,
+            f"{named_partitions(others)} without a leader",
+            manual_step(
+                Action.START_NODE,
+                "only an active controller can elect one: start a majority of the controllers",
+            ),
+        )
+    elif others and not facts.has_problem(ProblemKind.DIRECTORY_MISSING, ProblemKind.LOG_DAMAGED):
+        holders = _holders(others)
+        text = f"read the log of {listed('broker', holders)}"
+        yield Finding.with_steps(
+            FindingKind.NO_LEADER,
+            f"{named_partitions(others)} without a leader, although the brokers with the data run",
+            MEND_CAUSES
+            if facts.has_problem(ProblemKind.LOG_DIRECTORY_OFFLINE)
+            else manual_step(Action.INVESTIGATE, text, node_ids=holders),
+        )
+
+
+def _accept_loss(
+    facts: ClusterFacts, partitions: Sequence[PartitionState], stopped: set[int]
+) -> list[Step]:
+    """Return the alternative of unclean elections, for the partitions that they give a leader.
+
+    A partition is left out if a broker that may have its records still runs, or is a local node
+    with its folder in place. With unclean elections enabled, the controller needs no command.
+    """
+    if facts.active_controller_id is None:
+        return []
+    live = facts.live_brokers
+    gone = stopped - (facts.members - facts.fenced_brokers.keys()) - facts.stopped_nodes
+    failing = {ProblemKind.LOG_DIRECTORY_OFFLINE.value}
+    able = {broker_id for broker_id in live if not facts.kinds_reported_by(broker_id) & failing}
+    indexes: dict[str, list[int]] = {}
+    for partition in partitions:
+        is_automatic = facts.topic_settings.get(partition.topic, {}).get(UNCLEAN) == "true"
+        is_lost = _holders([partition]) - able <= gone
+        if is_lost and not is_automatic and not able.isdisjoint(partition.replicas):
+            indexes.setdefault(partition.topic, []).append(partition.index)
+    counts = Counter(partition.topic for partition in facts.partitions) if indexes else {}
+    whole = [topic for topic in in_order(indexes) if len(indexes[topic]) == counts[topic]]
+    selections = [_repeated("--topic", whole)] if whole else []
+    for topic in in_order(indexes.keys() - {*whole})[:NAMES_MAX]:
+        selections.append(["--topic", topic, *_repeated("--partition", sorted(indexes[topic]))])
+    steps = [
+        command_step(
+            "run {}" if number else "accept the loss of records with {}",
+            *("leader", "elect", "--unclean", *selection),
+            loses_records=True,
+        )
+        for number, selection in enumerate(selections)
+    ]
+    if steps:
+        disks = "its disk is" if len(stopped) == 1 else "all their disks are"
+        steps[0] = steps[0].only_if(f"if {disks} lost for good")
+    return steps
+
+
+def _repeated(option: str, values: Sequence[object]) -> list[str]:
+    return [word for value in values[:_OPTIONS_MAX] for word in (option, str(value))]
+
+
+def _start_or_wait(facts: ClusterFacts, partitions: Sequence[PartitionState]) -> list[Step]:
+    lagging = {replica for partition in partitions for replica in lagging_replicas(partition)}
+    if stopped := _stopped(facts, lagging):
+        return [start_step("broker", stopped)]
+    if any(map(facts.kinds_reported_by, lagging)) or lagging & facts.fenced_brokers.keys():
+        return [MEND_CAUSES]
+    check = manual_step(Action.INVESTIGATE, f"check {listed('broker', lagging)}", node_ids=lagging)
+    wait = manual_step(Action.WAIT, "wait", node_ids=lagging)
+    return [wait, check.only_if("if it does not catch up by itself")]
+
+
+def _stopped(facts: ClusterFacts, broker_ids: set[int]) -> set[int]:
+    """Return the brokers that do not run. A broker that has responded runs, even if fenced."""
+    running = {node.node_id for node in facts.nodes if node.process_alive}
+    missing = broker_ids - facts.live_brokers - running
+    return {broker_id for broker_id in missing if not facts.is_reached(broker_id)}

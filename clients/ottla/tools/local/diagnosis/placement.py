@@ -1,0 +1,98 @@
+"""Findings on partitions whose replicas share a machine or a rack. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from typing import Final
+
+from ottla.core.health.definitions import PartitionState, lagging_replicas
+from ottla.core.health.steps import Action, Step, command_step, manual_step
+from ottla.tools.local.diagnosis.facts import (
+    ClusterFacts,
+    machine_of,
+)
+from ottla.tools.local.findings import (
+    MEND_CAUSES,
+    Finding,
+    FindingKind,
+    named_partitions,
+)
+
+_PLAN_FILE: Final = "plan.json"
+
+
+def plan_steps(text: str, *options: str | int) -> list[Step]:
+    """Return the steps that plan moves with these options, and apply them."""
+    return [
+        command_step(text, "reassign", "plan", *options, "--out", _PLAN_FILE),
+        command_step("run {}", "reassign", "apply", _PLAN_FILE),
+    ]
+
+
+def shared_machines(facts: ClusterFacts, pause: Callable[[], None]) -> Iterator[Finding]:
+    machine = {broker_id: machine_of(place.host) for broker_id, place in facts.places.items()}
+    machines = len({*machine.values()})
+    if not 1 < machines < len(machine):
+        return
+    crowded = [
+        (partition, replicas)
+        for partition, replicas in _placements(facts, pause)
+        if len({machine.get(replica, replica) for replica in replicas}) < len(replicas)
+    ]
+    if not crowded:
+        return
+    # A broker without a rack counts as a rack of its own.
+    racks = {(machine[i], place.rack or i) for i, place in facts.places.items()}
+    needed = min(len(replicas) for _, replicas in crowded)
+    steps = []
+    if machines < needed:
+        text = f"{needed} replicas need {needed} machines: add one"
+        steps.append(manual_step(Action.ADD_BROKER, text))
+    if len(racks) > machines or len({rack for _, rack in racks}) < min(needed, machines):
+        text = "give the brokers of each machine a broker.rack of their own"
+        steps.append(manual_step(Action.CHANGE_SETTINGS, text, node_ids=facts.places))
+    names = named_partitions(partition for partition, _ in crowded)
+    yield Finding.with_steps(
+        FindingKind.SHARED_MACHINE,
+        f"{names} with several replicas on one machine",
+        *_after_outage(facts, [*steps, *plan_steps("run {}")]),
+    )
+
+
+def shared_racks(facts: ClusterFacts, pause: Callable[[], None]) -> Iterator[Finding]:
+    """Report partitions with two replicas in one rack, although another usable rack has none."""
+    racks = {broker_id: place.rack for broker_id, place in facts.places.items() if place.rack}
+    usable = {rack for broker_id, rack in racks.items() if not facts.is_drained(broker_id)}
+    crowded = []
+    for partition, replicas in _placements(facts, pause) if usable else ():
+        used = [racks[replica] for replica in replicas if replica in racks]
+        # A stopped broker may be in a rack that seems unused.
+        stopped_count = sum(replica not in facts.places for replica in replicas)
+        if len({*used}) < len(used) and len(usable - {*used}) > stopped_count:
+            crowded.append(partition)
+    if crowded:
+        yield Finding.with_steps(
+            FindingKind.SHARED_RACK,
+            f"{named_partitions(crowded)} on fewer racks than possible, so one rack has several "
+            "replicas",
+            *_after_outage(facts, [command_step("run {}", "reassign", "rebalance")]),
+        )
+
+
+def _after_outage(facts: ClusterFacts, steps: list[Step]) -> list[Step]:
+    """Return `steps`, unless a node is missing: a plan would move the replicas off its broker."""
+    is_whole = facts.active_controller_id is not None and not facts.fenced_brokers
+    return steps if is_whole else [MEND_CAUSES]
+
+
+def _placements(
+    facts: ClusterFacts, pause: Callable[[], None]
+) -> Iterator[tuple[PartitionState, tuple[int, ...]]]:
+    """Yield each partition with the replicas that it will have when its move has ended."""
+    for partition in facts.partitions:
+        if facts.targets is not None:
+            key = partition.topic, partition.index
+            yield partition, facts.targets.get(key, partition.replicas)
+        elif not lagging_replicas(partition):  # otherwise it may be moving
+            yield partition, partition.replicas
+        pause()
