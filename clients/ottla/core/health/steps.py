@@ -35,6 +35,8 @@ class Action(StrEnum):
     CHANGE_SETTINGS = "change_settings"
     """Edit the settings file of a node or a client."""
     EMPTY_FOLDER = "empty_folder"
+    DELETE_FILES = "delete_files"
+    """Delete a file or folder that Ottla has set aside. The node keeps running."""
     MOUNT_DISK = "mount_disk"
     ENLARGE_DISK = "enlarge_disk"
     """Make more bytes or inodes free, without touching the files of Ottla."""
