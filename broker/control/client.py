@@ -47,7 +47,7 @@ from controller.metadata.state import MissedMarker, PartitionMetadata
 from controller.timeouts import UsualDelay
 from ottla.core.clock import Clock
 from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
-from ottla.core.health.problems import Problem, ProblemKind
+from ottla.core.health.problems import Problem
 from ottla.core.identifiers import Uuid
 from ottla.core.levels import Level
 from storage.directories.directory import StopState
@@ -194,20 +194,7 @@ class ControllerClient:
             yield self._refusal
         yield from self._locator.problems()
         yield from self.reports.log_ends.problems()
-        yield from self._missing_mounts()
         yield from self._time.problems()
-
-    def _missing_mounts(self) -> Iterator[Problem]:
-        us = self._cache.state.brokers.get(self._identity.broker_id)
-        for mount in us.mounts if us is not None and us.broker_epoch == self.broker_epoch else ():
-            if mount.is_missing:
-                yield Problem(
-                    ProblemKind.DIRECTORY_MISSING,
-                    f"no disk is mounted at {mount.mount_point}, so log directory {mount.path} "
-                    "has begun empty, and fills the file system below",
-                    f"stop this broker, move {mount.path} elsewhere, mount the disk and start the "
-                    "broker; to do without that disk, name the new place in log.dirs instead",
-                )
 
     # ---- running
 

@@ -14,13 +14,15 @@ import grpc.aio
 
 from broker.control.settings import ControlSettings
 from controller import channels
-from controller.active.registrations import RECOVER
+from controller.active.registrations import UNKNOWN_QUORUM_STEPS
 from controller.callers import NAMELESS
 from controller.generated import control_pb2 as pb
 from controller.generated import control_pb2_grpc
+from controller.quorum import remedies
 from ottla.core.configs.config_spec import shown
 from ottla.core.errors import ConfigError
 from ottla.core.health.problems import Problem, ProblemKind
+from ottla.core.health.steps import Action, manual_step
 
 if TYPE_CHECKING:
     from controller.generated.control_pb2_grpc import ControlAsyncStub
@@ -120,26 +122,34 @@ class Locator:
             return
         if self._outdated is not None:
             address, found, known = self._outdated
-            yield Problem(
+            yield Problem.with_steps(
                 ProblemKind.UNKNOWN_QUORUM,
                 f"the active controller at {address} has epoch {found}, and this broker has seen "
                 f"{known}, so its metadata is new or was restored from an old copy",
-                RECOVER,
+                *UNKNOWN_QUORUM_STEPS,
             )
         else:
-            yield Problem(
+            yield Problem.with_steps(
                 ProblemKind.NO_QUORUM,
                 f"no active controller among {', '.join(self._settings.controllers)}",
-                "start a majority of the controllers; if their disks are lost for good, run "
-                "'ottla recover controller' on one that is left, or else 'ottla recover brokers'",
+                remedies.start_controllers(),
+                manual_step(
+                    Action.INVESTIGATE,
+                    "follow the steps in /health/ready of a controller, which knows whether "
+                    "'ottla recover controller' or 'ottla recover brokers' applies",
+                ).only_if("if their disks are lost for good"),
             )
 
     def _foreign_problem(self, address: str, cluster_id: str) -> Problem:
-        return Problem(
+        return Problem.with_steps(
             ProblemKind.FOREIGN_CONTROLLER,
             f"the controller at {address} belongs to cluster {shown(cluster_id)}, this node to "
             f"{self._cluster_id}",
-            "correct cluster.id or controller.quorum.bootstrap.servers, or stop that controller",
+            manual_step(
+                Action.CHANGE_SETTINGS,
+                "correct cluster.id or controller.quorum.bootstrap.servers, or stop that "
+                "controller",
+            ),
         )
 
     async def find(self, controller_epoch_min: int) -> KnownController:

@@ -18,13 +18,17 @@ from broker.control.metadata_cache import MetadataCache, MetadataDelta
 from broker.control.requests import LogPosition
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.rules import rules_of
-from controller.metadata.state import PARTITIONS_PER_RECORD, PartitionMetadata
+from controller.metadata.state import PARTITIONS_PER_RECORD, ClusterState, PartitionMetadata
 from controller.partitions.elections import awaited_directories, awaits_log_ends
 from ottla.core.errors import ProtocolError
 from ottla.core.health.problems import Problem, ProblemKind, named
+from ottla.core.health.steps import Action, Step, command_step, manual_step
 from ottla.core.identifiers import Uuid
 from ottla.core.levels import Level
 from storage.process.slicing import Steps, each
+
+ELECTIONS_NAMED_MAX = 5
+"""The most commands in one remedy. The next ones are named when these have run."""
 
 PartitionId = tuple[Uuid, int]
 LogPositions = Callable[[Sequence[PartitionId]], Sequence[LogPosition]]
@@ -84,6 +88,7 @@ class LogEndReports:
         """Report the partitions that wait for missing directories."""
         state = self._cache.state
         names: list[str] = []
+        keys: set[PartitionId] = set()
         broker_ids: set[int] = set()
         for key in sorted(self._leaderless):
             partition = state.partition(*key)
@@ -95,15 +100,21 @@ class LogEndReports:
                 awaited = [self._broker_id]
             if awaited:
                 broker_ids.update(awaited, partition.without_directory)
+                keys.add(key)
                 names.append(f"{state.topics[key[0]].name}-{key[1]}")
         if names:
-            yield Problem(
+            mount = "mount its disk or correct log.dirs"
+            first, *further = _unclean_elections(state, keys)
+            yield Problem.with_steps(
                 ProblemKind.DIRECTORY_MISSING,
                 f"{named('partition', sorted(names))} without a leader, because the log directory "
                 f"of broker {', '.join(map(str, sorted(broker_ids)))} is empty, replaced or an "
                 "older copy",
-                "stop that broker, mount its disk or correct log.dirs, and start it; if the disk "
-                "is lost for good, 'ottla leader elect --unclean' accepts the loss",
+                manual_step(Action.STOP_NODE, "stop that broker", node_ids=broker_ids),
+                manual_step(Action.MOUNT_DISK, mount, node_ids=broker_ids),
+                manual_step(Action.START_NODE, "start it", node_ids=broker_ids),
+                first.only_if("if the disk is lost for good"),
+                *further,
             )
 
     def _holds_back(self, partition: PartitionMetadata) -> bool:
@@ -164,3 +175,28 @@ class LogEndReports:
             await self._send(report)
         except ProtocolError:
             return  # the partitions stay in `_wanted` and are reported after a pause
+
+
+def _unclean_elections(state: ClusterState, keys: set[PartitionId]) -> list[Step]:
+    """Return the commands that accept the loss of these partitions, and of no other one.
+
+    Another partition without a leader may only wait for a broker that is stopped.
+    """
+    scopes: list[tuple[str | int, ...]] = []
+    covers_all = True
+    for topic in state.topics.values():
+        leaderless = [
+            partition.index for partition in topic.partitions if partition.leader_id is None
+        ]
+        lost = [index for index in leaderless if (topic.topic_id, index) in keys]
+        if lost != leaderless:
+            covers_all = False
+            scopes += [("--topic", topic.name, "--partition", index) for index in lost]
+        elif lost:
+            scopes.append(("--topic", topic.name))
+    return [
+        command_step(
+            "{} accepts the loss", "leader", "elect", "--unclean", *scope, loses_records=True
+        )
+        for scope in ([()] if covers_all else scopes[:ELECTIONS_NAMED_MAX])
+    ]

@@ -8,6 +8,7 @@ from typing import Final
 from controller.generated import control_pb2 as pb
 from ottla.core.clock import TOLERANCE_MS, Clock, ClusterClock, ClusterTime, cluster_clock_of
 from ottla.core.health.problems import Problem, ProblemKind
+from ottla.core.health.steps import Action, command_step, manual_step
 from ottla.core.text.units import offset_text, time_text
 
 _SYNCHRONIZE: Final = "synchronize that machine's clock, for example with NTP"
@@ -35,20 +36,22 @@ class TimeReceiver:
         if (time := self.clock.time()) is None:
             return
         if time.jump_ms:
-            yield Problem(
+            yield Problem.with_steps(
                 ProblemKind.CLOCK_UNCONFIRMED,
                 f"a controller's clock is {offset_text(time.jump_ms)} the last confirmed time, "
                 "after a stop, a sleep or a jump; retention and expiry ignore the difference for "
                 f"another {time_text(time.wait_ms / 1000)}",
-                "if the clock is wrong, correct it; if it is right, wait or run "
-                "'ottla clock confirm'",
+                manual_step(Action.REPAIR_HOST, "correct it").only_if("if the clock is wrong"),
+                command_step("wait or run {}", "clock", "confirm", loses_records=True).only_if(
+                    "if it is right"
+                ),
             )
         offsets_ms = {**self._last.voter_offsets_ms, self._node_id: self.clock.offset_ms()}
         for node_id, offset_ms in sorted(offsets_ms.items()):
             is_explained = time.jump_ms > 0 and abs(offset_ms - time.jump_ms) <= TOLERANCE_MS
             if abs(offset_ms) > TOLERANCE_MS and not is_explained:
-                yield Problem(
+                yield Problem.with_steps(
                     ProblemKind.CLOCK_DIFFERS,
                     f"the clock of node {node_id} is {offset_text(offset_ms)} the cluster's time",
-                    _SYNCHRONIZE,
+                    manual_step(Action.REPAIR_HOST, _SYNCHRONIZE, node_ids=[node_id]),
                 )

@@ -35,6 +35,8 @@ class OkToStop:
         self.metadata: Callable[[], ClusterState | None] | None = None
         """Returns None while no controller keeps the broker's metadata up to date."""
         self.voters: Callable[[], Awaitable[Sequence[VoterState]]] | None = None
+        self.controller_count = 0
+        """The number of controllers that the settings of this controller name."""
         self._node_id = node_id
         self._readiness = readiness
         self._lock = asyncio.Lock()
@@ -64,6 +66,7 @@ class OkToStop:
             live_brokers=() if state is None else {*filter(state.is_active, state.brokers)},
             voters=None if serves_clients and state is None else voters,
             machine=machine_of_node(self._node_id, hosts),
+            controller_count=self.controller_count,
         )
         facts = {
             "replicas": None if state is None else len(partitions),

@@ -15,8 +15,10 @@ from controller.generated import metadata_pb2 as pb
 from controller.image import MetadataImage
 from controller.metadata.rules import rules_of
 from controller.metadata.state import ClusterState
+from controller.quorum.remedies import recovery_steps
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.problems import Problem, ProblemKind
+from ottla.core.health.steps import Action, manual_step
 from ottla.core.identifiers import Uuid
 
 REFUSALS_MAX: Final = 16
@@ -27,9 +29,12 @@ for a moment, until its previous process is fenced.
 REPORTED_FOR_MS: Final = 60_000
 UNHEARD: Final = ", unless the first has ended and its lease has not"
 """The end of the message for a refusal that lasts at most one lease, however long a lease is."""
-RECOVER: Final = (
-    "start the controllers with their old metadata folders; if those are lost, stop all nodes and "
-    "run 'ottla recover brokers'; if the broker's data is not needed, empty its log.dirs"
+UNKNOWN_QUORUM_STEPS: Final = (
+    manual_step(Action.MOUNT_DISK, "start the controllers with their old metadata folders"),
+    *recovery_steps(None, "if those are lost"),
+    manual_step(Action.EMPTY_FOLDER, "empty its log.dirs", loses_records=True).only_if(
+        "if the broker's data is not needed"
+    ),
 )
 
 
@@ -124,9 +129,10 @@ def problem_of(refusal: ProtocolError) -> Problem | None:
     match refusal.code:
         case ErrorCode.DUPLICATE_BROKER_REGISTRATION:
             remedy = "stop one of them, and give it a node.id and log.dirs of its own"
-            return Problem(ProblemKind.DUPLICATE_NODE_ID, cause, remedy)
+            step = manual_step(Action.CHANGE_SETTINGS, remedy)
+            return Problem.with_steps(ProblemKind.DUPLICATE_NODE_ID, cause, step)
         case ErrorCode.LOG_DIR_NOT_FOUND:
-            return Problem(ProblemKind.UNKNOWN_QUORUM, cause, RECOVER)
+            return Problem.with_steps(ProblemKind.UNKNOWN_QUORUM, cause, *UNKNOWN_QUORUM_STEPS)
         case _:
             return None
 

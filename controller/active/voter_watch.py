@@ -10,11 +10,13 @@ from collections.abc import Iterator
 from typing import Final
 
 from controller.active.active_controller import ActiveController
+from controller.quorum import remedies
 from controller.quorum.members import NO_VOTER, OTHER_DIRECTORY
 from controller.quorum.metadata_log import WatchedVoter
 from controller.timeouts import Stall
 from ottla.core.clock import Clock
 from ottla.core.health.problems import Problem, ProblemKind
+from ottla.core.health.steps import Action, manual_step
 from storage.process.tasks import repeat
 
 WATCH_MS: Final = 100
@@ -73,33 +75,35 @@ class VoterWatch:
             cause = f"the quorum thread of controller {self._node_id} makes no progress"
         if self._voter.is_alone:
             cause += ", and no other controller exists, so the metadata cannot change"
-        return Problem(
+        node_ids = [self._node_id]
+        text = "check that disk: the controller continues by itself when the disk responds"
+        restart = manual_step(Action.RESTART_NODE, "restart the node", node_ids=node_ids)
+        return Problem.with_steps(
             ProblemKind.CONTROLLER_STUCK,
             cause,
-            "check that disk: the controller continues by itself when the disk responds; if the "
-            "disk works, restart the node",
+            manual_step(Action.REPAIR_DISK, text, node_ids=node_ids),
+            restart.only_if("if the disk works"),
         )
 
     def _no_quorum(self) -> Problem:
         silent = self._voter.silent_voters()
         if not silent:
-            return Problem(
+            text = "check the load, the disks and the network of the controllers"
+            return Problem.with_steps(
                 ProblemKind.NO_QUORUM,
                 "the quorum elects no leader, although all voters respond",
-                "check the load, the disks and the network of the controllers",
+                manual_step(Action.INVESTIGATE, text),
             )
         for why in silent.values():
             if NO_VOTER in why or OTHER_DIRECTORY in why:
-                return Problem(
-                    ProblemKind.NOT_A_VOTER,
-                    why,
-                    "if its own metadata folder is lost, stop this controller, empty "
-                    "metadata.log.dir, and start it with --join, never with --initialize",
-                )
+                # non_voter.py replaces this problem if the refusal has named the voters.
+                text = "compare metadata.log.dir with the directories in the quorum's description"
+                step = manual_step(Action.INVESTIGATE, text, node_ids=[self._node_id])
+                return Problem.with_steps(ProblemKind.NOT_A_VOTER, why, step)
         named = ", ".join(f"{one} ({why})" if why else str(one) for one, why in silent.items())
-        return Problem(
+        return Problem.with_steps(
             ProblemKind.NO_QUORUM,
             f"the quorum has no leader, and these voters do not respond: {named}",
-            "start them, or check their disks and their network; if their disks are lost for "
-            "good and no controller is active, run 'ottla recover controller' on this node",
+            remedies.start_controllers(silent),
+            *remedies.recovery_steps(self._node_id, remedies.LOST_FOR_GOOD),
         )

@@ -59,6 +59,9 @@ class VoterStatus(_message.Message):
     IS_LEADER_FIELD_NUMBER: _builtins.int
     WAITS_BECAUSE_FIELD_NUMBER: _builtins.int
     HAS_JOINED_FIELD_NUMBER: _builtins.int
+    VOTER_DIRECTORY_ID_FIELD_NUMBER: _builtins.int
+    VOTER_RESPONDS_FIELD_NUMBER: _builtins.int
+    MISSING_MOUNT_POINT_FIELD_NUMBER: _builtins.int
     directory_id: _builtins.bytes
     is_empty: _builtins.bool
     """The directory has never been a voter, and has neither a term nor an entry."""
@@ -70,6 +73,15 @@ class VoterStatus(_message.Message):
     """From a leader: why the caller is no voter yet."""
     has_joined: _builtins.bool
     """A committed set of voters in this controller's own log names it."""
+    voter_directory_id: _builtins.bytes
+    """Releases up to 0.6.0 send none of the next fields. They describe the voter that has the
+    caller's node id. The directory id is empty if there is no such voter, and all zeros for a
+    founder whose directory is unknown.
+    """
+    voter_responds: _builtins.bool
+    """From a leader: that voter is another process than the caller, and responds."""
+    missing_mount_point: _builtins.str
+    """Where that voter's disk was mounted, if the caller lacks the mount (controller/quorum/mounts.py)."""
     @_builtins.property
     def voter_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """The ids in controller.quorum.voters, ascending."""
@@ -85,12 +97,17 @@ class VoterStatus(_message.Message):
         is_leader: _builtins.bool = ...,
         waits_because: _builtins.str = ...,
         has_joined: _builtins.bool = ...,
+        voter_directory_id: _builtins.bytes | None = ...,
+        voter_responds: _builtins.bool = ...,
+        missing_mount_point: _builtins.str = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_voter_directory_id", b"_voter_directory_id", "voter_directory_id", b"voter_directory_id"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["directory_id", b"directory_id", "has_caught_up", b"has_caught_up", "has_joined", b"has_joined", "is_empty", b"is_empty", "is_leader", b"is_leader", "objection", b"objection", "voter_ids", b"voter_ids", "waits_because", b"waits_because"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_voter_directory_id", b"_voter_directory_id", "directory_id", b"directory_id", "has_caught_up", b"has_caught_up", "has_joined", b"has_joined", "is_empty", b"is_empty", "is_leader", b"is_leader", "missing_mount_point", b"missing_mount_point", "objection", b"objection", "voter_directory_id", b"voter_directory_id", "voter_ids", b"voter_ids", "voter_responds", b"voter_responds", "waits_because", b"waits_because"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__voter_directory_id: _TypeAlias = _typing.Literal["voter_directory_id"]  # noqa: Y015
+    _WhichOneofArgType__voter_directory_id: _TypeAlias = _typing.Literal["_voter_directory_id", b"_voter_directory_id"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__voter_directory_id) -> _WhichOneofReturnType__voter_directory_id | None: ...
 
 Global___VoterStatus: _TypeAlias = VoterStatus  # noqa: Y015
 
@@ -108,6 +125,8 @@ class Hello(_message.Message):
     SOFTWARE_FIELD_NUMBER: _builtins.int
     PROCESS_FIELD_NUMBER: _builtins.int
     INTERNAL_FIELD_NUMBER: _builtins.int
+    FOLDER_FIELD_NUMBER: _builtins.int
+    MOUNT_POINT_FIELD_NUMBER: _builtins.int
     protocol_version: _builtins.int
     cluster_id: _builtins.str
     sender_id: _builtins.int
@@ -124,6 +143,11 @@ class Hello(_message.Message):
     """A random number of the sender's process. Two processes with copies of one folder differ in it.
     Releases before 0.3.0 neither send nor read this field and the next.
     """
+    folder: _builtins.str
+    """The sender's metadata folder, and where its file system is mounted. Releases up to 0.6.0
+    neither send nor read them.
+    """
+    mount_point: _builtins.str
     @_builtins.property
     def software(self) -> _control_pb2.Software:
         """The program of the sender. The first release sends none."""
@@ -145,10 +169,12 @@ class Hello(_message.Message):
         software: _control_pb2.Software | None = ...,
         process: _builtins.int = ...,
         internal: _control_pb2.QuorumAddress | None = ...,
+        folder: _builtins.str = ...,
+        mount_point: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["internal", b"internal", "software", b"software"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "connection", b"connection", "directory_id", b"directory_id", "incarnation", b"incarnation", "internal", b"internal", "process", b"process", "protocol_version", b"protocol_version", "receiver_id", b"receiver_id", "sender_id", b"sender_id", "software", b"software"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "connection", b"connection", "directory_id", b"directory_id", "folder", b"folder", "incarnation", b"incarnation", "internal", b"internal", "mount_point", b"mount_point", "process", b"process", "protocol_version", b"protocol_version", "receiver_id", b"receiver_id", "sender_id", b"sender_id", "software", b"software"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -43,6 +43,11 @@ def marked_epoch(directories: Sequence[pb.DirectoryReport]) -> int:
     return min(directory.broker_epoch for directory in directories)
 
 
+def is_mounted_further_up(mount_point: str, earlier: str) -> bool:
+    """Return whether `mount_point` is a folder above the mount point `earlier`."""
+    return PurePosixPath(mount_point) in PurePosixPath(earlier).parents
+
+
 def mounts_of(
     before: BrokerRegistration | None, directories: Sequence[pb.DirectoryReport]
 ) -> tuple[DirectoryMount, ...]:
@@ -58,7 +63,7 @@ def mounts_of(
         old = earlier.get(report.path)
         if (
             old is not None
-            and PurePosixPath(report.mount_point) in PurePosixPath(old.mount_point).parents
+            and is_mounted_further_up(report.mount_point, old.mount_point)
             and (old.is_missing or report.directory_id not in known_ids)
         ):
             return replace(old, is_missing=True)

@@ -4,6 +4,7 @@ The folder is always prepared as one that joins (bootstrap.py), so it votes only
 that names its new directory id. Until a committed set does, the controller asks the others:
 
     a leader responds          it replaces the lost disk, or adds the node (voter_changes.py)
+    its disk is not mounted    it replaces no voter (mounts.py)
     every controller is empty  the one with the lowest id appends the first set of voters
     anything else              wait, and report why
 
@@ -14,6 +15,7 @@ exception is one that crashed right after it joined, before its journal recorded
 
 from __future__ import annotations
 
+import contextlib
 import logging
 import threading
 import time
@@ -22,18 +24,21 @@ from dataclasses import dataclass
 from typing import Final
 
 from controller.generated import raft_pb2
+from controller.quorum import library, remedies
 from controller.quorum.engine import GuardedSyncObj
 from controller.quorum.inbox import Admit, CreateQuorum, Event
-from controller.quorum.status_calls import StatusCalls, Statuses
+from controller.quorum.mounts import VoterMounts
+from controller.quorum.remedies import NOT_ENABLED, Statuses
+from controller.quorum.status_calls import StatusCalls
+from controller.quorum.voter_changes import REPLACE_SILENT_SECONDS
 from controller.quorum.voter_set import HOST_BYTES_MAX, VoterNode, founders
 from ottla.core.addresses import Address
 from ottla.core.health.problems import Problem, ProblemKind
+from ottla.core.health.steps import Action, manual_step
 from ottla.core.identifiers import NIL_UUID
 
 logger = logging.getLogger(__name__)
 
-SETTING: Final = "controller.quorum.auto.join.enable"
-NOT_ENABLED: Final = f"does not have {SETTING}=true"
 PAUSE_SECONDS: Final = 0.5
 REPORT_SECONDS: Final = 5.0
 """A shorter wait is normal, and is not reported."""
@@ -55,46 +60,52 @@ def obstacle_to_new_cluster(voter_ids: tuple[int, ...], statuses: Statuses) -> P
 
     `statuses` includes the status of this controller.
     """
-    known = {one: found for one, found in statuses.items() if not isinstance(found, str)}
-    for one, status in known.items():
+    known = remedies.responding(statuses)
+    for node_id, status in known.items():
         if status.is_leader:
             why = status.waits_because or "this controller receives the metadata"
-            return Problem(
+            text = "check node.id, controller.quorum.voters and the network"
+            return Problem.with_steps(
                 ProblemKind.NOT_A_VOTER,
-                f"controller {one} leads the quorum, and has not added this controller yet: {why}",
-                "if that lasts, check node.id, controller.quorum.voters and the network",
+                f"controller {node_id} leads the quorum, and has not added this controller yet: "
+                f"{why}",
+                manual_step(Action.WAIT, "wait"),
+                manual_step(Action.INVESTIGATE, text).only_if("if that lasts"),
             )
+    silent = [node_id for node_id in voter_ids if node_id not in known]
     causes = [
-        f"controller {one} {statuses.get(one, 'does not respond')}"
-        for one in voter_ids
-        if one not in known
+        f"controller {node_id} {statuses.get(node_id, 'does not respond')}" for node_id in silent
     ]
     if any(status.has_caught_up for status in known.values()):
-        return Problem(
+        text = "check the network and controller.quorum.voters, or finish the upgrade"
+        return Problem.with_steps(
             ProblemKind.NOT_A_VOTER,
             ", and ".join(["the quorum has a leader that this controller cannot ask", *causes]),
-            "check the network and controller.quorum.voters, or finish the upgrade",
+            manual_step(Action.REPAIR_NETWORK, text, node_ids=silent),
         )
-    if survivors := sorted(one for one, status in known.items() if not status.is_empty):
+    if survivors := sorted(node_id for node_id, status in known.items() if not status.is_empty):
         causes.insert(0, f"controller {survivors[0]} has metadata, but its quorum has no leader")
-        return Problem(
+        return Problem.with_steps(
             ProblemKind.NO_QUORUM,
             ", and ".join(causes),
-            "start a majority of the controllers with their own disks; if those are lost for good, "
-            f"stop all nodes and run 'ottla recover controller' on controller {survivors[0]}",
+            remedies.start_controllers(silent or set(voter_ids).difference(survivors)),
+            *remedies.recovery_steps(survivors[0], remedies.LOST_FOR_GOOD),
         )
-    for one, status in sorted(known.items()):
+    for node_id, status in sorted(known.items()):
         if status.objection:
-            causes.append(f"controller {one} {status.objection}")
+            causes.append(f"controller {node_id} {status.objection}")
         elif tuple(status.voter_ids) != voter_ids:
-            causes.append(f"controller {one} has other ids in controller.quorum.voters")
+            causes.append(f"controller {node_id} has other ids in controller.quorum.voters")
     if not causes:
         return None
-    return Problem(
+    text = "start all controllers with their own disks, and with settings that agree"
+    return Problem.with_steps(
         ProblemKind.NO_QUORUM,
         f"this controller has no metadata, and {', and '.join(causes)}",
-        "a new cluster forms when all its controllers run and agree; if the cluster has existed "
-        "and all controllers have lost their disks, stop all nodes and run 'ottla recover brokers'",
+        manual_step(Action.START_NODE, text, node_ids=silent or voter_ids),
+        *remedies.recovery_steps(
+            None, "if the cluster has existed and all controllers have lost their disks"
+        ),
     )
 
 
@@ -113,7 +124,9 @@ class AutoJoin:
         engine: GuardedSyncObj,
         calls: StatusCalls,
         post: Callable[[Event], None],
+        mounts: VoterMounts,
     ) -> None:
+        self._mounts = mounts
         self._node_id = node_id
         self._voters = voters
         self._policy = policy
@@ -157,13 +170,15 @@ class AutoJoin:
         self._obstacle = None
         logger.info("this controller is a voter of the quorum")
 
+    def ask_others(self, join_at: Address | None = None) -> Statuses:
+        """Ask every other controller that the settings or the log name. Blocks."""
+        peers = {node_id: (address,) for node_id, address in self._voters.items()}
+        peers.pop(self._node_id, None)
+        return self._calls.ask({**peers, **self._engine.members.peers()}, join_at)
+
     def _ask(self) -> Problem | None:
         configured = founders(self._voters)
-        peers = {one: (where,) for one, where in self._voters.items() if one != self._node_id}
-        others = self._calls.ask(
-            {**peers, **self._engine.members.peers()}, self._voters[self._node_id]
-        )
-        statuses = {**others, self._node_id: self._status()}
+        statuses = {**self.ask_others(self._voters[self._node_id]), self._node_id: self._status()}
         obstacle = obstacle_to_new_cluster(configured.ids, statuses)
         if obstacle is None and self._node_id == configured.ids[0]:
             directories = {
@@ -186,11 +201,28 @@ class AutoJoin:
         block.
         """
         status = self._status()
-        if status.is_leader and request.HasField("join_at"):
+        self._describe_voter(hello, status)
+        if status.missing_mount_point:
+            status.waits_because = f"no disk is mounted at {status.missing_mount_point}"
+        elif status.is_leader and request.HasField("join_at"):
             status.waits_because = self._admit(
                 hello, Address(request.join_at.host, request.join_at.port)
             )
         return status
+
+    def _describe_voter(self, hello: raft_pb2.Hello, status: raft_pb2.VoterStatus) -> None:
+        """Add to `status` what this controller knows about the voter with the caller's node id."""
+        engine, node_id = self._engine, hello.sender_id
+        if (voter := engine.voter_set().get(node_id)) is None:
+            status.voter_directory_id = b""
+            return
+        status.voter_directory_id = voter.directory_id or NIL_UUID
+        status.missing_mount_point = self._mounts.missing(hello, voter.directory_id)
+        connected = engine.connected_directories().get(node_id, hello.directory_id)
+        if status.is_leader and connected != hello.directory_id:
+            with contextlib.suppress(KeyError):  # the quorum's thread has just removed the voter
+                silent_seconds = library.now() - engine.heard_at(node_id)
+                status.voter_responds = silent_seconds < REPLACE_SILENT_SECONDS
 
     def _status(self) -> raft_pb2.VoterStatus:
         engine = self._engine

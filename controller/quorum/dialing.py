@@ -33,6 +33,7 @@ from controller.quorum.tls import QuorumTls
 from ottla.core.addresses import Address
 from ottla.core.clock import SystemClock
 from ottla.core.health.problems import Problem, ProblemKind
+from ottla.core.health.steps import Action, manual_step
 
 _log = logging.getLogger(__name__)
 
@@ -392,11 +393,15 @@ class Peer:
         if code == grpc.StatusCode.PERMISSION_DENIED:
             self._refused = True
             if details.startswith(OTHER_CLUSTER):
-                self.problem = Problem(
+                self.problem = Problem.with_steps(
                     ProblemKind.FOREIGN_CONTROLLER,
                     f"{self._address}, the address of voter {self._peer_id}, leads to another "
                     "cluster",
-                    "correct controller.quorum.voters, or stop the node at that address",
+                    manual_step(
+                        Action.CHANGE_SETTINGS,
+                        "correct controller.quorum.voters, or stop the node at that address",
+                        node_ids=[self._identity.node_id],
+                    ),
                 )
             trailing: Any = error.trailing_metadata() or ()
             for told in (value for name, value in trailing if name == VOTERS):
@@ -414,12 +419,16 @@ class Peer:
         elif now - self._duplicate_since >= DUPLICATE_SECONDS:
             self._refused = True
             self._warn(f"voter {self._peer_id} refuses calls from this voter: {details}")
-            self.problem = Problem(
+            self.problem = Problem.with_steps(
                 ProblemKind.DUPLICATE_NODE_ID,
                 f"another process runs as voter {self._identity.node_id} with a copy of the same "
                 "metadata folder",
-                "stop the process with the copy; a new controller needs its own node.id, an empty "
-                "metadata.log.dir and 'ottla-server --join'",
+                manual_step(Action.STOP_NODE, "stop the process with the copy"),
+                manual_step(
+                    Action.CHANGE_SETTINGS,
+                    "give it its own node.id and an empty metadata.log.dir, and start it with "
+                    "--join",
+                ).only_if("if it is meant to be a new controller"),
             )
 
     def _warn(self, fault: str) -> None:

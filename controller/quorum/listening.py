@@ -30,7 +30,6 @@ from controller.quorum.messages import (
     decode_message,
 )
 from controller.quorum.mixed_port import MixedPort
-from controller.quorum.remedies import AGAIN
 from controller.quorum.tls import QuorumTls, certificate_names, shown_chain
 from controller.quorum.voter_set import VOTERS_MAX
 from ottla.core.addresses import Address
@@ -91,6 +90,8 @@ class RaftListener(raft_pb2_grpc.RaftServicer):
         """The release that each voter reported in its last call. Any thread may read it."""
         self.internal: dict[int, Address] = {}
         """The internal listener that each voter reported. Any thread may read it."""
+        self.on_hello: Callable[[raft_pb2.Hello], None] = lambda hello: None
+        """Receives the handshake of each accepted call. It must not block."""
         self._clocks: dict[int, tuple[int, int]] = {}
         """The last wall time that each voter reported, and the monotonic time of its arrival."""
         self._senders: deque[tuple[Uuid, int, int]] = deque(maxlen=PROCESSES_MAX)
@@ -260,7 +261,7 @@ class RaftListener(raft_pb2_grpc.RaftServicer):
             return (
                 grpc.StatusCode.PERMISSION_DENIED,
                 f"voter {link.peer_id} has an older copy of its metadata folder: start it with "
-                f"its current folder, or {AGAIN}",
+                "its current folder, or with an empty one and --join",
             )
         return None
 
@@ -276,6 +277,7 @@ class RaftListener(raft_pb2_grpc.RaftServicer):
 
     def _note(self, link: _Link, hello: raft_pb2.Hello) -> None:
         self._links[link.peer_id] = link
+        self.on_hello(hello)
         self.software[link.peer_id] = Software.of(hello.software)
         if hello.internal.host:
             self.internal[link.peer_id] = Address(hello.internal.host, hello.internal.port)

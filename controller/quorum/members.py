@@ -138,6 +138,11 @@ class Members:
             return self._is_founder
         return own.directory_id == self.directory_id
 
+    @property
+    def told(self) -> tuple[int, VoterSet] | None:
+        """The index and the voters of a committed set that is later than any in this log."""
+        return self._told
+
     def is_meant(self, directory_id: Uuid) -> bool:
         """Return whether a vote request addresses this disk. It names either this directory id or
         none. A request without a directory id is valid only for a founder.
@@ -158,7 +163,7 @@ class Members:
         names = " or ".join(sorted(uuid_text(one) for one in known if one is not None))
         return (
             f"voter {node_id} has directory {uuid_text(directory_id)}, {OTHER_DIRECTORY} "
-            f"{names}: start it with its own disk, or remove the voter and add it again"
+            f"{names}: start it with its own disk, or follow the steps in its /health/ready"
         )
 
     def is_known(self, node_id: int) -> bool:

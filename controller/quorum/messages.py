@@ -204,6 +204,9 @@ class Identity:
     """A random number that distinguishes processes with copies of one folder."""
     internal: Address | None = None
     """Where brokers reach this voter."""
+    folder: str = ""
+    mount_point: str = ""
+    """Where the file system that contains `folder` is mounted."""
 
     def hello(self, receiver_id: int, call_number: int = 0) -> raft_pb2.Hello:
         hello = raft_pb2.Hello(
@@ -216,6 +219,9 @@ class Identity:
             connection=call_number,
             software=THIS_RELEASE.message(),
             process=self.process,
+            # Protobuf refuses names of files that are not UTF-8.
+            folder=self.folder.encode(errors="replace").decode(),
+            mount_point=self.mount_point.encode(errors="replace").decode(),
         )
         if self.internal is not None:
             hello.internal.host, hello.internal.port = self.internal

@@ -16,6 +16,7 @@ from ottla.core.addresses import Address
 from ottla.core.health.definitions import is_voter_absent
 from ottla.core.health.ok_to_stop import VoterState
 from ottla.core.health.problems import Problem, ProblemKind
+from ottla.core.health.steps import Action, manual_step
 
 SILENT_SECONDS = 10.0  # longer than the longest time between two elections
 IGNORE_SECONDS = 10.0  # how long a leader is ignored after it has contradicted this voter
@@ -65,12 +66,15 @@ class Peers:
         """Report the leaders that are ignored."""
         for peer_id in [*self._ignored_until]:
             if self.is_ignored(peer_id):
-                yield Problem(
+                yield Problem.with_steps(
                     ProblemKind.FOREIGN_CONTROLLER,
                     f"a leader that calls as voter {peer_id} has another metadata log than voter "
                     f"{self._node_id}",
-                    "stop the controllers that run on copied metadata folders, or correct their "
-                    "controller.quorum.voters",
+                    manual_step(
+                        Action.INVESTIGATE,
+                        "stop the controllers that run on copied metadata folders, or correct "
+                        "their controller.quorum.voters",
+                    ),
                 )
 
     def controllers(self) -> list[Address]:

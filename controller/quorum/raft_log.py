@@ -28,7 +28,9 @@ from controller.quorum.metadata_log import (
     QuorumDescription,
     StateMachine,
 )
+from controller.quorum.non_voter import NonVoter
 from controller.quorum.outcomes import Applied, Declined, Lost, Outcome, Refused
+from controller.quorum.remedies import Statuses
 from controller.quorum.timings import Timings
 from controller.quorum.tls import QuorumTls
 from controller.quorum.voter_files import VoterFiles
@@ -142,6 +144,18 @@ class RaftMetadataLog:
 
     def problems(self) -> Iterator[Problem]:
         return self._voter.problems()
+
+    def as_non_voter(self) -> NonVoter | None:
+        """Return the state of this controller if the quorum does not count it, and else None."""
+        return self._voter.as_non_voter()
+
+    async def ask_others(self) -> Statuses:
+        """Ask the other controllers for their status. That takes a few seconds at most."""
+        return await asyncio.to_thread(self._voter.ask_others)
+
+    def save_mounts(self) -> None:
+        """Store the mount points of the other voters. Blocks. Raises the OSError of the disk."""
+        self._voter.mounts.save()
 
     def silent_voters(self) -> dict[int, str]:
         return self._voter.peers.silent_voters()

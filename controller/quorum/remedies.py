@@ -1,34 +1,170 @@
-"""What an operator does if the files of a voter are damaged or lost."""
+"""The steps that restore a quorum, or a controller whose files are damaged or lost. Pure."""
 
 from __future__ import annotations
 
-from typing import Final
+import shlex
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import TypeAlias
 
+from controller.generated import raft_pb2
+from ottla.core.addresses import Address
 from ottla.core.errors import ConfigError
+from ottla.core.health.steps import Action, Step, command_step, manual_step
+from ottla.core.identifiers import NIL_UUID, Uuid, uuid_text
 
-AGAIN: Final = (
-    "empty the folder, start the node with --join, then run 'ottla quorum remove-voter' and "
-    "'ottla quorum add-voter'"
-)
-"""The remedy that replaces one voter. It needs a majority of the other voters."""
-RECOVER: Final = (
-    "stop all nodes, and run 'ottla recover brokers' with --config and this node's settings file, "
-    "or with --data for a cluster of 'ottla up'; it shows its plan first"
-)
-"""The remedy that creates a new quorum if there is no other voter."""
+Statuses: TypeAlias = Mapping[int, raft_pb2.VoterStatus | str]
+"""Maps each node id to its status, or to the reason why there is none. A reason is a clause whose
+subject is that controller.
+"""
+
+AUTO_JOIN = "controller.quorum.auto.join.enable"
+NOT_ENABLED = f"does not have {AUTO_JOIN}=true"
+LOST_FOR_GOOD = "if their disks are lost for good and no controller is active"
 
 
 class DamagedVoter(ConfigError):
-    """The voter must not start. Its files cannot show whether there are other voters."""
+    """The voter must not start. The node adds the remedy, which depends on the other voters."""
 
     def __init__(self, fault: str) -> None:
-        super().__init__(
-            f"{fault}: do not start this voter with these files; if a majority of the controllers "
-            f"runs, {AGAIN}; otherwise stop all nodes, and run 'ottla recover controller' on an "
-            "intact controller, or 'ottla recover brokers' if there is none"
-        )
+        super().__init__(f"{fault}: do not start this voter with these files")
         self.fault = fault
 
 
 def damaged(path: str, reason: str) -> DamagedVoter:
     return DamagedVoter(f"{path} is damaged ({reason})")
+
+
+@dataclass(frozen=True, slots=True)
+class OwnController:
+    """The settings of this controller that decide its remedies."""
+
+    node_id: int
+    folder: str
+    raft: Address
+    internal: Address
+    has_auto_join: bool
+
+    def joins_by_itself(self, others: Statuses) -> bool:
+        """Return whether an empty folder becomes a voter without a command."""
+        leader = leader_among(others)
+        return self.has_auto_join and (leader is None or leader.objection != NOT_ENABLED)
+
+
+def responding(statuses: Statuses) -> dict[int, raft_pb2.VoterStatus]:
+    """Return the statuses of the controllers that have responded."""
+    return {node_id: found for node_id, found in statuses.items() if not isinstance(found, str)}
+
+
+def leader_among(statuses: Statuses) -> raft_pb2.VoterStatus | None:
+    """Return the status of the leader, or None if no leader has responded."""
+    return next((status for status in responding(statuses).values() if status.is_leader), None)
+
+
+def start_node(node_id: int) -> Step:
+    return manual_step(Action.START_NODE, f"start node {node_id}", node_ids=[node_id])
+
+
+def stop_node(node_id: int) -> Step:
+    return manual_step(Action.STOP_NODE, f"stop node {node_id}", node_ids=[node_id])
+
+
+def start_controllers(node_ids: Iterable[int] = ()) -> Step:
+    """Return the step that starts these controllers, or a majority if their ids are unknown."""
+    node_ids = sorted(node_ids)
+    if not node_ids:
+        return manual_step(Action.START_NODE, "start a majority of the controllers")
+    disks = "its own disk" if len(node_ids) == 1 else "their own disks"
+    names = " and ".join(map(str, node_ids))
+    text = f"start controller {names} with {disks}, or repair the network"
+    return manual_step(Action.START_NODE, text, node_ids=node_ids)
+
+
+def mount_steps(node_id: int, mount_point: str) -> list[Step]:
+    """Return the steps for a node that has started before its disk was mounted."""
+    text = f"mount its disk or a replacement at {mount_point}"
+    mount = manual_step(Action.MOUNT_DISK, text, node_ids=[node_id], path=mount_point)
+    return [stop_node(node_id), mount, start_node(node_id)]
+
+
+def recovery_steps(survivor_id: int | None, condition: str = "") -> list[Step]:
+    """Return the steps that build a new quorum from a controller, or from the brokers if None.
+
+    The step is manual, because the command needs the files of nodes on other machines.
+    """
+    command = "'ottla recover brokers' on one controller"
+    if survivor_id is not None:
+        command = f"'ottla recover controller' on controller {survivor_id}"
+    return [
+        manual_step(Action.STOP_NODE, "stop all nodes").only_if(condition),
+        manual_step(
+            Action.RECOVER_QUORUM,
+            f"run {command}, with --config and its settings file, or with --data for a cluster of "
+            "'ottla up' (it shows its plan first)",
+            node_ids=() if survivor_id is None else [survivor_id],
+        ),
+    ]
+
+
+def removal_step(node_id: int, directory_id: Uuid | None) -> Step:
+    """Return the step that removes the voter of a former disk, and never the disk that followed."""
+    words = ["quorum", "remove-voter", str(node_id)]
+    if directory_id is not None and directory_id != NIL_UUID:
+        words += ["--directory-id", uuid_text(directory_id)]
+    return command_step("remove the voter of its former disk with {}", *words)
+
+
+def addition_step(own: OwnController, directory_id: Uuid) -> Step:
+    """Return the step that makes this controller a voter. It must be the last step of a remedy.
+
+    Scripts take the rest of the line after "to make it one: " as the command.
+    """
+    step = command_step(
+        "",
+        *("quorum", "add-voter", own.node_id, "--directory-id", uuid_text(directory_id)),
+        *("--raft", str(own.raft), "--internal", str(own.internal)),
+    )
+    return replace(step, text=f"to make it one: {shlex.join(step.command)}")
+
+
+def rejoin_steps(own: OwnController, others: Statuses) -> list[Step]:
+    """Return the steps that make a stopped controller a voter again, with an empty folder."""
+    node_ids = [own.node_id]
+    text = f"move the files in {own.folder} elsewhere"
+    empty = manual_step(Action.EMPTY_FOLDER, text, node_ids=node_ids, path=own.folder)
+    if own.joins_by_itself(others):
+        text = f"start node {own.node_id}, which joins the quorum by itself"
+        return [empty, manual_step(Action.START_NODE, text, node_ids=node_ids)]
+    text = f"start node {own.node_id} with --join, and run the commands that it prints"
+    return [empty, manual_step(Action.START_NODE, text, node_ids=node_ids)]
+
+
+def replacement_steps(own: OwnController, others: Statuses, *, is_running: bool) -> list[Step]:
+    """Return the steps for a controller whose files are damaged or lost.
+
+    `others` has an entry for each other controller. If the controller `is_running`, its own vote
+    may be what keeps a leader in place.
+    """
+    rejoin = [stop_node(own.node_id)] * is_running + rejoin_steps(own, others)
+    if leader_among(others) is not None and not is_running:
+        return rejoin
+    return after_majority(others, rejoin)
+
+
+def after_majority(others: Statuses, steps: Sequence[Step]) -> list[Step]:
+    """Return `steps`, which need a majority without this controller, and what must precede them.
+
+    If the other controllers can never be a majority, return the steps of a recovery instead.
+    """
+    known = responding(others)
+    intact = sorted(node_id for node_id, status in known.items() if not status.is_empty)
+    silent = sorted(others.keys() - known.keys())
+    count = len(others) + 1
+    if 2 * len(intact) > count:
+        return [*steps]
+    if 2 * (len(intact) + len(silent)) > count:
+        recovery = recovery_steps(min(intact, default=None), LOST_FOR_GOOD)
+        return [start_controllers(silent), *steps, *recovery]
+    if intact or not silent:
+        return recovery_steps(min(intact, default=None))
+    return [*recovery_steps(silent[0]), *recovery_steps(None, "if its disk is lost too")]

@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator
 from typing import Final, TypeVar
 
 from ottla.core.health.problems import Problem, ProblemKind
+from ottla.core.health.steps import Action, manual_step
 from storage.errors import DISK_FULL
 
 logger = logging.getLogger(__name__)
@@ -29,10 +30,15 @@ class SpaceWait:
     """Repeats the writes of one voter. Any thread may call `cancel` and `problems`."""
 
     def __init__(self, node_id: int) -> None:
-        self._problem = Problem(
+        self._problem = Problem.with_steps(
             ProblemKind.CONTROLLER_STUCK,
             f"the disk of metadata.log.dir of controller {node_id} is full",
-            "remove other files from that disk, or enlarge it: the controller continues by itself",
+            manual_step(
+                Action.ENLARGE_DISK,
+                "remove other files from that disk, or enlarge it: the controller continues by "
+                "itself",
+                node_ids=[node_id],
+            ),
         )
         self._is_waiting = False
         self._cancelled = threading.Event()

@@ -4,23 +4,19 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Mapping, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 import grpc
 
 from controller.generated import raft_pb2, raft_pb2_grpc
 from controller.quorum.dialing import open_channel
 from controller.quorum.messages import HELLO, Identity
+from controller.quorum.remedies import Statuses
 from controller.quorum.tls import QuorumTls
 from ottla.core.addresses import Address
 
 CALL_SECONDS_MAX: Final = 3.0
 OLD_RELEASE: Final = "runs an earlier release"
-
-Statuses: TypeAlias = Mapping[int, raft_pb2.VoterStatus | str]
-"""Maps each node id to its status, or to the reason why there is none. A reason is a clause whose
-subject is that controller.
-"""
 
 
 class StatusCalls:

@@ -20,9 +20,10 @@ from __future__ import annotations
 import itertools
 import logging
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 from controller.decisions.upgrades import Software
+from controller.generated import raft_pb2
 from controller.quorum.dialing import Peer
 from controller.quorum.listening import RaftListener
 from controller.quorum.messages import Events, Identity, Message
@@ -50,6 +51,7 @@ class Transport:
         *,
         timings: Timings,
         tls: QuorumTls | None = None,
+        on_hello: Callable[[raft_pb2.Hello], None] = lambda hello: None,
     ) -> None:
         self._identity = identity
         self._listen = listen
@@ -60,6 +62,7 @@ class Transport:
         self._dropped: list[Peer] = []
         self._call_numbers = itertools.count(1)
         self._listener = RaftListener(identity, events, tls, self._dial_now, self._dial_again)
+        self._listener.on_hello = on_hello
         self.port = 0
         """The port of the listener; 0 until it is open."""
 

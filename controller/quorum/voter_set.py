@@ -28,6 +28,8 @@ from ottla.core.identifiers import NIL_UUID, Uuid
 
 VOTERS_MAX = 15
 HOST_BYTES_MAX = 255
+RECOVERY_INDEX_STEP = 1_000_000_000
+"""How far `ottla recover` puts the new set of voters above every index that it has seen."""
 
 _VOTER = struct.Struct("<i16s")
 _PORT = struct.Struct("<H")

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import contextlib
 import logging
+import os
 import queue
 import random
 import threading
@@ -45,8 +46,11 @@ from controller.quorum.inbox import (
 )
 from controller.quorum.messages import Message
 from controller.quorum.metadata_log import Leadership, Progress, StateMachine
+from controller.quorum.mounts import VoterMounts
+from controller.quorum.non_voter import NonVoter
 from controller.quorum.outcomes import Refused
 from controller.quorum.peers import Peers
+from controller.quorum.remedies import Statuses
 from controller.quorum.resignation import Resignation
 from controller.quorum.search_reports import SearchReports
 from controller.quorum.snapshot_store import SnapshotStore
@@ -56,7 +60,7 @@ from controller.quorum.timings import Timings
 from controller.quorum.tls import QuorumTls
 from controller.quorum.transport import Identity, Transport
 from controller.quorum.voter_files import VoterFiles
-from controller.quorum.voter_set import founders
+from controller.quorum.voter_set import RECOVERY_INDEX_STEP, founders
 from ottla.core.addresses import Address
 from ottla.core.errors import ConfigError
 from ottla.core.health.problems import Problem
@@ -105,6 +109,8 @@ class VoterThread:
         """The level for which this voter has written its mark, or tried to."""
         self.files: VoterFiles
         """The voter's files. `start` sets this attribute."""
+        self.mounts: VoterMounts
+        """The mount points of the other voters. `start` sets this attribute."""
         self._resignation = Resignation()
         self._space_wait = SpaceWait(node_id)
         self._turn = 0
@@ -132,6 +138,25 @@ class VoterThread:
     def is_alone(self) -> bool:
         """Whether there is no other voter."""
         return self._engine is not None and len(self._engine.voter_set()) == 1
+
+    def as_non_voter(self) -> NonVoter | None:
+        """Return the state of this controller if the quorum does not count it, and else None."""
+        if self._engine is None:
+            return None
+        members = self._engine.members
+        was_voter, told = members.may_lead(), members.told
+        if told is None:
+            return None if was_voter else NonVoter(members.directory_id)
+        told_index, voters = told
+        if was_voter and members.is_in(voters):
+            return None
+        is_other = members.index == 0 or told_index >= members.index + RECOVERY_INDEX_STEP
+        return NonVoter(
+            members.directory_id, voters.get(self._node_id), was_voter, was_voter and is_other
+        )
+
+    def ask_others(self) -> Statuses:
+        return self._auto_join.ask_others()
 
     def majority_silence_ms(self, term: int) -> int | None:
         """Return how long ago a majority certainly followed this voter in `term`, or None if that
@@ -303,8 +328,13 @@ class VoterThread:
             journal.incarnation,
             process=random.SystemRandom().getrandbits(64),
             internal=self._internal,
+            folder=os.path.abspath(directory),
+            mount_point=vfs.mount_point(directory),
         )
-        transport = Transport(identity, listen, self, timings=timings, tls=tls)
+        self.mounts = VoterMounts(vfs, directory)
+        transport = Transport(
+            identity, listen, self, timings=timings, tls=tls, on_hello=self.mounts.note
+        )
         undo.callback(transport.stop)
         pool = ThreadPoolExecutor(1, thread_name_prefix="quorum-snapshot")
         undo.callback(pool.shutdown)
@@ -337,7 +367,13 @@ class VoterThread:
             )
         self._status_calls = StatusCalls(identity, tls)
         self._auto_join = AutoJoin(
-            self._node_id, self._voters, self._join_policy, engine, self._status_calls, self.post
+            self._node_id,
+            self._voters,
+            self._join_policy,
+            engine,
+            self._status_calls,
+            self.post,
+            self.mounts,
         )
         journal.space_wait = self._space_wait
         return engine, transport

@@ -62,6 +62,7 @@ class LogDirectory:
         "health_lock",
         "is_hanging",
         "is_unable",
+        "is_unmounted",
         "last_broker_epoch",
         "mount_point",
         "open_segments",
@@ -84,6 +85,7 @@ class LogDirectory:
     ) -> None:
         self.path = path
         self.mount_point = ""
+        self.is_unmounted = False  # offline, because no disk is mounted where one is expected
         self.directory_id = directory_id
         self.stop_state = stop_state
         self.health_lock = threading.RLock()

@@ -38,13 +38,14 @@ from controller.metadata.state import (
     partition_records,
 )
 from controller.quorum.replacement import StoredVoter
+from controller.quorum.voter_set import RECOVERY_INDEX_STEP
 from ottla.core.errors import ConfigError
 from ottla.core.identifiers import NIL_UUID, Uuid, uuid_text
 from ottla.core.levels import Level
 from storage.producers.state import MIRRORED_ID_MIN
 
 TERM_STEP: Final = 1_000_000
-INDEX_STEP: Final = 1_000_000_000
+INDEX_STEP: Final = RECOVERY_INDEX_STEP
 LEVEL_WITHOUT_METADATA: Final = Level.ACCESS_CONTROL
 """The last level of the releases whose brokers keep no copy. They can still run the cluster."""
 _TIMESTAMP_MAX: Final = 253_402_300_799_000

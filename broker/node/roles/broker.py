@@ -23,6 +23,7 @@ from broker.api.network.opening import open_listeners, warn_of_unresolved
 from broker.api.security.sasl.credentials import Credentials
 from broker.confirmation.verdict import UNCONFIRMED
 from broker.control.metadata_cache import MetadataCache
+from broker.control.missing_mounts import MissingMounts
 from broker.coordinators.transactions.producer_limit import ProducerLimit
 from broker.http.gateway.gateway import Gateway
 from broker.http.readiness import FENCED, broker_reasons, replica_reasons
@@ -36,6 +37,7 @@ from broker.server.broker import Broker, compactor
 from broker.server.settings import NodeSettings
 from broker.tls.certificates import Renewed, is_wrong_name
 from ottla.core.health.problems import Problem, ProblemKind
+from ottla.core.health.steps import Action, manual_step
 from storage.manager.manager import LogDirectory, LogManager
 from storage.scrubbing.scrubber import Scrubber
 from storage.work_counts import WorkCounts
@@ -55,6 +57,7 @@ class BrokerRole:
         self._gateway: Gateway | None = None
         self._cache = MetadataCache()
         self._copies = CopyWriter(parts.vfs, self._cache, parts.clock)
+        self._mounts = MissingMounts(parts.settings.node_id, self._cache)
         self.has_data = False
         """Whether the log directories had records or metadata when they were opened."""
 
@@ -80,6 +83,7 @@ class BrokerRole:
         logs = await asyncio.to_thread(open_logs)
         try:
             await asyncio.to_thread(self._copies.open, logs.directories)
+            await asyncio.to_thread(self._mounts.find_empty, self._parts.vfs, logs.directories)
             self.has_data = bool(logs.found_topic_ids or self._copies.controller_epoch_min)
             yield logs
         finally:
@@ -135,6 +139,7 @@ class BrokerRole:
         broker.services.errors.on_error = refusals.note
         for part in (broker.client, broker.confirmation, logs, broker.replicas, refusals):
             self._parts.readiness.add_problems(part.problems)
+        self._parts.readiness.add_problems(self._mounts.problems)
         for coordinator in (broker.groups, broker.transactions, broker.share_coordinator):
             self._parts.readiness.add_problems(coordinator.topic.problems)
         self._parts.has_controller = lambda: broker.client.caught_up
@@ -154,6 +159,9 @@ class BrokerRole:
         warn_of_unresolved(self._parts.settings.addresses)
         self._parts.start(group, broker.client.run(waits_for_id=self._parts.was_superseded))
         if not await _until(broker.client.registered, stop):
+            return
+        self._mounts.check(broker.client.broker_epoch or 0)
+        if not await _until(self._mounts.checked, stop):
             return
         await asyncio.to_thread(logs.mark_running, broker.client.broker_epoch or 0)
         self._parts.start(group, logs.run_writers())
@@ -309,7 +317,9 @@ class BrokerRole:
             for certificate in opened.certificates:
                 for fault in filter(is_wrong_name, certificate.faults):
                     cause, _, remedy = fault.rpartition("; ")
-                    yield Problem(ProblemKind.CERTIFICATE_REFUSED, cause, remedy)
+                    node_ids = [self._parts.settings.node_id]
+                    step = manual_step(Action.REPAIR_HOST, remedy, node_ids=node_ids)
+                    yield Problem.with_steps(ProblemKind.CERTIFICATE_REFUSED, cause, step)
 
         self._parts.readiness.add_problems(wrong_names)
         self._parts.readiness.add_serving(lambda: map(str, wrong_names()))

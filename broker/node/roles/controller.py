@@ -10,6 +10,7 @@ from collections.abc import AsyncIterator, Iterable, Iterator
 from contextlib import asynccontextmanager
 
 from broker.http.readiness import controller_reasons
+from broker.node.roles.controller_advice import ControllerAdvice
 from broker.node.roles.parts import NodeParts
 from broker.node.roles.time_file import TimeFile
 from broker.node.roles.voter_scrub import VoterScrub
@@ -18,7 +19,7 @@ from broker.rpc.tls import NodeTls, quorum_tls
 from broker.tls.certificates import Renewed
 from controller.generated import metadata_pb2
 from controller.quorum import journal
-from controller.quorum.auto_join import SETTING, JoinPolicy
+from controller.quorum.auto_join import JoinPolicy
 from controller.quorum.bootstrap import (
     MARK_NAME,
     format_joiner,
@@ -28,12 +29,10 @@ from controller.quorum.bootstrap import (
 )
 from controller.quorum.first_users import FirstUsers, read_first_users, remove_once_served
 from controller.quorum.raft_log import RaftMetadataLog
-from controller.quorum.remedies import RECOVER, DamagedVoter
+from controller.quorum.remedies import DamagedVoter
 from controller.service import ControllerService
 from controller.state_machine import Crossing, MetadataStateMachine
 from ottla.core.errors import ConfigError
-from ottla.core.health.problems import Problem, ProblemKind
-from ottla.core.identifiers import uuid_text
 from storage.ballast import fill_ballast
 from storage.errors import DISK_FULL, NewerFormat
 
@@ -56,6 +55,7 @@ class ControllerRole:
         self._initialize = initialize
         self._join = join
         self._first_users = first_users
+        self._advice = ControllerAdvice(parts)
 
     @property
     def _is_alone(self) -> bool:
@@ -121,22 +121,25 @@ class ControllerRole:
             await asyncio.to_thread(quorum.start)
         self._parts.readiness.add(lambda: controller_reasons(quorum))
         self._parts.readiness.add_catching_up(lambda: controller_reasons(quorum))
-        self._parts.readiness.add_problems(service.problems)
-        self._parts.readiness.add_problems(quorum.problems)
+        self._parts.readiness.add_problems(
+            lambda: self._advice.problems([*service.problems(), *quorum.problems()])
+        )
         self._parts.metrics.add_controller(quorum, service)
         self._parts.has_controller = lambda: quorum.has_caught_up
         self._parts.ok_to_stop.voters = quorum.voter_states
-        if auto_join is None:
-            self._report_if_no_voter(quorum)
+        self._parts.ok_to_stop.controller_count = len(voters)
         scrub = VoterScrub(quorum.files, folder, self._parts.vfs, self._parts.clock)
         self._parts.scrub_voter = scrub.scrub
         self._parts.readiness.add_problems(scrub.problems)
         try:
+            if auto_join is None:  # a script may read the command from the first line of the output
+                await self._advice.check_voter(quorum)
             self._parts.start(group, quorum.run())
+            self._parts.start(group, self._advice.watch_voter(quorum))
             self._parts.start(group, scrub.run(settings.storage.scrub_interval_ms))
             self._parts.start(group, service.run())
             self._parts.start(group, time_file.run(service.time.keeper))
-            self._parts.start(group, self._watch_folder(folder))
+            self._parts.start(group, self._watch_folder(folder, quorum))
             self._parts.start(group, remove_once_served(folder, service.image, self._parts.vfs))
             yield
         finally:
@@ -160,47 +163,19 @@ class ControllerRole:
             return JoinPolicy(f"cannot create the first user ({error})"), users
         return JoinPolicy(), users
 
-    async def _watch_folder(self, folder: str) -> None:
-        """Keep the ballast file filled, and report a removed folder.
+    async def _watch_folder(self, folder: str, quorum: RaftMetadataLog) -> None:
+        """Keep the ballast and the other voters' mount points stored, and report a removed folder.
 
         Writes to a removed journal succeed, so the quorum itself notices nothing.
         """
-        problem = Problem(
-            ProblemKind.METADATA_REMOVED,
-            f"the files of {folder} were removed, so this controller cannot start again",
-            RECOVER
-            if self._is_alone
-            else "replace it: 'ottla quorum remove-voter', then start it with --join; if a "
-            "majority has lost its folder, stop all nodes and run 'ottla recover brokers'",
-        )
-        found: list[Problem] = []
-        self._parts.readiness.add_problems(lambda: iter(found))
         while True:
             with contextlib.suppress(OSError):
                 exists = await asyncio.to_thread(self._parts.vfs.exists, f"{folder}/{MARK_NAME}")
-                found[:] = [] if exists else [problem]
+                await self._advice.note_folder(quorum, exists=exists)
                 if exists:
+                    await asyncio.to_thread(quorum.save_mounts)
                     await asyncio.to_thread(fill_ballast, self._parts.vfs, folder)
             await asyncio.sleep(FOLDER_CHECK_SECONDS)
-
-    def _report_if_no_voter(self, quorum: RaftMetadataLog) -> None:
-        settings = self._parts.settings
-        mark = read_mark(settings.identity.metadata_log_dir, self._parts.vfs)
-        if mark is None:
-            return
-        own = settings.addresses.voters()[settings.node_id]
-        problem = Problem(
-            ProblemKind.NOT_A_VOTER,
-            f"node {settings.node_id} is no voter of the controller quorum",
-            f"to make it one: ottla quorum add-voter {settings.node_id} --directory-id "
-            f"{uuid_text(mark.directory_id)} --raft {own} "
-            f"--internal {settings.addresses.advertised_internal()}",
-        )
-        self._parts.readiness.add_problems(lambda: iter(() if quorum.is_voter else (problem,)))
-        if not quorum.is_voter:
-            logger.warning("%s", problem)
-            if not settings.process_log.is_json_output:
-                print(problem, flush=True)  # noqa: T201
 
     def _maybe_format(self, voters: Iterable[int]) -> None:
         """Prepare the metadata folder of a new voter, if a flag or the setting asks for it."""
@@ -232,17 +207,8 @@ class ControllerRole:
                 "--add-user has no effect, because this folder is prepared already; create users "
                 "with 'ottla user add'"
             )
-        elif mark is None and self._is_alone:
-            raise ConfigError(
-                f"{folder} holds no metadata of a controller; correct metadata.log.dir, or add "
-                f"--initialize if the whole cluster is new; if the metadata is lost, {RECOVER}"
-            )
         elif mark is None:
-            raise ConfigError(
-                f"{settings.identity.metadata_log_dir} holds no metadata of a controller; correct "
-                "metadata.log.dir, or add --initialize if the whole cluster is new, or --join if "
-                f"this controller is new or has lost its disk; {SETTING}=true handles both"
-            )
+            raise ConfigError(self._advice.without_metadata())
 
     @contextlib.contextmanager
     def _explaining(self, folder: str) -> Iterator[None]:
@@ -250,17 +216,13 @@ class ControllerRole:
         try:
             yield
         except DamagedVoter as error:
-            if not self._is_alone:
-                raise
-            raise ConfigError(
-                f"{error.fault}, and this is the only controller: {RECOVER}"
-            ) from None
+            raise ConfigError(self._advice.with_damage(error)) from None
         except NewerFormat:
             if self._is_alone:  # a flipped bit in the version looks the same
                 logger.error(
                     "if no newer release has run here, the file that the next line names is "
                     "damaged: move it away, %s",
-                    RECOVER,
+                    self._advice.replacement(),
                 )
             raise
         except OSError as error:
@@ -268,7 +230,8 @@ class ControllerRole:
             if error.errno in DISK_FULL:
                 remedy = "free some space on its disk, or enlarge the disk"
             elif error.errno == errno.EIO and self._is_alone:
-                remedy = f"name an empty folder on a working disk in metadata.log.dir, {RECOVER}"
+                remedy = "name an empty folder on a working disk in metadata.log.dir, then "
+                remedy += self._advice.replacement()
             raise ConfigError(
                 f"{folder} cannot be written to ({error.strerror or error}); {remedy}"
             ) from None

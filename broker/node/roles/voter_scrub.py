@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from ottla.core.clock import Clock
 from ottla.core.health.problems import Problem, ProblemKind
+from ottla.core.health.steps import Action, manual_step
 from storage.scrubbing.limits import RATE_MIN
 from storage.scrubbing.state import ScrubState, load_state
 from storage.vfs import Vfs, replace_file
@@ -75,8 +76,12 @@ class VoterScrub:
     def problems(self) -> Iterator[Problem]:
         yield from self._state.disk_problems(self._folder, f"delete {self._path}")
         if self._error:
-            yield Problem(
+            yield Problem.with_steps(
                 ProblemKind.SCRUB_OVERDUE,
                 f"the last scrub of {self._folder} is incomplete ({self._error})",
-                "check its disk and its free space before you restart this controller",
+                manual_step(
+                    Action.REPAIR_DISK,
+                    "check its disk and its free space before you restart this controller",
+                    path=self._folder,
+                ),
             )

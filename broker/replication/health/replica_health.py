@@ -112,7 +112,9 @@ class ReplicaHealth:
         for directory in self._directories:
             if directory.offline:
                 self._take_offline(directory)
-        if all(directory.offline for directory in self._directories):
+        # A broker whose disks are all unmounted keeps running, so that it can report them.
+        mounted = [directory for directory in self._directories if not directory.is_unmounted]
+        if mounted and all(directory.offline for directory in mounted):
             self._all_failed()
         full = frozenset(d.path for d in self._directories if d.is_unable)
         if full != self._full:
@@ -144,6 +146,8 @@ def disk_problems(
     """Report offline or full log directories, and logs that could not be opened because the process
     ran out of file descriptors. `without_descriptors` has the error text of each such log."""
     for directory in logs.directories:
+        if directory.is_unmounted:
+            continue  # missing_mounts.py reports it
         if directory.offline:
             yield Problem(
                 ProblemKind.LOG_DIRECTORY_OFFLINE,

@@ -8,9 +8,16 @@ import typer
 
 from ottla.cli.options import common
 from ottla.cli.options.common import BootstrapOption, JsonOption
-from ottla.cli.options.safeguards import DryRunOption, ExecuteOption, is_executed
+from ottla.cli.options.safeguards import (
+    DryRunOption,
+    ExecuteOption,
+    YesOption,
+    confirm,
+    is_executed,
+    must_ask,
+)
 from ottla.cli.options.units import seconds
-from ottla.cli.terminal.output import print_json, print_table, say
+from ottla.cli.terminal.output import note, print_json, print_table, say
 from ottla.core.errors import OttlaError
 
 if TYPE_CHECKING:
@@ -134,12 +141,15 @@ def remove_voter(
     timeout: TimeoutOption = 60.0,
     dry_run: DryRunOption = False,
     execute: ExecuteOption = False,
+    yes: YesOption = False,
     bootstrap: BootstrapOption = None,
     json_output: JsonOption = False,
 ) -> None:
     """Remove a voter from the quorum. The voter may be dead.
 
-    If a voter lost its disk, remove it, start it with 'ottla-server --join', and add it again.
+    On a terminal, the command asks before it removes a healthy voter. In a script, it warns, and
+    prints the command that adds the voter again. --directory-id protects a voter whose disk was
+    replaced meanwhile.
 
     Example:
 
@@ -150,13 +160,49 @@ def remove_voter(
     with common.admin(bootstrap, timeout) as admin:
         voters = "" if execute else _check_removal(admin.describe_quorum(), node_id, directory)
         if execute:
+            found = None if yes else admin.describe_quorum()
+            warning = [] if found is None else _removal_warning(found, node_id, directory)
+            if must_ask(yes):
+                confirm(warning, f"Remove voter {node_id}")
             admin.remove_voter(node_id, directory)
+            if warning and not must_ask(yes):
+                note(f"warning: {' '.join(warning)}")
     if json_output:
         print_json({"node": node_id, "removed": execute})
     elif execute:
         say(f"Node {node_id} is no longer a voter.")
     else:
         say(f"Node {node_id} would be removed from the voters {voters}.")
+
+
+def _removal_warning(
+    found: QuorumDescription, node_id: int, directory_id: bytes | None
+) -> list[str]:
+    """Return the lines that warn of the removal of a healthy voter. Empty for any other voter."""
+    from ottla.client.inspection.stopping import voter_states
+    from ottla.core.identifiers import uuid_text
+
+    current = {state.node_id for state in voter_states(found) if state.is_current}
+    if node_id not in current:
+        return []
+    voter = next(voter for voter in found.voters if voter.node_id == node_id)
+    if directory_id not in (None, voter.directory_id):
+        return []  # the quorum refuses the removal
+    count = len(found.voters) - 1
+    spare = max(len(current) - 1 - (count // 2 + 1), 0)
+    lines = [f"Voter {node_id} is healthy. Without it, {spare} of {count} voters may fail."]
+    listeners = found.listeners.get(node_id, {})
+    if voter.directory_id is not None and "RAFT" in listeners:
+        options = "".join(
+            f" --{name.lower()} {listeners[name]}"
+            for name in ("RAFT", "INTERNAL")
+            if name in listeners
+        )
+        lines.append(
+            f"To add it again: ottla quorum add-voter {node_id} --directory-id "
+            f"{uuid_text(voter.directory_id)}{options}"
+        )
+    return lines
 
 
 def _check_addition(found: QuorumDescription, node_id: int) -> str:

@@ -7,13 +7,16 @@ a yes. The caller must pass every partition of the node, including those of inte
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 from ottla.core.health.definitions import PartitionState as PartitionState
 from ottla.core.health.definitions import required_in_sync
 from ottla.core.health.problems import named
+from ottla.core.health.steps import Action, Step, command_step, manual_step, remedy_text
 
+CONTROLLERS_MIN: Final = 3
+"""The smallest quorum that keeps its majority while one voter is stopped."""
 VOTER_SILENT_MS_MAX: Final = 1_000
 VOTER_LAG_MAX: Final = 100
 """The most entries that a current voter may lack (inclusive).
@@ -46,6 +49,8 @@ class Obstacle:
     is_permanent: bool = False
     """Whether waiting cannot help: there are too few replicas or voters although all are in sync.
     """
+    steps: tuple[Step, ...] = ()
+    """The remedy, with whose text `reason` ends."""
 
     def __str__(self) -> str:
         if not self.partitions:
@@ -60,29 +65,36 @@ def obstacles_to_stop(
     live_brokers: Collection[int],
     voters: Sequence[VoterState] | None,
     machine: Collection[int] = (),
+    controller_count: int = 0,
 ) -> list[Obstacle]:
     """Return the reasons against a stop of this node. The list is empty if the node may stop.
 
     `live_brokers` are neither fenced nor stopping. `voters` is None if no controller is active.
     The brokers of `machine` stop together with the node, so their replicas cannot replace its own.
+    `controller_count` is the number of controllers in the settings, or 0 if that is unknown.
     """
     if voters is None:
-        return [Obstacle("no controller is active, so no leader can move; start the controllers")]
-    names: dict[tuple[str, bool], list[str]] = {}
+        start = manual_step(Action.START_NODE, "start the controllers")
+        return [_obstacle("no controller is active, so no leader can move", start)]
+    names: dict[Obstacle, list[str]] = {}
     for partition in partitions:
         if (found := _of_partition(node_id, partition, live_brokers, machine)) is not None:
             names.setdefault(found, []).append(f"{partition.topic}-{partition.index}")
-    obstacles = [*_of_quorum(node_id, voters)]
-    for (reason, is_permanent), listed in names.items():
+    obstacles = [*_of_quorum(node_id, voters, controller_count)]
+    for obstacle, listed in names.items():
         listed.sort(key=lambda name: name.startswith("_"))  # users' topics are named first
-        obstacles.append(Obstacle(reason, tuple(listed), is_permanent))
+        obstacles.append(replace(obstacle, partitions=tuple(listed)))
     return obstacles
+
+
+def _obstacle(cause: str, step: Step, *, is_permanent: bool = False) -> Obstacle:
+    return Obstacle(f"{cause}; {remedy_text([step])}", (), is_permanent, (step,))
 
 
 def _of_partition(
     node_id: int, partition: PartitionState, live: Collection[int], machine: Collection[int]
-) -> tuple[str, bool] | None:
-    """Return a partition's reason against the stop and whether it is permanent, or None."""
+) -> Obstacle | None:
+    """Return a partition's obstacle to the stop, without the partition's name, or None."""
     if node_id not in partition.replicas:
         return None
     if partition.leader_id is None:
@@ -94,30 +106,33 @@ def _of_partition(
     if node_id not in partition.isr:
         if node_id not in live:
             return None
-        return f"writes are already blocked; wait until broker {node_id} has caught up", False
+        text = f"wait until broker {node_id} has caught up"
+        wait = manual_step(Action.WAIT, text, node_ids=[node_id])
+        return _obstacle("writes are already blocked", wait)
     if missing := others - in_sync:
         effect = "writes would be blocked" if in_sync else "no in-sync replica would remain"
-        remedy = f"wait until broker {_either(missing)} is in sync"
+        text = f"wait until broker {_either(missing)} is in sync"
         if missing.issubset(partition.adding_replicas):
-            remedy += (
+            text += (
                 ", which takes until a move has copied the partition ('ottla reassign status'); "
                 "a higher --throttle shortens that"
             )
-        return f"{effect}; {remedy}", False
+        return _obstacle(effect, manual_step(Action.WAIT, text, node_ids=missing))
     if len(partition.replicas) - len(others) > 1:
-        reason = "several replicas are on this machine"
+        cause = "several replicas are on this machine"
         if {*live} - {*partition.replicas, *machine}:
-            return f"{reason}; spread them with 'ottla reassign rebalance'", False
-        return f"{reason}; add a machine", True
+            return _obstacle(cause, command_step("spread them with {}", "reassign", "rebalance"))
+        return _obstacle(cause, manual_step(Action.ADD_BROKER, "add a machine"), is_permanent=True)
     if not others:
         return _only_replica(node_id)
-    return "min.insync.replicas requires every replica; lower it, or add a replica", True
+    step = manual_step(Action.CHANGE_SETTINGS, "lower it, or add a replica")
+    return _obstacle("min.insync.replicas requires every replica", step, is_permanent=True)
 
 
 def _without_leader(
     node_id: int, partition: PartitionState, live: Collection[int]
-) -> tuple[str, bool] | None:
-    """Return the reason against the stop for a partition without a leader, or None.
+) -> Obstacle | None:
+    """Return the obstacle to the stop for a partition without a leader, or None.
 
     No replica is known to be complete, so the election may need each live replica.
     """
@@ -125,25 +140,35 @@ def _without_leader(
         return None
     if partition.replicas == (node_id,):
         return _only_replica(node_id)
-    stopped = [one for one in partition.replicas if one not in live]
-    remedy = f"start broker {_either(stopped)}" if stopped else "'ottla doctor' shows the cause"
-    return f"there is no leader, and the election may need broker {node_id}; {remedy}", False
+    step = manual_step(Action.INVESTIGATE, "'ottla doctor' shows the cause")
+    if stopped := [one for one in partition.replicas if one not in live]:
+        step = manual_step(Action.START_NODE, f"start broker {_either(stopped)}", node_ids=stopped)
+    return _obstacle(f"there is no leader, and the election may need broker {node_id}", step)
 
 
-def _only_replica(node_id: int) -> tuple[str, bool]:
-    return f"broker {node_id} has the only replica; add replicas with 'ottla reassign'", True
+def _only_replica(node_id: int) -> Obstacle:
+    step = manual_step(Action.CHANGE_SETTINGS, "add replicas with 'ottla reassign'")
+    return _obstacle(f"broker {node_id} has the only replica", step, is_permanent=True)
 
 
-def _of_quorum(node_id: int, voters: Sequence[VoterState]) -> Iterator[Obstacle]:
+def _of_quorum(
+    node_id: int, voters: Sequence[VoterState], controller_count: int
+) -> Iterator[Obstacle]:
     others = [voter for voter in voters if voter.node_id != node_id]
     missing = [voter.node_id for voter in others if not voter.is_current]
     if len(others) == len(voters) or 2 * (len(others) - len(missing)) > len(voters):
         return
     effect = "the quorum would lose its majority"
     if missing:
-        yield Obstacle(f"{effect}; wait until controller {_either(missing)} has caught up")
+        text = f"wait until controller {_either(missing)} has caught up"
+        yield _obstacle(effect, manual_step(Action.WAIT, text, node_ids=missing))
+    elif controller_count >= CONTROLLERS_MIN:
+        effect += f", because only {len(voters)} of {controller_count} controllers are voters"
+        text = "follow the steps that the other controllers report in /health/ready"
+        yield _obstacle(effect, manual_step(Action.INVESTIGATE, text))
     else:
-        yield Obstacle(f"{effect}; run three controllers, not {len(voters)}", is_permanent=True)
+        step = manual_step(Action.CHANGE_SETTINGS, f"run three controllers, not {len(voters)}")
+        yield _obstacle(effect, step, is_permanent=True)
 
 
 def _either(node_ids: Iterable[int]) -> str:

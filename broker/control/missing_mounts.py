@@ -1,0 +1,84 @@
+"""Keeps replicas off the file system below a mount point at which no disk is mounted.
+
+The controller notices a missing mount when the broker registers (missing_directories.py). The
+broker then takes that log directory offline, before it marks its directories or opens a log.
+
+A directory that already has logs stays online. An earlier release has copied them there, and they
+may be the only replicas in sync.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Iterator, Sequence
+
+from broker.control.metadata_cache import MetadataCache, MetadataDelta
+from controller.metadata.state import DirectoryMount
+from controller.quorum.remedies import mount_steps, start_node, stop_node
+from ottla.core.health.problems import Problem, ProblemKind
+from ottla.core.health.steps import Action, manual_step
+from storage.directories.directory import LogDirectory
+from storage.directories.folders import Folders
+from storage.vfs import Vfs
+
+
+class MissingMounts:
+    """The log directories of one broker whose disks are not mounted."""
+
+    def __init__(self, broker_id: int, cache: MetadataCache) -> None:
+        self.checked = asyncio.Event()
+        """Set once every directory that stays online may be written."""
+        self._broker_id = broker_id
+        self._cache = cache
+        self._empty: dict[str, LogDirectory] = {}
+        self._missing: list[DirectoryMount] = []
+
+    def find_empty(self, vfs: Vfs, directories: Sequence[LogDirectory]) -> None:
+        """Note the directories that have no logs. Blocks."""
+        for directory in directories:
+            with contextlib.suppress(OSError):
+                if not directory.offline and not Folders(vfs).all_in(directory):
+                    # The registration has the path in this form.
+                    self._empty[directory.path.encode(errors="replace").decode()] = directory
+
+    def check(self, broker_epoch: int) -> None:
+        """Take the directories without a disk offline, once the metadata has this registration."""
+
+        def on_delta(_: MetadataDelta | None) -> None:
+            broker = self._cache.state.brokers.get(self._broker_id)
+            if broker is None or broker.broker_epoch < broker_epoch:
+                return
+            unsubscribe()
+            self._missing = [mount for mount in broker.mounts if mount.is_missing]
+            for mount in self._missing:
+                if (directory := self._empty.get(mount.path)) is not None:
+                    directory.is_unmounted = True
+                    directory.fail(OSError(f"no disk is mounted at {mount.mount_point}"))
+            self.checked.set()
+
+        unsubscribe = self._cache.subscribe(on_delta)
+        on_delta(None)
+        if not self._empty:
+            self.checked.set()
+
+    def problems(self) -> Iterator[Problem]:
+        return map(self._problem, self._missing)
+
+    def _problem(self, mount: DirectoryMount) -> Problem:
+        broker_id, path = self._broker_id, mount.path
+        steps = mount_steps(broker_id, mount.mount_point)
+        effect, change = "is offline", f"replace {path} with another folder in log.dirs"
+        if path not in self._empty:
+            effect = "fills the file system below"
+            text = f"move {path} elsewhere, and keep it until all replicas are in sync"
+            steps.insert(1, manual_step(Action.EMPTY_FOLDER, text, node_ids=[broker_id], path=path))
+            change = f"move {path} elsewhere, and name its new place in log.dirs"
+        return Problem.with_steps(
+            ProblemKind.DIRECTORY_MISSING,
+            f"no disk is mounted at {mount.mount_point}, so log directory {path} {effect}",
+            *steps,
+            stop_node(broker_id).only_if("if the broker is to do without that disk"),
+            manual_step(Action.CHANGE_SETTINGS, change, node_ids=[broker_id], path=path),
+            start_node(broker_id),
+        )

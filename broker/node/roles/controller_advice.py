@@ -1,0 +1,144 @@
+"""The remedies of a controller that depend on the state of the other controllers.
+
+A controller that cannot start asks the others too, before it exits. So it prints the steps that a
+running controller would report.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import os
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+from broker.node.roles.parts import NodeParts
+from broker.rpc.tls import node_tls, quorum_tls
+from controller.quorum import remedies
+from controller.quorum.messages import Identity
+from controller.quorum.non_voter import missing_mount_point, why_no_voter
+from controller.quorum.raft_log import RaftMetadataLog
+from controller.quorum.remedies import DamagedVoter, OwnController, Statuses
+from controller.quorum.status_calls import StatusCalls
+from ottla.core.errors import ConfigError
+from ottla.core.health.problems import Problem, ProblemKind
+from ottla.core.health.steps import Action, manual_step, remedy_text
+from ottla.core.identifiers import NIL_UUID
+
+logger = logging.getLogger(__name__)
+
+VOTER_CHECK_SECONDS: Final = 1.0
+_OF_MEMBERSHIP: Final = (ProblemKind.NOT_A_VOTER, ProblemKind.NO_QUORUM)
+
+
+class ControllerAdvice:
+    """Asks the other controllers, and turns their responses into problems and exit messages."""
+
+    def __init__(self, parts: NodeParts) -> None:
+        settings = parts.settings
+        self._parts = parts
+        self._own = OwnController(
+            settings.node_id,
+            os.path.abspath(settings.identity.metadata_log_dir),
+            settings.addresses.voters()[settings.node_id],
+            settings.addresses.advertised_internal(),
+            settings.addresses.auto_join,
+        )
+        self._no_voter: Problem | None = None
+        self._removed: Problem | None = None
+
+    # While the controller runs
+
+    def problems(self, general: Iterable[Problem]) -> Iterator[Problem]:
+        """Yield the problems found here, and those of `general` that they do not explain."""
+        yield from filter(None, (self._no_voter, self._removed))
+        for problem in general:
+            if self._no_voter is None or problem.kind not in _OF_MEMBERSHIP:
+                yield problem
+
+    async def watch_voter(self, quorum: RaftMetadataLog) -> None:
+        """Call `check_voter` until cancelled."""
+        while True:
+            await asyncio.sleep(VOTER_CHECK_SECONDS)
+            await self.check_voter(quorum)
+
+    async def check_voter(self, quorum: RaftMetadataLog) -> None:
+        """Find out why the quorum does not count this controller, and print each new remedy."""
+        problem = None
+        if quorum.as_non_voter() is not None:
+            others = await quorum.ask_others()
+            if (node := quorum.as_non_voter()) is not None:
+                problem = why_no_voter(self._own, node, others)
+        before, self._no_voter = self._no_voter, problem
+        if problem is not None and problem != before:
+            logger.warning("%s", problem)
+            has_command = problem.kind is ProblemKind.NOT_A_VOTER and problem.steps[-1].command
+            if has_command and not self._parts.settings.process_log.is_json_output:
+                await asyncio.to_thread(print, problem, flush=True)
+
+    async def note_folder(self, quorum: RaftMetadataLog, *, exists: bool) -> None:
+        """Begin or end the problem that the files of the running controller were removed."""
+        if exists:
+            self._removed = None
+            return
+        self._removed = Problem.with_steps(
+            ProblemKind.METADATA_REMOVED,
+            f"the files of {self._own.folder} were removed, so this controller cannot start again",
+            *remedies.replacement_steps(self._own, await quorum.ask_others(), is_running=True),
+        )
+
+    # If the controller cannot start. These methods block for a few seconds at most.
+
+    def replacement(self) -> str:
+        """Return the remedy for files that cannot be used."""
+        steps = remedies.replacement_steps(self._own, self._ask_others(), is_running=False)
+        return remedy_text(steps)
+
+    def with_damage(self, error: DamagedVoter) -> str:
+        """Return the exit message for damaged files."""
+        if len(self._parts.settings.addresses.voters()) == 1:
+            return f"{error.fault}, and this is the only controller: {self.replacement()}"
+        return f"{error}; {self.replacement()}"
+
+    def without_metadata(self) -> str:
+        """Return the exit message for an empty folder that no flag or setting explains."""
+        own, others = self._own, self._ask_others()
+        cause = f"{own.folder} holds no metadata of a controller"
+        node_ids = [own.node_id]
+        join = manual_step(
+            Action.START_NODE,
+            "start it with --join, and run the commands that it prints",
+            node_ids=node_ids,
+        )
+        if mount_point := missing_mount_point(others):
+            _, *steps = remedies.mount_steps(own.node_id, mount_point)
+            return f"{cause}, because no disk is mounted at {mount_point}; {remedy_text(steps)}"
+        text = "mount its disk or correct metadata.log.dir"
+        steps = [manual_step(Action.MOUNT_DISK, text, node_ids=node_ids, path=own.folder)]
+        if all(status.is_empty for status in remedies.responding(others).values()):
+            text = f"add --initialize, or set {remedies.AUTO_JOIN}=true"
+            initialize = manual_step(Action.CHANGE_SETTINGS, text, node_ids=node_ids)
+            steps.append(initialize.only_if("if the whole cluster is new"))
+        lost = [join] if remedies.leader_among(others) else remedies.after_majority(others, [join])
+        condition = "if it is new or has lost its disk" if others else "if the metadata is lost"
+        return f"{cause}; {remedy_text([*steps, lost[0].only_if(condition), *lost[1:]])}"
+
+    def _ask_others(self) -> Statuses:
+        settings, own = self._parts.settings, self._own
+        peers = {node_id: (address,) for node_id, address in settings.addresses.voters().items()}
+        del peers[own.node_id]
+        try:
+            tls = quorum_tls(node_tls(settings.node_tls, settings.own_node()))
+            mount_point = self._parts.vfs.mount_point(own.folder)
+        except (ConfigError, OSError) as error:
+            return dict.fromkeys(peers, f"cannot be asked ({error})")
+        identity = Identity(
+            settings.cluster_id,
+            own.node_id,
+            directory_id=NIL_UUID,
+            incarnation=0,
+            internal=own.internal,
+            folder=own.folder,
+            mount_point=mount_point,
+        )
+        return StatusCalls(identity, tls).ask(peers)

@@ -1,0 +1,83 @@
+"""Remembers where the disks of the other voters are mounted (SAFETY.md, rule 21).
+
+A controller that starts before its disk is mounted finds an empty folder, like one whose disk was
+replaced. The other voters can tell the two apart: only without the mount is the same path on a file
+system that is mounted further up. Each voter reports its folder in the handshake.
+
+The file `voter.mounts` keeps these reports across a restart of all controllers, which is when
+mounts are forgotten. It is a JSON object by node id. If it is lost or damaged, the next handshakes
+fill it again.
+"""
+
+from __future__ import annotations
+
+import json
+from dataclasses import asdict, dataclass
+from typing import Final
+
+from controller.generated import raft_pb2
+from controller.partitions.missing_directories import is_mounted_further_up
+from controller.quorum.voter_set import VOTERS_MAX
+from ottla.core.identifiers import Uuid
+from storage.vfs import Vfs, read_file, replace_file
+
+FILE_NAME: Final = "voter.mounts"
+REMEMBERED_MAX: Final = 4 * VOTERS_MAX
+
+
+@dataclass(frozen=True, slots=True)
+class _Folder:
+    directory_id: str
+    """In hexadecimal."""
+    host: str
+    path: str
+    mount_point: str
+
+
+class VoterMounts:
+    """The folders of the other voters. Any thread may call `note` and `missing`."""
+
+    def __init__(self, vfs: Vfs, folder: str) -> None:
+        """Read the file. Blocks."""
+        self._vfs = vfs
+        self._path = f"{folder}/{FILE_NAME}"
+        try:
+            stored = json.loads(read_file(vfs, self._path))
+            self._folders = {
+                int(node_id): _Folder(**{name: str(value) for name, value in fields.items()})
+                for node_id, fields in stored.items()
+            }
+        except (OSError, ValueError, TypeError, AttributeError):
+            self._folders = {}
+        self._saved = self._folders.copy()
+
+    def note(self, hello: raft_pb2.Hello) -> None:
+        """Remember the folder of a node whose call was accepted."""
+        if hello.mount_point:
+            self._folders.pop(hello.sender_id, None)
+            self._folders[hello.sender_id] = _Folder(
+                hello.directory_id.hex(), hello.internal.host, hello.folder, hello.mount_point
+            )
+
+    def missing(self, hello: raft_pb2.Hello, voter_directory_id: Uuid | None) -> str:
+        """Return the mount point at which the caller lacks its voter's disk, or an empty string.
+
+        `voter_directory_id` is the directory of the voter with the caller's node id. Another
+        machine or another path is a replacement, whatever is mounted there.
+        """
+        known = self._folders.get(hello.sender_id)
+        if known is None or voter_directory_id is None or voter_directory_id == hello.directory_id:
+            return ""
+        now = (voter_directory_id.hex(), hello.internal.host, hello.folder)
+        if (known.directory_id, known.host, known.path) != now:
+            return ""
+        is_missing = is_mounted_further_up(hello.mount_point, known.mount_point)
+        return known.mount_point if is_missing else ""
+
+    def save(self) -> None:
+        """Write the file if a folder has changed. Blocks. Raises the OSError of the disk."""
+        folders = dict([*self._folders.copy().items()][-REMEMBERED_MAX:])
+        if folders != self._saved:
+            stored = {node_id: asdict(folder) for node_id, folder in folders.items()}
+            replace_file(self._vfs, self._path, json.dumps(stored).encode())
+            self._saved = folders

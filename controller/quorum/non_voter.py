@@ -1,0 +1,102 @@
+"""Finds out why the quorum does not count a running controller, and which steps end that.
+
+    the other controllers report               the remedy
+    that its disk is not mounted               mount the disk
+    a running voter with its node id           stop this controller
+    no leader                                  start them, or recover the quorum
+    a voter with its id and another disk       remove that voter, then add this one
+    no voter with its id                       add this one
+
+With auto-join, an empty controller needs no command, and auto_join.py reports what it waits for. A
+disk that was replaced or removed never joins by itself: an operator decides which disk counts.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from controller.quorum import remedies
+from controller.quorum.remedies import OwnController, Statuses
+from controller.quorum.voter_set import VoterNode
+from ottla.core.health.problems import Problem, ProblemKind
+from ottla.core.health.steps import Step
+from ottla.core.identifiers import Uuid, uuid_text
+
+
+@dataclass(frozen=True, slots=True)
+class NonVoter:
+    """What a controller knows about itself while the quorum does not count it."""
+
+    directory_id: Uuid
+    voter: VoterNode | None = None
+    """The voter that has its node id in the latest set that another controller has sent."""
+    was_voter: bool = False
+    """Whether its own log names it as a voter."""
+    is_of_other_quorum: bool = False
+    """Whether the folder was formatted for a new cluster, or a recovery has replaced its quorum."""
+
+
+def missing_mount_point(others: Statuses) -> str:
+    """Return where the disk of this controller is missing, or an empty string."""
+    if (leader := remedies.leader_among(others)) is not None:
+        return leader.missing_mount_point
+    statuses = remedies.responding(others).values()
+    return max((status.missing_mount_point for status in statuses), default="")
+
+
+def missing_mount(own: OwnController, others: Statuses) -> Problem | None:
+    """Return the problem of a controller whose disk is not mounted, or None. Pure."""
+    if not (mount_point := missing_mount_point(others)):
+        return None
+    steps = remedies.mount_steps(own.node_id, mount_point)
+    if (leader := remedies.leader_among(others)) is not None and leader.voter_directory_id:
+        removal = remedies.removal_step(own.node_id, leader.voter_directory_id)
+        steps.append(removal.only_if("if the node is to do without that disk"))
+    return Problem.with_steps(
+        ProblemKind.DIRECTORY_MISSING,
+        f"no disk is mounted at {mount_point}, so {own.folder} lacks the metadata of controller "
+        f"{own.node_id}",
+        *steps,
+    )
+
+
+def why_no_voter(own: OwnController, node: NonVoter, others: Statuses) -> Problem | None:
+    """Return the problem of a controller that is no voter, or None if it joins by itself. Pure."""
+    if (problem := missing_mount(own, others)) is not None:
+        return problem
+    cause = f"node {own.node_id} is no voter of the controller quorum"
+    leader = remedies.leader_among(others)
+    if leader is not None and leader.voter_responds:
+        cause += ", because another process with its node.id is"
+        return _not_a_voter(cause, [remedies.stop_node(own.node_id)])
+    if not node.was_voter and own.joins_by_itself(others):
+        return None
+    if node.is_of_other_quorum:
+        cause += f", because {own.folder} was formatted again, or is older than a recovery"
+        steps = [remedies.stop_node(own.node_id), *remedies.rejoin_steps(own, others)]
+        return _not_a_voter(cause, steps)
+    if leader is None:
+        known = remedies.responding(others)
+        silent = others.keys() - known.keys()
+        waits_for_majority = not any(status.has_caught_up for status in known.values())
+        steps = remedies.after_majority(others, [])
+        if steps and waits_for_majority and not node.was_voter:
+            return Problem.with_steps(
+                ProblemKind.NO_QUORUM, f"{cause}, which has no leader", *steps
+            )
+        return _not_a_voter(f"{cause}, and finds no leader", [remedies.start_controllers(silent)])
+    voter = node.voter
+    if leader.HasField("voter_directory_id"):  # releases up to 0.6.0 do not send it
+        voter = VoterNode(leader.voter_directory_id) if leader.voter_directory_id else None
+    steps = [remedies.addition_step(own, node.directory_id)]
+    if voter is not None:
+        if voter.directory_id == node.directory_id:
+            return None  # it has just been added
+        if node.was_voter and voter.directory_id is not None:
+            cause += f", because directory {uuid_text(voter.directory_id)} has replaced its disk"
+        steps.insert(0, remedies.removal_step(own.node_id, voter.directory_id))
+    return _not_a_voter(cause, steps)
+
+
+def _not_a_voter(cause: str, steps: list[Step]) -> Problem:
+    return Problem.with_steps(ProblemKind.NOT_A_VOTER, cause, *steps)
