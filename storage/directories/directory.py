@@ -11,6 +11,7 @@ from weakref import WeakKeyDictionary
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 from storage.directories.free_space import FreeSpace
+from storage.directories.headroom import Incoming
 from storage.directories.used_logs import UsedLogs
 from storage.directories.writer import DirectoryWriter
 from storage.errors import DiskFull
@@ -60,6 +61,8 @@ class LogDirectory:
         "has_blocks",
         "has_manifests",
         "health_lock",
+        "incoming",
+        "is_cordoned",
         "is_hanging",
         "is_unable",
         "is_unmounted",
@@ -112,6 +115,7 @@ class LogDirectory:
         self._running = False
         self.failure: str | None = None
         self.failing_work = FailingWork()
+        self.incoming = Incoming()
         self.open_segments = OpenSegments()
         self.cut_paths: dict[str, None] = {}  # the `*.cut` files of logs; the scrubber prunes it
         self.damage_count = 0  # damaged ranges and files that this process has found here
@@ -120,6 +124,7 @@ class LogDirectory:
         # write has been running for many seconds.
         self.delay_ms = 0
         self._is_stuck = False
+        self.is_cordoned = False  # cordoned.log.dirs names it, so it receives no new logs
         self.is_hanging = False  # a write just before the opening of logs did not end in time
         self.use_free_space(free_space or FreeSpace(path))
 

@@ -21,6 +21,7 @@ from typing import Final
 
 from ottla.core.clock import Clock
 from storage.errors import DiskFull
+from storage.vfs import Capacity
 
 _log = logging.getLogger(__name__)
 
@@ -42,6 +43,7 @@ class FreeSpace:
         "_held_until_ms",
         "_measure",
         "_path",
+        "capacity",
         "free",
         "full",
         "left",
@@ -69,6 +71,8 @@ class FreeSpace:
         self.reserve = reserve
         self.free = UNLIMITED
         """Free bytes at the last measurement."""
+        self.capacity = Capacity()
+        """The size and the inodes of the disk at the last measurement."""
         self._path = path
         self._measure = measure
         self._clock = clock

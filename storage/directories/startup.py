@@ -71,8 +71,8 @@ def take_directories(
                     reserve=min_free_bytes,
                     clock=clock,
                 )
-                free_space.note(free_space.measure())
                 directory.use_free_space(free_space)
+                free_space.note(free_space.measure())
             except OSError as error:
                 directory = LogDirectory(path, NIL_UUID, StopState.UNCLEAN)
                 directory.fail(error)
@@ -146,5 +146,6 @@ def _take(vfs: Vfs, path: str, cluster_id: str, node_id: int) -> LogDirectory:
 
 
 def _free_bytes(vfs: Vfs, directory: LogDirectory) -> int:
-    """Return what will be free once the queued batches are written."""
+    """Return what will be free once the queued batches are written, and note the capacity."""
+    directory.free_space.capacity = vfs.capacity_of(directory.path)
     return max(vfs.free_bytes(directory.path) - directory.writer.unwritten_bytes, 0)

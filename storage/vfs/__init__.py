@@ -8,6 +8,8 @@ Only LMDB does its own input and output (see storage/README.md).
 from storage.vfs.btrfs import count_freed_space, prefer_in_place, prefer_in_place_in
 from storage.vfs.interface import (
     Buffer,
+    Capacity,
+    Inodes,
     OpenMode,
     Vfs,
     VfsFile,
@@ -31,6 +33,8 @@ from storage.vfs.uncached import read_file_uncached, read_uncached
 
 __all__ = [
     "Buffer",
+    "Capacity",
+    "Inodes",
     "NotCached",
     "OpenMode",
     "OsVfs",

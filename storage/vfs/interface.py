@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import errno
 import os
+from dataclasses import dataclass
 from enum import Enum
 from typing import Protocol, TypeAlias
 
@@ -24,6 +25,23 @@ class OpenMode(Enum):
     WRITE = "write"  # the file must exist
     CREATE = "create"  # a missing file is created
     CREATE_NEW = "create new"  # the file must not exist
+
+
+@dataclass(frozen=True, slots=True)
+class Inodes:
+    """How many files and folders a file system can have, and how many more can be created."""
+
+    total: int
+    free: int
+
+
+@dataclass(frozen=True, slots=True)
+class Capacity:
+    """The limits of a file system. A size of 0 is unknown."""
+
+    size_bytes: int = 0
+    inodes: Inodes | None = None
+    """None if only the free bytes limit the number of files, as on btrfs."""
 
 
 class VfsFile(Protocol):
@@ -129,7 +147,14 @@ class Vfs(Protocol):
         ...
 
     def free_bytes(self, path: str) -> int:
-        """Return how many bytes this process may still write to the file system of `path`."""
+        """Return how many bytes this process may still write to the file system of `path`.
+
+        Space that is only reserved for this process's files counts as free (preallocation.py).
+        """
+        ...
+
+    def capacity_of(self, path: str) -> Capacity:
+        """Return the size and the inodes of the file system of `path`."""
         ...
 
     def total_bytes(self, path: str) -> int:

@@ -11,8 +11,9 @@ import uuid
 from pathlib import Path
 
 from ottla.core.system import operating_system
-from storage.vfs.interface import Buffer, OpenMode
+from storage.vfs.interface import Buffer, Capacity, Inodes, OpenMode
 from storage.vfs.page_cache import NotCached, read_if_cached, this_thread
+from storage.vfs.preallocation import preallocated_bytes, written_paths
 
 _FLAGS = {
     OpenMode.READ: os.O_RDONLY,
@@ -21,6 +22,7 @@ _FLAGS = {
     OpenMode.CREATE_NEW: os.O_RDWR | os.O_CREAT | os.O_EXCL,
 }
 _PLAUSIBLE_MS = 10**12  # the year 2001; archives and images reset times to 1970 or 1980
+_XFS_INODE_BYTES = 512
 _pread = os.pread
 _pwrite = os.pwrite
 
@@ -28,13 +30,18 @@ _pwrite = os.pwrite
 class OsFile:
     """A file descriptor and the position of its next write."""
 
-    __slots__ = ("_descriptor", "_end", "path")
+    __slots__ = ("_descriptor", "_end", "_written", "path")
 
     def __init__(self, path: str, mode: OpenMode) -> None:
         self._descriptor = -1
         self.path = path
         self._descriptor = operating_system.open_file(path, _FLAGS[mode] | os.O_CLOEXEC, 0o600)
-        self._end = 0 if mode is OpenMode.READ else self.size()
+        self._end, self._written = 0, None
+        if mode is not OpenMode.READ:
+            found = os.fstat(self._descriptor)
+            self._end, self._written = found.st_size, written_paths(path, found.st_dev)
+            if self._written is not None:
+                self._written.add(path)  # an earlier process may have left reserved space
 
     def __del__(self) -> None:
         # Readers keep a reference to this object, not to the descriptor's number. Closing it only
@@ -64,12 +71,16 @@ class OsFile:
         # Not O_APPEND: on Linux that would make every pwrite an append as well.
         taken = _pwrite(self._descriptor, data, self._end)
         self._end += taken
+        if self._written is not None:
+            self._written.add(self.path)
         return taken
 
     def pwrite(self, data: Buffer, position: int) -> int:
         taken = _pwrite(self._descriptor, data, position)
         if position + taken > self._end:
             self._end = position + taken
+            if self._written is not None:
+                self._written.add(self.path)
         return taken
 
     def truncate(self, size: int) -> None:
@@ -163,7 +174,21 @@ class OsVfs:
 
     def free_bytes(self, path: str) -> int:
         found = os.statvfs(path)
-        return found.f_bavail * found.f_frsize
+        written = written_paths(path, os.stat(path).st_dev)
+        if not written:
+            return found.f_bavail * found.f_frsize
+        reserved_bytes = preallocated_bytes(written)
+        # XFS may have reserved or released space meanwhile, which must not count twice.
+        return min(found.f_bavail, os.statvfs(path).f_bavail) * found.f_frsize + reserved_bytes
+
+    def capacity_of(self, path: str) -> Capacity:
+        found = os.statvfs(path)
+        has_limit = found.f_files > 0
+        if written_paths(path, os.stat(path).st_dev) is not None:
+            # XFS creates inodes in free blocks. Below its own limit, it reports how many would fit.
+            has_limit = found.f_favail < found.f_bavail * found.f_frsize // _XFS_INODE_BYTES // 2
+        inodes = Inodes(found.f_files, found.f_favail) if has_limit else None
+        return Capacity(found.f_blocks * found.f_frsize, inodes)
 
     def total_bytes(self, path: str) -> int:
         found = os.statvfs(path)

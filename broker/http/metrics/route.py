@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from controller.service import ControllerService
     from ottla.core.clock import Clock
     from ottla.core.health.load import BrokerLoad
+    from storage.directories.headroom import Headroom
     from storage.manager.manager import LogManager
     from storage.process.measures import LoopLag
     from storage.work_counts import WorkCounts
@@ -48,6 +49,7 @@ class MetricsRoute:
         self._token = None if token is None else token.strip().encode()
         self._scrapes = Budget(SCRAPES_MAX)
         self._collectors: list[Collector] = []
+        self._disks: list[Callable[[], Iterable[Headroom]]] = []
         self._page: MetricsPage | None = None
         self._lock = asyncio.Lock()
         self._started = time.time()
@@ -104,6 +106,18 @@ class MetricsRoute:
             return broker_families(broker, logs, server, compaction, clock)
 
         self._collectors.append(collect)
+
+    def add_disks(self, headroom: Callable[[], Iterable[Headroom]]) -> None:
+        """Add the disks of one role. The roles of a node share the same metrics."""
+
+        def collect() -> Iterable[Family | None]:
+            from broker.http.metrics.disks import disk_families
+
+            return disk_families([disk for source in self._disks for disk in source()])
+
+        if not self._disks:
+            self._collectors.append(collect)
+        self._disks.append(headroom)
 
     def add_load(self, report: Callable[[], BrokerLoad], *, is_open: bool) -> None:
         def collect() -> Iterable[Family | None]:

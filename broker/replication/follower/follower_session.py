@@ -274,7 +274,8 @@ class FollowerSession:
         return partition.throttled.takes(node_id) and node_id not in partition.isr
 
     def _subscribed(self, request: int, body: memoryview) -> None:
-        number, high_watermark, deleted_below, *described = frames.SUBSCRIBED_BODY.unpack(body)
+        fields = frames.SUBSCRIBED_BODY.unpack(body)
+        number, high_watermark, deleted_below, *described, size_bytes = fields
         leader_log = LeaderLog(*described)
         followed = self._requests.pop(request, None)
         if followed is None:
@@ -283,7 +284,13 @@ class FollowerSession:
         followed.request = None
         followed.subscription = number
         try:
-            if not continue_from(followed.partition.usable_log, leader_log.removed):
+            log = followed.partition.usable_log
+            if size_bytes:
+                key = log.topic_id, log.partition
+                log.directory.incoming.expect(
+                    key, size_bytes=size_bytes, stored_bytes=log.size_bytes
+                )
+            if not continue_from(log, leader_log.removed):
                 self._outdated(followed, leader_log, deleted_below)
                 return
         except ProtocolError as error:

@@ -1,17 +1,22 @@
-"""The advice for a full disk.
+"""The advice for a disk that is low or full.
 
-Advice that loses nothing comes first. Advice to delete removes the records on all replicas, so it
-names only topics whose logs on this disk are large enough to end the shortage. It never counts a
-copy that a move is adding, because cancelling the move frees that space without a loss.
+Each alternative is offered only if it frees enough bytes and inodes by itself. Those that lose
+nothing come first. A deletion (deletions.py) is the last one, and only for a disk that is full.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, Final
 
+from broker.replication.health.deletions import Amount, deletion_steps, old_segments, size_of
+from broker.replication.health.disk_headroom import headroom_of, incoming_bytes
+from controller.partitions.cordons import cordoned_brokers
+from controller.partitions.demotion import drained_brokers
 from ottla.core.health.problems import Problem, ProblemKind
+from ottla.core.health.steps import Action, Step, command_step, manual_step
+from ottla.core.text.units import bytes_text
 
 if TYPE_CHECKING:
     from controller.metadata.state import ClusterState
@@ -20,86 +25,197 @@ if TYPE_CHECKING:
     from storage.manager.manager import LogManager
 
 TOPICS_SHOWN_MAX: Final = 3
+TOPICS_NAMED_MAX: Final = 8
+"""The most topics in the steps of one alternative."""
+RESUME_INODES: Final = 16
+"""A disk with fewer free inodes may refuse a new segment or log, since each has several files."""
+SHORT_RETENTION_MS: Final = 1_000
 
 
-def disk_full(
+def space_problems(
     logs: LogManager, directory: LogDirectory, state: ClusterState, broker_id: int
-) -> Problem:
-    replicas: list[Log] = []
-    copies: list[Log] = []
-    live = {one.broker_id for one in state.brokers.values() if one.active}
-    has_receiver = False
-    for log in logs.logs():
-        partition = state.partition(log.topic_id, log.partition)
-        if log.directory is not directory or partition is None:
-            continue
-        if broker_id in partition.adding_replicas:
-            copies.append(log)
-        elif broker_id in partition.replicas:
-            replicas.append(log)
-            has_receiver = has_receiver or not live.issubset(partition.replicas)
-    cause = f"the disk of log directory {directory.path} is full"
-    if largest := _largest(replicas):
-        shown = (f"{topic} ({_megabytes(size)})" for topic, size in largest[:TOPICS_SHOWN_MAX])
-        cause += f", and its largest topics are {', '.join(shown)}"
-    if any(logs.hold(log).end_offset < logs.high_watermark(log) for log in replicas):
-        cause += "; retention keeps what is not archived yet ('ottla backup status')"
-    remedies = ["enlarge the disk or remove other files from it"]
-    if copied := sum(log.size_bytes for log in copies):
-        remedies.append(
-            f"free {_megabytes(copied)} of unfinished moves with 'ottla reassign cancel'"
+) -> Iterator[Problem]:
+    """Yield `disk_full` or `disk_low` if an online log directory has that problem."""
+    headroom = headroom_of(logs, directory, state, broker_id)
+    if directory.free_space.full:
+        yield _Disk(logs, directory, state, broker_id).full()
+    elif headroom.is_low:
+        lacking = Amount(headroom.lacking_bytes, headroom.lacking_inodes)
+        yield _Disk(logs, directory, state, broker_id).low(headroom.describe(), lacking)
+
+
+class _Disk:
+    """The logs of one directory, and the ways to free space in it."""
+
+    def __init__(
+        self, logs: LogManager, directory: LogDirectory, state: ClusterState, broker_id: int
+    ) -> None:
+        self._logs = logs
+        self._directory = directory
+        self._state = state
+        self._broker_id = broker_id
+        self._incoming = incoming_bytes(logs, directory, state, broker_id)
+        self._replicas: list[Log] = []
+        self._copies: list[Log] = []
+        """The logs that a move is adding. Cancelling the move frees them without a loss."""
+        for log in logs.logs():
+            partition = state.partition(log.topic_id, log.partition)
+            if log.directory is not directory or partition is None:
+                continue
+            if broker_id in partition.adding_replicas:
+                self._copies.append(log)
+            elif broker_id in partition.replicas:
+                self._replicas.append(log)
+
+    def low(self, what_is_left: str, lacking: Amount) -> Problem:
+        return Problem.with_steps(
+            ProblemKind.DISK_LOW,
+            f"the disk of log directory {self._directory.path} {what_is_left}"
+            f"{self._users(lacking)}",
+            self._enlarge(lacking, "before writes are refused"),
+            *self._without_loss(lacking),
         )
-    if has_receiver:
-        remedies.append(f"move replicas to other brokers with 'ottla broker drain {broker_id}'")
-    remedies += _removals(replicas, directory.free_space.lacking_bytes)
-    remedy = f"{', or '.join(remedies)}; writes then resume without a restart"
-    return Problem(ProblemKind.DISK_FULL, cause, remedy)
 
-
-def _removals(replicas: Sequence[Log], lacking_bytes: int) -> Iterator[str]:
-    """Yield advice on how to remove records from the disk. Internal topics are left alone."""
-    own = [log for log in replicas if not log.topic.startswith("__")]
-    if tiered := _largest([log for log in own if log.config.is_tiered]):
-        yield (
-            "leave more to the archive with 'ottla config set local.retention.ms=1h --topic "
-            f"{tiered[0][0]}' (shorter if that frees nothing)"
+    def full(self) -> Problem:
+        space, inodes = self._directory.free_space, self._directory.free_space.capacity.inodes
+        lacking_inodes = 0 if inodes is None else max(0, RESUME_INODES - inodes.free)
+        cause = f"the disk of log directory {self._directory.path} is full"
+        if not (space.lacking_bytes or lacking_inodes):
+            return Problem.with_steps(
+                ProblemKind.DISK_FULL,
+                f"{cause}: it refused a write, although it has {bytes_text(space.free)} free",
+                manual_step(
+                    Action.ENLARGE_DISK,
+                    "raise its quota if it has one, or else enlarge the disk (writes resume "
+                    "without a restart)",
+                    node_ids=[self._broker_id],
+                    path=self._directory.path,
+                ),
+            )
+        if lacking_inodes:
+            cause += " because its inodes are used up"
+        # Space that copies fill again at once does not end the outage.
+        lacking = Amount(space.lacking_bytes, lacking_inodes)
+        if lacking.size_bytes:
+            lacking += Amount(sum(self._incoming.values()))
+        return Problem.with_steps(
+            ProblemKind.DISK_FULL,
+            cause + self._users(lacking),
+            self._enlarge(lacking, "(writes resume without a restart)"),
+            *self._without_loss(lacking),
+            *self._with_loss(lacking),
         )
-    local = [log for log in own if not log.config.is_tiered]
-    if topics := _sufficient([log for log in local if log.config.deletes], lacking_bytes):
-        yield (
-            f"give up records on all replicas: the old ones with 'ottla config set retention.ms=1h "
-            f"--topic {topics[0]}' (shorter if that frees nothing), or all with 'ottla topic "
-            f"delete-records {topics[0]} --before end'{_likewise(topics)}"
+
+    # The cause
+
+    def _users(self, lacking: Amount) -> str:
+        """Return the clauses that name what uses the bytes or inodes."""
+        text = ""
+        if lacking.inodes and (most := self._ranked(lambda log: len(log.segment_list))):
+            shown = ", ".join(f"{topic} ({count:,})" for topic, count in most)
+            text += f", and the topics with the most segments are {shown}"
+        if not lacking.size_bytes:
+            return text
+        if largest := self._ranked(lambda log: log.size_bytes):
+            shown = ", ".join(f"{topic} ({bytes_text(size)})" for topic, size in largest)
+            text += f", and its largest topics are {shown}"
+        space, mount_point = self._directory.free_space, self._directory.mount_point
+        stored_bytes = sum(
+            log.size_bytes for log in self._logs.logs() if log.directory.mount_point == mount_point
         )
-    elif topics := _sufficient(local, lacking_bytes):
-        yield f"give up a whole topic with 'ottla topic delete {topics[0]}'{_likewise(topics)}"
+        other_bytes = space.capacity.size_bytes - space.free - stored_bytes
+        if other_bytes > stored_bytes:
+            text += f"; {bytes_text(other_bytes)} are not records of this broker"
+        if any(map(self._is_held, self._replicas)):
+            text += "; retention keeps what is not archived yet ('ottla backup status')"
+        return text
+
+    def _ranked(self, measure: Callable[[Log], int]) -> list[tuple[str, int]]:
+        totals: Counter[str] = Counter()
+        for log in self._replicas:
+            totals[log.topic] += measure(log)
+        return (+totals).most_common(TOPICS_SHOWN_MAX)
+
+    def _is_held(self, log: Log) -> bool:
+        return self._logs.hold(log).end_offset < self._logs.high_watermark(log)
+
+    # The steps
+
+    def _enlarge(self, lacking: Amount, ending: str) -> Step:
+        files = "many other files" if lacking.inodes else "other files"
+        return manual_step(
+            Action.ENLARGE_DISK,
+            f"enlarge the disk or remove {files} from it {ending}",
+            node_ids=[self._broker_id],
+            path=self._directory.path,
+        )
+
+    def _without_loss(self, lacking: Amount) -> Iterator[Step]:
+        if self._copies and self._moved.covers(lacking):
+            yield self._cancel().only_if("otherwise")
+        yield from _alternative("otherwise", self._leave_to_archive(lacking))
+        if self._can_drain() and (self._moved + size_of(self._replicas)).covers(lacking):
+            yield command_step(
+                "move the replicas there with {}", "broker", "drain", self._broker_id
+            ).only_if("if other brokers have space")
+
+    def _with_loss(self, lacking: Amount) -> Iterator[Step]:
+        lacking -= self._moved
+        if not (lacking.size_bytes or lacking.inodes):
+            return
+        if steps := deletion_steps(self._logs, self._replicas, self._state, lacking):
+            cancel = [self._cancel()] if self._copies else []
+            yield from _alternative("as a last resort", [*cancel, *steps])
+
+    @property
+    def _moved(self) -> Amount:
+        """What a cancellation of the moves to this disk frees, or keeps from arriving."""
+        keys = ((log.topic_id, log.partition) for log in self._copies)
+        return size_of(self._copies) + Amount(sum(self._incoming.get(key, 0) for key in keys))
+
+    def _cancel(self) -> Step:
+        topics = sorted({log.topic for log in self._copies})
+        options = [word for topic in topics for word in ("--topic", topic)]
+        return command_step(
+            f"free {bytes_text(self._moved.size_bytes)} of unfinished moves with {{}}",
+            "reassign",
+            "cancel",
+            *(options if len(topics) <= TOPICS_NAMED_MAX else ()),
+        )
+
+    def _leave_to_archive(self, lacking: Amount) -> list[Step]:
+        """Return steps that remove the archived segments of tiered topics, if that is enough."""
+        archived: dict[str, Amount] = {}
+        for log in self._replicas:
+            config, hold = log.config, self._logs.hold(log)
+            if not config.is_tiered or config.is_copy_disabled or hold.tiered_start_offset is None:
+                continue
+            if config.local_retention_ms is None or config.local_retention_ms > SHORT_RETENTION_MS:
+                for _, amount in old_segments(self._logs, log):
+                    archived[log.topic] = archived.get(log.topic, Amount()) + amount
+        return [
+            command_step(
+                "keep only the archive's copy of old records with {}",
+                *("config", "set", f"local.retention.ms={SHORT_RETENTION_MS}", "--topic", topic),
+            )
+            for topic in lacking.fewest(archived, TOPICS_NAMED_MAX)
+        ]
+
+    def _can_drain(self) -> bool:
+        """Whether each replica of the broker has a leader, and a broker that can receive it."""
+        state, drained = self._state, drained_brokers(self._state)
+        receivers = {broker_id for broker_id in state.brokers if state.is_active(broker_id)}
+        if self._broker_id in drained or not receivers - {self._broker_id}:
+            return False
+        partitions = [*state.partitions()]
+        receivers -= drained | cordoned_brokers(state)
+        receivers.difference_update(*(partition.full_replicas for partition in partitions))
+        return all(
+            partition.leader_id is not None and not receivers.issubset(partition.replicas)
+            for partition in partitions
+            if self._broker_id in partition.replicas
+        )
 
 
-def _largest(logs: Sequence[Log]) -> list[tuple[str, int]]:
-    """Return (topic, bytes) for each topic that uses space, the largest first."""
-    sizes: Counter[str] = Counter()
-    for log in logs:
-        sizes[log.topic] += log.size_bytes
-    return (+sizes).most_common()
-
-
-def _sufficient(logs: Sequence[Log], lacking_bytes: int) -> list[str]:
-    """Return the fewest topics that use `lacking_bytes` together, or [] if all of them use less."""
-    topics = []
-    for topic, size in _largest(logs):
-        topics.append(topic)
-        if (lacking_bytes := lacking_bytes - size) <= 0:
-            return topics
-    return []
-
-
-def _likewise(topics: Sequence[str]) -> str:
-    if len(topics) == 1:
-        return ""
-    more = ", …" if len(topics) > TOPICS_SHOWN_MAX else ""
-    others = ", ".join(topics[1:TOPICS_SHOWN_MAX])
-    return f" (that helps only for {len(topics)} topics together: also {others}{more})"
-
-
-def _megabytes(size_bytes: int) -> str:
-    return f"{size_bytes / 1e6:,.1f} MB"
+def _alternative(condition: str, steps: Sequence[Step]) -> list[Step]:
+    return [steps[0].only_if(condition), *steps[1:]] if steps else []

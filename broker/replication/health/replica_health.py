@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from broker.control.requests import ReplicaState
 from broker.replication.follower.follower_stream import FollowerStreams
-from broker.replication.health.full_disk import disk_full
+from broker.replication.health.full_disk import space_problems
 from broker.replication.logs.log_state import LogState
 from broker.replication.logs.replica_logs import PartitionKey, ReplicaLogs
 from broker.replication.partition import Partition
@@ -143,8 +143,9 @@ def disk_problems(
     state: ClusterState,
     broker_id: int,
 ) -> Iterator[Problem]:
-    """Report offline or full log directories, and logs that could not be opened because the process
-    ran out of file descriptors. `without_descriptors` has the error text of each such log."""
+    """Report offline, full or low log directories, and logs that could not be opened because the
+    process ran out of file descriptors. `without_descriptors` has the error text of each such log.
+    """
     for directory in logs.directories:
         if directory.is_unmounted:
             continue  # missing_mounts.py reports it
@@ -155,8 +156,8 @@ def disk_problems(
                 "find the fault of its disk with 'dmesg', repair or replace the disk, and restart "
                 "this broker; 'ottla doctor' names the partitions that lack a replica meanwhile",
             )
-        elif directory.free_space.full:
-            yield disk_full(logs, directory, state, broker_id)
+        else:
+            yield from space_problems(logs, directory, state, broker_id)
     if without_descriptors:
         yield Problem(
             ProblemKind.OUT_OF_DESCRIPTORS,

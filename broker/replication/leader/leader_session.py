@@ -252,6 +252,7 @@ class LeaderSession:
             partition.high_watermark,
             partition.deleted_below,
             *(described or LeaderLog()),
+            0 if self.follower_id in partition.isr else partition.usable_log.size_bytes,
             level=partition.host.level,
         )
         self._send(frames.frame(frames.SUBSCRIBED, request, body))

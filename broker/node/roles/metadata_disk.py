@@ -1,0 +1,93 @@
+"""Watches the headroom of a controller's metadata folder.
+
+Clients reach only brokers, and through them the active controller. The active controller therefore
+also reports the disks of the other controllers that have no broker.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+from collections.abc import Callable, Iterator, Sequence
+from typing import Final
+
+from ottla.core.health.problems import Problem, ProblemKind, encode_problems
+from ottla.core.health.steps import Action, manual_step, steps_from_json
+from storage.directories.headroom import Headroom
+from storage.vfs import Vfs
+
+CHECK_SECONDS: Final = 5.0
+
+
+class MetadataDisk:
+    """The disk of `folder`. If one of the node's `log_dirs` is on it, the broker reports it."""
+
+    def __init__(self, node_id: int, folder: str, log_dirs: Sequence[str], vfs: Vfs) -> None:
+        self._node_id = node_id
+        self._folder = folder
+        self._log_dirs = log_dirs
+        self._vfs = vfs
+        self._is_shared: bool | None = None
+        self._measured: list[Headroom] = []
+        self._of_others: list[Problem] = []
+
+    async def run(self, exchange: Callable[[str], list[str]]) -> None:
+        """Measure the disk until cancelled.
+
+        `exchange` blocks. It receives this controller's report, and returns those of the others.
+        """
+        while True:
+            await asyncio.to_thread(self.measure)
+            own = "" if self._log_dirs else encode_problems([*self._own_problems()])
+            reports = await asyncio.to_thread(exchange, own)
+            self._of_others = [problem for report in reports for problem in _decode(report)]
+            await asyncio.sleep(CHECK_SECONDS)
+
+    def measure(self) -> None:
+        """Measure the disk once. Blocks. The voter itself reports a disk that fails."""
+        vfs, folder = self._vfs, self._folder
+        measured = []
+        with contextlib.suppress(OSError):
+            if self._is_shared is None:
+                self._is_shared = vfs.mount_point(folder) in map(vfs.mount_point, self._log_dirs)
+            if not self._is_shared:
+                measured = [Headroom(folder, vfs.capacity_of(folder), vfs.free_bytes(folder))]
+        self._measured = measured
+
+    def headroom(self) -> list[Headroom]:
+        return self._measured
+
+    def problems(self) -> Iterator[Problem]:
+        """Yield a warning for each metadata disk that is low."""
+        yield from self._own_problems()
+        yield from self._of_others
+
+    def _own_problems(self) -> Iterator[Problem]:
+        for headroom in self._measured:
+            if headroom.is_low:
+                yield Problem.with_steps(
+                    ProblemKind.DISK_LOW,
+                    f"the disk of metadata folder {self._folder} of controller {self._node_id} "
+                    f"{headroom.describe()}",
+                    manual_step(
+                        Action.ENLARGE_DISK,
+                        "enlarge the disk or remove other files from it, before the controller "
+                        "has to wait for space",
+                        node_ids=[self._node_id],
+                        path=self._folder,
+                    ),
+                )
+
+
+def _decode(report: str) -> list[Problem]:
+    """Return the problems in another controller's report, or [] if it is empty or unreadable."""
+    try:
+        return [
+            Problem.with_steps(
+                ProblemKind(fields["kind"]), str(fields["cause"]), *steps_from_json(fields["steps"])
+            )
+            for fields in json.loads(report)
+        ]
+    except (ValueError, KeyError, TypeError):
+        return []

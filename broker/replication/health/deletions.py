@@ -1,0 +1,196 @@
+"""Plans the smallest deletion that frees a full disk, or none if no deletion is enough (rule 63).
+
+A deletion removes records on all replicas. The first of these plans that frees enough is chosen:
+
+1. The oldest segments of a few partitions.
+2. All records of a few topics.
+3. A few whole topics. That is the only way for a compacted topic.
+
+Internal, protected and mirrored topics are left alone, and so are restored topics before their
+release. No plan deletes a record that the archive still needs, or a record of a tiered topic.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final, TypeVar
+
+from controller.decisions.deletion_commands import check_unprotected
+from controller.metadata.state import TOPIC
+from ottla.core.errors import ProtocolError
+from ottla.core.health.steps import Step, command_step
+
+if TYPE_CHECKING:
+    from controller.metadata.state import ClusterState
+    from storage.log.log import Log
+    from storage.manager.manager import LogManager
+
+T = TypeVar("T")
+
+PARTITIONS_MAX: Final = 4
+TOPICS_MAX: Final = 8
+SMALL_SEGMENT_BYTES: Final = 1 << 20
+_FOLDER_INODES: Final = 2  # the folder of a log, and its partition.metadata
+
+
+@dataclass(frozen=True, slots=True)
+class Amount:
+    """Bytes and inodes. A segment counts as one inode, since its other files may not exist."""
+
+    size_bytes: int = 0
+    inodes: int = 0
+
+    def __add__(self, other: Amount) -> Amount:
+        return Amount(self.size_bytes + other.size_bytes, self.inodes + other.inodes)
+
+    def __sub__(self, other: Amount) -> Amount:
+        """Return what is still lacking once `other` is freed."""
+        return Amount(
+            max(0, self.size_bytes - other.size_bytes), max(0, self.inodes - other.inodes)
+        )
+
+    def covers(self, lacking: Amount) -> bool:
+        return self.size_bytes >= lacking.size_bytes and self.inodes >= lacking.inodes
+
+    def fewest(self, offers: Mapping[T, Amount], count_max: int) -> list[T]:
+        """Return at most `count_max` offers that cover this amount together, or else []."""
+        lacking, left, chosen = self, dict(offers), []
+        while left and len(chosen) < count_max:
+            best = max(left, key=lambda key: lacking._share(left[key]))
+            chosen.append(best)
+            if (lacking := lacking - left.pop(best)) == Amount():
+                return chosen
+        return []
+
+    def _share(self, offer: Amount) -> tuple[float, float]:
+        """Return how much of this amount an offer covers. The excess decides between equals."""
+        pairs = (offer.size_bytes, self.size_bytes), (offer.inodes, self.inodes)
+        shares = [offered / lacking for offered, lacking in pairs if lacking]
+        return sum(min(share, 1) for share in shares), sum(shares)
+
+
+def size_of(logs: Iterable[Log]) -> Amount:
+    """Return what the removal of whole logs frees at least."""
+    amounts = (Amount(log.size_bytes, len(log.segment_list) + _FOLDER_INODES) for log in logs)
+    return sum(amounts, Amount())
+
+
+def old_segments(logs: LogManager, log: Log) -> Iterator[tuple[int, Amount]]:
+    """Yield (end offset, what its deletion frees) for each segment that may go, oldest first.
+
+    Only committed records that the archive does not need count.
+    """
+    end_offset = min(logs.high_watermark(log), logs.hold(log).end_offset)
+    for segment in log.segments:
+        if segment.next_offset <= end_offset:
+            if segment.size:  # an empty segment replaces the active one
+                yield segment.next_offset, Amount(segment.size, segment is not log.active_segment)
+            continue
+        if segment.base_offset < end_offset:
+            # A full disk rewrites the segment if the rest is small (storage/log/reclaiming.py).
+            # The estimate is doubled, because records differ in size.
+            share = (segment.next_offset - end_offset) / (segment.next_offset - segment.base_offset)
+            kept_bytes = int(2 * share * segment.size)
+            if kept_bytes <= min(segment.size // 2, log.directory.free_space.free * 3 // 4):
+                yield end_offset, Amount(segment.size - kept_bytes)
+        return
+
+
+def deletion_steps(
+    logs: LogManager, replicas: Sequence[Log], state: ClusterState, lacking: Amount
+) -> list[Step]:
+    """Return steps that free `lacking` by deleting records of `replicas`, or [] if none do."""
+    topics: dict[str, list[Log]] = {}
+    for log in replicas:
+        if _may_lose_records(logs, log, state):
+            topics.setdefault(log.topic, []).append(log)
+    old = {
+        log: sum((amount for _, amount in old_segments(logs, log)), Amount())
+        for own in topics.values()
+        if own[0].config.deletes and _has_leaders(state, own[0])
+        for log in own
+    }
+    if chosen := lacking.fewest(old, PARTITIONS_MAX):
+        steps = _larger_segments(chosen, state) if lacking.inodes else []
+        for log in chosen:
+            end_offset, lacking = _cut(logs, log, lacking)
+            steps.append(
+                _delete_records(log.topic, "--partition", log.partition, before=end_offset)
+            )
+        return steps
+    archived = {
+        topic: own
+        for topic, own in topics.items()
+        if all(logs.hold(log).end_offset >= log.log_end_offset for log in own)
+    }
+    records = {
+        topic: sum((old[log] for log in own), Amount())
+        for topic, own in archived.items()
+        if own[0] in old
+    }
+    if names := lacking.fewest(records, TOPICS_MAX):
+        emptied = [log for topic in names for log in archived[topic]]
+        steps = _larger_segments(emptied, state) if lacking.inodes else []
+        return steps + [_delete_records(topic, before="end") for topic in names]
+    if lacking.inodes:  # a topic that is only emptied keeps its folders
+        records = {}
+    offers = {topic: size_of(own) for topic, own in archived.items()} | records
+    return [
+        _delete_records(topic, before="end") if topic in records else _delete(topic, lacking)
+        for topic in lacking.fewest(offers, TOPICS_MAX)
+    ]
+
+
+def _may_lose_records(logs: LogManager, log: Log, state: ClusterState) -> bool:
+    if log.topic.startswith("__") or log.topic == "_schemas" or log.config.is_tiered:
+        return False
+    try:
+        check_unprotected(state, log.topic)
+    except ProtocolError:
+        return False
+    return not (state.is_mirrored(log.topic_id) or logs.hold(log).is_suspended)
+
+
+def _has_leaders(state: ClusterState, log: Log) -> bool:
+    partitions = state.topics[log.topic_id].partitions
+    return all(partition.leader_id is not None for partition in partitions)
+
+
+def _cut(logs: LogManager, log: Log, lacking: Amount) -> tuple[int, Amount]:
+    """Return the lowest offset below which enough is deleted, and what is then still lacking."""
+    end_offset = log.log_start_offset
+    for next_offset, amount in old_segments(logs, log):
+        end_offset, lacking = max(end_offset, next_offset), lacking - amount
+        if lacking == Amount():
+            break
+    return end_offset, lacking
+
+
+def _larger_segments(chosen: Sequence[Log], state: ClusterState) -> list[Step]:
+    """Return steps that keep topics with tiny segments from using up the inodes again."""
+    steps = {}
+    for log in chosen:
+        own = state.configs.get((TOPIC, log.topic), {})
+        names = [name for name in ("segment.ms", "segment.bytes") if name in own]
+        if names and log.size_bytes < len(log.segment_list) * SMALL_SEGMENT_BYTES:
+            steps[log.topic] = command_step(
+                "let segments grow with {}", "config", "unset", *names, "--topic", log.topic
+            )
+    return [*steps.values()]
+
+
+def _delete_records(topic: str, *options: str | int, before: int | str) -> Step:
+    return command_step(
+        "give up records on all replicas with {}",
+        *("topic", "delete-records", topic, *options, "--before", before),
+        loses_records=True,
+    )
+
+
+def _delete(topic: str, lacking: Amount) -> Step:
+    # A broker erases the logs of deleted topics early only if it lacks bytes.
+    options = ["--purge"] if lacking.inodes else []
+    return command_step(
+        "give up a whole topic with {}", "topic", "delete", topic, *options, loses_records=True
+    )

@@ -1,0 +1,58 @@
+"""The headroom of a broker's log directories, with the bytes that copies still bring."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from storage.directories.headroom import Headroom
+
+if TYPE_CHECKING:
+    from controller.metadata.state import ClusterState
+    from ottla.core.identifiers import Uuid
+    from storage.directories.directory import LogDirectory
+    from storage.manager.manager import LogManager
+
+
+def headroom_of(
+    logs: LogManager, directory: LogDirectory, state: ClusterState, broker_id: int
+) -> Headroom:
+    """Return the headroom of a log directory. This does not wait for the disk."""
+    space = directory.free_space
+    incoming = incoming_bytes(logs, directory, state, broker_id)
+    return Headroom(
+        directory.path,
+        space.capacity,
+        appendable_bytes=min(space.free - space.reserve, space.left),
+        reserve_bytes=space.reserve,
+        incoming_bytes=sum(incoming.values()),
+        accepted_bytes=directory.incoming.accepted_bytes,
+    )
+
+
+def incoming_bytes(
+    logs: LogManager, directory: LogDirectory, state: ClusterState, broker_id: int
+) -> dict[tuple[Uuid, int], int]:
+    """Return how much each unfinished copy in `directory` lacks, and forget the finished ones.
+
+    A copy is a replica outside the ISR, or a log that moves here from another log directory. The
+    leader reports its size when the replica subscribes.
+    """
+    incoming, left = directory.incoming, {}
+    for move in logs.moving.pending.all():
+        source, copy = logs.get_log(*move.key), logs.moving.copies.get(move.key)
+        if move.target is directory and source is not None and source.directory is not directory:
+            incoming.expect(move.key, size_bytes=source.size_bytes, stored_bytes=0)
+            left[move.key] = max(0, source.size_bytes - (0 if copy is None else copy.size_bytes))
+    for key in incoming.sizes.keys() - left.keys():
+        log, partition = logs.get_log(*key), state.partition(*key)
+        if (
+            log is not None
+            and log.directory is directory
+            and partition is not None
+            and broker_id in partition.replicas
+            and broker_id not in partition.isr
+        ):
+            left[key] = max(0, incoming.sizes[key] - log.size_bytes)
+        else:
+            del incoming.sizes[key]
+    return left
