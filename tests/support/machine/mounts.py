@@ -62,6 +62,32 @@ def frozen(path: Path) -> Iterator[None]:
         _run("fsfreeze", "--unfreeze", str(path))
 
 
+class RemovableDisk:
+    """A disk in memory that keeps its files while it is not mounted at `path`."""
+
+    def __init__(self, path: Path) -> None:
+        self.path = path
+        self._device = Tmpfs(path.with_name(f"{path.name}.device"), 1024)
+
+    @contextlib.contextmanager
+    def attached(self) -> Iterator[RemovableDisk]:
+        """Create the disk, and mount it."""
+        self.path.mkdir(parents=True, exist_ok=True)
+        with self._device.mounted():
+            self.mount()
+            try:
+                yield self
+            finally:
+                if self.path.is_mount():
+                    self.unmount()
+
+    def mount(self) -> None:
+        _mount("--bind", str(self._device.path), str(self.path))
+
+    def unmount(self) -> None:
+        _run("umount", "--lazy", str(self.path))
+
+
 class Tmpfs:
     """A small disk in memory."""
 
