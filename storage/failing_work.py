@@ -12,6 +12,8 @@ from enum import Enum
 from typing import Final, Protocol
 
 from ottla.core.health.problems import Problem, ProblemKind, named
+from ottla.core.health.remedies import inspection_step
+from ottla.core.health.steps import Action, Step, command_step, manual_step
 
 FAILURES_MIN: Final = 3
 LASTING_MS: Final = 60_000
@@ -32,13 +34,23 @@ class Task(Enum):
     UPLOAD = "the upload to the archive"
 
 
-_REMEDIES: Final = {
-    Task.COMPACTION: "mend that before the disk fills; compaction retries by itself, and at once "
-    "after a change of the topic's settings",
-    Task.RETENTION: "mend that before the disk fills; retention retries by itself",
-    Task.SCRUB: "mend that, and run 'ottla scrub'",
-    Task.UPLOAD: "mend that before the disk fills, since retention keeps all that is not archived; "
-    "'ottla backup status' shows the progress",
+def _mend(text: str) -> Step:
+    return manual_step(Action.INVESTIGATE, text)
+
+
+_STEPS: Final = {
+    Task.COMPACTION: [
+        _mend(
+            "mend that before the disk fills; compaction retries by itself, and at once after a "
+            "change of the topic's settings"
+        )
+    ],
+    Task.RETENTION: [_mend("mend that before the disk fills; retention retries by itself")],
+    Task.SCRUB: [_mend("mend that"), command_step("run {}", "scrub")],
+    Task.UPLOAD: [
+        _mend("mend that before the disk fills, since retention keeps all that is not archived"),
+        inspection_step("{} shows the progress", "backup", "status"),
+    ],
 }
 
 
@@ -115,9 +127,9 @@ class FailingWork:
                 if failures.count >= FAILURES_MIN and now_ms - failures.first_ms >= LASTING_MS
             }
             if lasting:
-                yield Problem(
+                yield Problem.with_steps(
                     ProblemKind.BACKGROUND_WORK_FAILS,
                     f"{task.value} keeps failing for {named('partition', sorted(lasting))}: "
                     f"{lasting[min(lasting)]}",
-                    _REMEDIES[task],
+                    *_STEPS[task],
                 )

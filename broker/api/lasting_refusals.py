@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 from ottla.core.errors import ErrorCode
 from ottla.core.health.problems import Problem, ProblemKind, named
+from ottla.core.health.steps import Action, Step, command_step, manual_step
 from ottla.protocol.api import ApiKey
 
 if TYPE_CHECKING:
@@ -99,26 +100,27 @@ class LastingRefusals:
                 apis[code].add(api_key.name.title().replace("_", ""))
                 partitions[code].add(f"{topics[topic_id].name}-{index}")
         for code in sorted(apis):
-            yield Problem(
+            yield Problem.with_steps(
                 ProblemKind.REQUESTS_REFUSED,
                 f"broker {self._services.node_id} leads "
                 f"{named('partition', sorted(partitions[code]))}, and has refused "
                 f"{', '.join(sorted(apis[code]))} requests there with {ErrorCode(code).name} for "
                 "more than a minute",
-                self._remedy(),
+                *self._steps(),
             )
 
-    def _remedy(self) -> str:
+    def _steps(self) -> Iterator[Step]:
         confirmation, node_id = self._services.confirmation, self._services.node_id
         if confirmation is None or confirmation.standing is None:
-            return (
-                "resolve the other findings of 'ottla doctor' first; if there are none, look for "
-                f"the partition in the log of broker {node_id}"
-            )
-        remedy = "start the controllers, or repair the network to them"
+            yield manual_step(Action.WAIT, "resolve the other findings of the doctor first")
+            text = f"look for the partition in the log of broker {node_id}"
+            step = manual_step(Action.INVESTIGATE, text, node_ids=[node_id])
+            yield step.only_if("if there are none")
+            return
+        yield manual_step(Action.START_NODE, "start the controllers, or repair the network to them")
         if confirmation.standing.silent:
-            remedy += f"; if they stay down, 'ottla broker serve-reads {node_id}' lets clients read"
-        return remedy
+            step = command_step("{} lets clients read", "broker", "serve-reads", node_id)
+            yield step.only_if("if they stay down")
 
     def _now_ms(self) -> int:
         return self._services.clock.now_ms()

@@ -15,11 +15,13 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Iterable
-from typing import Final, NamedTuple
+from typing import ClassVar, Final, NamedTuple
 
 from google.protobuf.message import Message
 
 from controller.metadata.state import ArchiveHead, ClusterState
+from ottla.core.health.remedies import inspection_step
+from ottla.core.health.steps import Action, Step, command_step, manual_step, remedy_text
 from storage.archive import layout
 from storage.archive.manifests import (
     cluster_ids,
@@ -35,13 +37,45 @@ SEEDING: Final = "-seeding"
 """The suffix in the name of a pin that lasts only until its restore is finished."""
 
 
-class ForeignArchive(ArchiveError):
+def _take_over(condition: str, *, loses_records: bool = False) -> list[Step]:
+    """Return the alternative that takes the archive over. A preview comes before a loss."""
+    words = ("backup", "take-over")
+    if not loses_records:
+        return [command_step("run {}", *words, "--execute").only_if(condition)]
+    return [
+        inspection_step("{} lists the tiered records that are lost", *words).only_if(condition),
+        command_step("accept that with {}", *words, "--execute", loses_records=True),
+    ]
+
+
+OWN_ARCHIVE: Final = manual_step(Action.CHANGE_SETTINGS, "give it its own ottla.archive.url")
+AFTER_DOWNLOAD: Final = (
+    manual_step(Action.WAIT, "that is intended after a restore with --download"),
+    *_take_over("to back this cluster up once its topics serve"),
+    OWN_ARCHIVE.only_if("otherwise"),
+)
+
+
+class MembershipError(ArchiveError):
+    """The cluster must not write to the archive until an operator decides."""
+
+    steps: ClassVar[tuple[Step, ...]] = ()
+
+    @property
+    def remedy(self) -> str:
+        return remedy_text(self.steps)
+
+
+class ForeignArchive(MembershipError):
     """The archive belongs to other clusters."""
 
-    remedy = (
-        "in a drill that is intended; if this cluster is empty and replaces the other one, run "
-        "'ottla restore'; otherwise give it its own ottla.archive.url, or run 'ottla backup "
-        "take-over'"
+    steps: ClassVar[tuple[Step, ...]] = (
+        manual_step(Action.WAIT, "in a drill that is intended"),
+        command_step("run {}", "restore").only_if(
+            "if this cluster is empty and replaces the other one"
+        ),
+        *_take_over("to back this cluster up beside the other one"),
+        OWN_ARCHIVE.only_if("otherwise"),
     )
 
 
@@ -52,27 +86,32 @@ class SharedClusterId(ForeignArchive):
 class DivergedHistory(ForeignArchive):
     """The archive has continued without this cluster."""
 
-    remedy = (
-        "to keep this cluster's state and back it up, run 'ottla backup take-over' soon; to return "
-        "to the archive's state, run 'ottla restore' in an empty cluster"
+    steps = (
+        *_take_over("to keep this cluster's state and back it up"),
+        manual_step(Action.INVESTIGATE, "restore the archive into an empty cluster").only_if(
+            "to return to the archive's state"
+        ),
     )
 
 
 class RetiredHistory(ForeignArchive):
     """Another cluster has retired this one for good."""
 
-    remedy = (
-        "stop this cluster if it is replaced; to back it up again, run 'ottla backup take-over', "
-        "which lists the tiered records that are lost"
+    steps = (
+        manual_step(Action.STOP_NODE, "stop this cluster if it is replaced"),
+        *_take_over("to back it up again", loses_records=True),
     )
 
 
-class OlderArchive(DamagedObject):
+class OlderArchive(MembershipError, DamagedObject):
     """The archive ends before the committed manifest."""
 
-    remedy = (
-        "set ottla.archive.url to the current archive, or copy the rest of it; if that is lost, "
-        "'ottla backup take-over' lists what it costs to continue with this copy"
+    steps = (
+        manual_step(
+            Action.REPAIR_ARCHIVE,
+            "set ottla.archive.url to the current archive, or copy the rest of it",
+        ),
+        *_take_over("if that is lost", loses_records=True),
     )
 
 

@@ -15,10 +15,13 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Final
 
+from broker.archive.remedies import GIVE_UP_OBJECTS
 from broker.archive.selection import wants_backup
 from controller.metadata.rules import rules_of
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.problems import Problem, ProblemKind, named
+from ottla.core.health.remedies import inspection_step
+from ottla.core.health.steps import Action, manual_step
 from ottla.core.levels import Level
 from storage.archive.reading import ArchivedRecords, ArchiveReader
 from storage.log.retention import NO_HOLD, Hold
@@ -118,12 +121,13 @@ class RemoteTier:
 
     def problems(self) -> Iterator[Problem]:
         if keys := sorted({error.key for error in self.reader.damaged()}):
-            yield Problem(
+            yield Problem.with_steps(
                 ProblemKind.ARCHIVE_DAMAGED,
                 f"tiered records are not served, because the archive has lost or changed "
                 f"{named('object', keys)}",
-                "restore the objects from a copy of the archive; 'ottla backup verify' lists all "
-                "that are damaged, and 'ottla backup repair' gives them up",
+                inspection_step("list all damaged objects with {}", "backup", "verify"),
+                manual_step(Action.REPAIR_ARCHIVE, "restore them from a copy of the archive"),
+                *GIVE_UP_OBJECTS,
             )
 
     def close(self) -> None:

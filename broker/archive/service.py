@@ -13,9 +13,10 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from broker.archive.cuts import CATCH_UP_MS_MAX
 from broker.archive.manifests.coordinator import Cluster, Coordinator, coordinator_id
 from broker.archive.manifests.maintenance import Maintenance
-from broker.archive.membership import ForeignArchive, OlderArchive, history_id
+from broker.archive.membership import AFTER_DOWNLOAD, ForeignArchive, OlderArchive, history_id
 from broker.archive.refill.refill_transactions import Transactions, list_unfinished
 from broker.archive.refill.refilling import Refills
+from broker.archive.remedies import GIVE_UP_OBJECTS
 from broker.archive.remote import RemoteTier
 from broker.archive.restore.restoring import RestoreHost, Restorer
 from broker.archive.uploads.continuity import Comparisons
@@ -25,6 +26,8 @@ from broker.archive.view import ArchiveView
 from broker.generated import archiving_pb2 as pb
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.problems import Problem, ProblemKind, named
+from ottla.core.health.remedies import inspection_step
+from ottla.core.health.steps import Action, command_step, manual_step
 from storage.archive import layout
 from storage.archive.store import (
     ArchiveError,
@@ -54,10 +57,6 @@ PATIENCE_MS_MIN: Final = 5_000
 archive for a moment.
 """
 _PROBED: Final = ("heads", "pins", "clusters")
-_AFTER_DOWNLOAD: Final = (
-    "that is intended after a restore with --download; to back this cluster up once its topics "
-    "serve, run 'ottla backup take-over', or give it its own ottla.archive.url"
-)
 
 
 @dataclass(slots=True)
@@ -226,36 +225,48 @@ class Archive:
         is_late = now_ms - coordinator.succeeded_ms > self.settings.lag_ms_max + patience_ms
         is_late |= since_ms is not None and now_ms - since_ms > patience_ms
         if isinstance(error, ForeignArchive):
-            yield Problem(
+            yield Problem.with_steps(
                 ProblemKind.ARCHIVE_FOREIGN,
                 f"{error}, so nothing is backed up and retention deletes nothing",
-                _AFTER_DOWNLOAD if self.restorer.reservations.is_drill else error.remedy,
+                *(AFTER_DOWNLOAD if self.restorer.reservations.is_drill else error.steps),
             )
         elif isinstance(error, OlderArchive):
-            yield Problem(ProblemKind.ARCHIVE_DAMAGED, str(error), error.remedy)
+            yield Problem.with_steps(ProblemKind.ARCHIVE_DAMAGED, str(error), *error.steps)
         elif isinstance(error, DamagedObject) or missing:
             lacks = f"the archive lacks {named('object', missing)}, or they are damaged"
-            yield Problem(
+            yield Problem.with_steps(
                 ProblemKind.ARCHIVE_DAMAGED,
                 str(error) if isinstance(error, DamagedObject) else lacks,
-                f"check that ottla.archive.url ({self.store.url}) is right, and that all brokers "
-                "see the same files there; bring missing objects back; if they are lost for good, "
-                "'ottla backup repair' lists what that costs",
+                manual_step(
+                    Action.REPAIR_ARCHIVE,
+                    f"check that ottla.archive.url ({self.store.url}) is right, and that all "
+                    "brokers see the same files there",
+                ),
+                manual_step(Action.REPAIR_ARCHIVE, "bring missing objects back"),
+                *GIVE_UP_OBJECTS,
             )
         elif isinstance(self.view.error, StoreError) or is_late:
             cause = error or coordinator.obstacle or "the store or a leader is very slow"
-            yield Problem(
+            yield Problem.with_steps(
                 ProblemKind.ARCHIVE_BEHIND,
                 f"the archive is behind: {cause}",
-                "mend that before the disks fill, since retention keeps all that is not archived; "
-                "'ottla backup status' shows the progress",
+                manual_step(
+                    Action.REPAIR_ARCHIVE,
+                    "mend that before the disks fill, since retention keeps all that is not "
+                    "archived",
+                ),
+                inspection_step("{} shows the progress", "backup", "status"),
             )
         elif coordinator.has_role and (failure := self.maintenance.failure):
-            yield Problem(
+            yield Problem.with_steps(
                 ProblemKind.ARCHIVE_BEHIND,
                 f"expired and deleted records stay in the archive: {failure}",
-                "let the brokers read and delete objects, or set ottla.archive.delete.delay.ms to "
-                "the time for which the bucket locks them; 'ottla backup prune' tries again",
+                manual_step(
+                    Action.REPAIR_ARCHIVE,
+                    "let the brokers read and delete objects, or set ottla.archive.delete.delay.ms "
+                    "to the time for which the bucket locks them",
+                ),
+                command_step("run {}", "backup", "prune"),
             )
 
     def _committed_key(self) -> str | None:

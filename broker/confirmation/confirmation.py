@@ -22,6 +22,7 @@ from controller.metadata.rules import rules_of
 from controller.metadata.state import BrokerRegistration
 from ottla.core.errors import ProtocolError
 from ottla.core.health.problems import Problem, ProblemKind
+from ottla.core.health.steps import Action, command_step, manual_step
 from ottla.core.levels import Level
 from storage.process.tasks import repeat, start_in
 
@@ -150,20 +151,31 @@ class Confirmation:
 
     def problems(self) -> Iterator[Problem]:
         if self.is_isolated:
-            yield Problem(
+            yield Problem.with_steps(
                 ProblemKind.BROKER_ISOLATED,
                 f"no controller confirms broker {self._node_id}, and the other brokers are silent "
                 "or report it as fenced, so it sends its clients away",
-                "check the network between this broker and the other nodes; if all of them are "
-                f"down, 'ottla broker serve-reads {self._node_id}' lets clients read what it has",
+                manual_step(
+                    Action.REPAIR_NETWORK,
+                    "check the network between this broker and the other nodes",
+                    node_ids=[self._node_id],
+                ),
+                manual_step(Action.START_NODE, "start them").only_if("if they are down"),
+                command_step(
+                    "{} lets clients read what it has", "broker", "serve-reads", self._node_id
+                ).only_if("if all of them stay down"),
             )
         elif self._machine.has_consent:
-            yield Problem(
+            yield Problem.with_steps(
                 ProblemKind.BROKER_ISOLATED,
                 f"an operator has declared the silent brokers dead, so broker {self._node_id} "
                 "serves reads, although its data may be old",
-                "start the other nodes; if they already run, restart this broker or repair its "
-                "network",
+                manual_step(Action.START_NODE, "start the other nodes"),
+                manual_step(
+                    Action.REPAIR_NETWORK,
+                    "restart this broker or repair its network",
+                    node_ids=[self._node_id],
+                ).only_if("if they already run"),
             )
 
     # ---- for the session with the controller

@@ -5,9 +5,11 @@ from __future__ import annotations
 import re
 import shlex
 from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
 from typing import Final
 
 from controller.metadata.mirror_state import MirrorLink
+from ottla.core.health.steps import Step, command_step
 from ottla.protocol.calls.mirror import NOTE, Difference, sentence_command
 
 SHOWN_NAMES_MAX: Final = 20
@@ -61,21 +63,31 @@ def with_option(link: MirrorLink, *words: str) -> str:
     )
 
 
+def sentence_step(text: str, *words: str) -> Step:
+    """Return a command step whose words may need quotes, such as patterns."""
+    return replace(command_step(text, *words), text=text.replace("{}", sentence_command(*words), 1))
+
+
+def exclusion_step(text: str, link: MirrorLink, topics: Sequence[str]) -> Step:
+    options = _exclusions("--exclude-topic", link.excluded_topics, topics)
+    return sentence_step(text, "mirror", "update", link.name, *options)
+
+
 def excluding_topics(link: MirrorLink, names: Sequence[str]) -> str:
-    return _excluding(link, "--exclude-topic", link.excluded_topics, names)
+    return with_option(link, *_exclusions("--exclude-topic", link.excluded_topics, names))
 
 
 def excluding_groups(link: MirrorLink, names: Sequence[str]) -> str:
-    return _excluding(link, "--exclude-group", link.excluded_groups, names)
+    return with_option(link, *_exclusions("--exclude-group", link.excluded_groups, names))
 
 
-def _excluding(link: MirrorLink, option: str, stored: Sequence[str], names: Sequence[str]) -> str:
-    """Return how to exclude `names`.
+def _exclusions(option: str, stored: Sequence[str], names: Sequence[str]) -> list[str]:
+    """Return the options that exclude `names`.
 
     The option replaces the stored patterns, so they are repeated.
     """
     added = [re.sub(r"[*?\[]", r"[\g<0>]", name) for name in names[:SHOWN_NAMES_MAX]]
-    return with_option(link, *(word for one in (*stored, *added) for word in (option, one)))
+    return [word for pattern in (*stored, *added) for word in (option, pattern)]
 
 
 def deleting_groups(names: Sequence[str]) -> str:

@@ -12,6 +12,8 @@ from typing import TYPE_CHECKING, Final
 
 from broker.mirror.differences import NAMES_MAX, Differences
 from ottla.core.health.problems import Problem, ProblemKind, named
+from ottla.core.health.remedies import inspection_step
+from ottla.core.health.steps import Action, command_step, manual_step
 from ottla.core.text.units import time_text
 from ottla.protocol.calls.mirror import (
     MIRRORING,
@@ -189,16 +191,16 @@ def problems_of(
     An unknown lag or a failed round counts only if `is_lasting`, because elections cause both.
     """
     name = status.link.name
-    remedy = f"'ottla mirror status {name}' shows more"
+    step = inspection_step("{} shows more", "mirror", "status", name)
     if stopped := [one for one in status.topics if one.state == STOPPED]:
         topics = named("topic", [one.name for one in stopped])
         cause = f"the mirror '{name}' has stopped {topics}: {stopped[0].reason}"
-        yield Problem(ProblemKind.MIRROR_STOPPED, cause, remedy)
+        yield Problem.with_steps(ProblemKind.MIRROR_STOPPED, cause, step)
     following = [one for one in status.copies if one.state != STOPPED]
     lag_ms = max((one.lag_ms or 0 for one in following), default=0)
     severities = (WARNING, PROBLEM) if is_lasting else (WARNING,)
     if status.link.is_paused and following:
-        cause, remedy = "is paused", f"'ottla mirror resume {name}' continues it"
+        cause, step = "is paused", command_step("{} continues it", "mirror", "resume", name)
     elif source_error:
         cause = f"fails: {source_error}"
     elif lag_ms > LAG_MS_HIGH:
@@ -214,12 +216,13 @@ def problems_of(
         cause = f"differs from its source in {', '.join(sorted(kinds))}"
     else:
         return
-    yield Problem(ProblemKind.MIRROR_BEHIND, f"the mirror '{name}' {cause}", remedy)
+    yield Problem.with_steps(ProblemKind.MIRROR_BEHIND, f"the mirror '{name}' {cause}", step)
 
 
 def not_running(name: str) -> Problem:
     cause = f"the mirror '{name}' follows no new topics, group offsets or rights"
-    return Problem(ProblemKind.MIRROR_BEHIND, cause, "this broker's log has the error")
+    step = manual_step(Action.INVESTIGATE, "this broker's log has the error")
+    return Problem.with_steps(ProblemKind.MIRROR_BEHIND, cause, step)
 
 
 def doubtful_topics(status: LinkStatus) -> list[str]:

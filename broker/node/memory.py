@@ -25,6 +25,8 @@ from broker.server.settings.memory import LIMIT_SETTING
 from broker.settings.node import MemorySettings
 from ottla.core.clock import Clock
 from ottla.core.health.problems import Problem, ProblemKind
+from ottla.core.health.remedies import LIMIT_CONNECTIONS
+from ottla.core.health.steps import Action, manual_step
 from storage.process import memory_use
 from storage.process.buffers import return_freed_memory
 from storage.process.memory import MIB, REPORTED_MS, UNLIMITED, MemoryBudget
@@ -120,20 +122,21 @@ class MemoryWatch:
     def problems(self) -> Iterator[Problem]:
         if self._clock.now_ms() >= self._reported_ms or self._limit_bytes == UNLIMITED:
             return
-        user, limit = ("the node", LIMIT_SETTING)
+        user, limit, action = "the node", LIMIT_SETTING, Action.CHANGE_SETTINGS
         if self._is_of_container:
             user, limit = ("the node's container", "the container's memory limit")
+            action = Action.REPAIR_HOST
         effect = (
             "so the node slows clients, and refuses new groups and more connections"
             if self._budget.is_short
             else f"and was near the limit within the last {REPORTED_MS // 1000} s"
         )
-        yield Problem(
+        yield Problem.with_steps(
             ProblemKind.MEMORY_SHORT,
             f"{user} uses {self._budget.used_bytes // MIB} of {self._limit_bytes // MIB} MiB of "
             f"memory, {effect}",
-            f"raise {limit}, add brokers, or limit connections with 'ottla config set "
-            "max.connections.per.ip=N --all-brokers'",
+            manual_step(action, f"raise {limit}, or add brokers"),
+            LIMIT_CONNECTIONS.only_if("if that is impossible"),
         )
 
     async def _survey(self) -> None:

@@ -41,8 +41,11 @@ from broker.control.metadata_cache import MetadataCache
 from broker.replication.feed import ReplicaFeed
 from broker.replication.state.partition_machine import PartitionMachine
 from controller.metadata.rules import rules_of
+from controller.partitions.remedies import emptying_steps, start_or_remove
 from ottla.core.clock import Clock
 from ottla.core.health.problems import Problem, ProblemKind, named
+from ottla.core.health.remedies import brokers_text
+from ottla.core.health.steps import Action, manual_step
 from ottla.core.levels import Level
 from storage.config import NEVER
 from storage.manifest.deletions import KEEP_ALL, Limits, Removed
@@ -146,12 +149,21 @@ class CompactionContext:
             if self.has_reports
             else "below metadata.version 28 they stay until then"
         )
-        yield Problem(
+        state = self.metadata.state
+        if down := {broker_id for broker_id in brokers if not state.is_active(broker_id)}:
+            steps = start_or_remove(state, down)
+        else:
+            text = f"look for failed compactions in the log of {brokers_text(brokers)}"
+            steps = [
+                manual_step(Action.INVESTIGATE, text, node_ids=brokers),
+                *emptying_steps(state, brokers, "drain", "if they cannot be mended"),
+            ]
+        yield Problem.with_steps(
             ProblemKind.COMPACTION_WAITS,
             f"{named('topic', sorted(topics))} with expired tombstones or transaction markers "
             f"that wait for the compaction on broker {', '.join(map(str, sorted(brokers)))}",
-            "start that broker and look for failed compactions in its log, or move its replicas "
-            f"with 'ottla broker drain'; {otherwise}",
+            *steps,
+            manual_step(Action.WAIT, otherwise).only_if("if you do nothing"),
         )
 
 

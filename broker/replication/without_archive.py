@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 from controller.metadata.state import TOPIC
 from ottla.core.configs.topic_configs import is_tiered
 from ottla.core.health.problems import Problem, ProblemKind, named
+from ottla.core.health.steps import Action, manual_step
 from storage.log.retention import Hold
 from storage.lookups import NotDownloaded
 
@@ -41,11 +42,14 @@ class NoRemoteTier:
         state = self._metadata.state
         configs = state.configs.items() if state.archive_head is not None else ()
         if names := [name for (kind, name), own in configs if kind == TOPIC and is_tiered(own)]:
-            yield Problem(
+            yield Problem.with_steps(
                 ProblemKind.ARCHIVE_BEHIND,
                 f"this broker has no archive, so it serves only the local records of "
                 f"{named('tiered topic', names)} and deletes none",
-                "set ottla.archive.url as on the other brokers, and restart this one",
+                manual_step(
+                    Action.CHANGE_SETTINGS,
+                    "set ottla.archive.url as on the other brokers, and restart this one",
+                ),
             )
 
 

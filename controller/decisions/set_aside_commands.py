@@ -8,6 +8,7 @@ until an operator has deleted each of them, or has given it up.
 
 from __future__ import annotations
 
+import os
 from dataclasses import replace
 from typing import Final
 
@@ -15,7 +16,10 @@ from controller.decisions.decision import Decision
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import folder_from_message
 from controller.metadata.state import BrokerRegistration, ClusterState, SetAsideFolder
+from ottla.core.health.remedies import saving_steps, start_step
+from ottla.core.health.steps import command_step
 from ottla.protocol.calls.healing import Obstacle
+from storage.names import parse_set_aside
 
 FOLDERS_SHOWN_MAX: Final = 3
 
@@ -63,8 +67,15 @@ def folder_obstacle(state: ClusterState, broker_id: int | None) -> Obstacle | No
     paths = ", ".join(map(folder_text, folders[:FOLDERS_SHOWN_MAX]))
     if more := sum(1 + one.unlisted_count for one in folders[FOLDERS_SHOWN_MAX:]):
         paths += f" and {more} more"
-    return Obstacle(
+    path, node_ids = folders[0].path, () if broker_id is None else (broker_id,)
+    topic, _ = parse_set_aside(os.path.basename(path)) or ("records", 0)
+    steps = saving_steps(path, topic, node_ids)
+    if not all(map(state.is_active, node_ids)):  # only a running broker reports the deletion
+        steps.insert(0, start_step(node_ids))
+    words = ("reassign", "give-up", str(broker_id), "--execute")
+    give_up = command_step("accept the loss with {}", *words, loses_records=True)
+    return Obstacle.with_steps(
         f"broker {broker_id} may have the only copy of committed records in {paths}",
-        "save them with 'ottla log replay FOLDER --to TOPIC' and delete each folder while the "
-        f"broker runs, or accept the loss with 'ottla reassign give-up {broker_id}'",
+        *steps,
+        give_up.only_if("only if that is impossible"),
     )

@@ -5,15 +5,24 @@ A text of this module has `{}` in the place of the partitions that it concerns.
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Iterable
-from typing import Final
+import shlex
+from collections.abc import Collection, Hashable, Iterable, Sequence
+from dataclasses import dataclass, replace
+from typing import Final, TypeAlias
 
 from controller.decisions.removal_commands import leaving_replicas, verifier_of
+from controller.metadata.goals import GoalKind
 from controller.metadata.rules import rules_of
 from controller.metadata.state import ClusterState, PartitionMetadata
 from controller.mover.disks import Disks
-from controller.mover.planning import Round, brokers_text
+from controller.mover.planning import Round, is_exact_move
+from controller.partitions.remedies import (
+    gone_condition,
+    leaderless_steps,
+)
 from ottla.core.health.problems import named
+from ottla.core.health.remedies import TOPICS_MAX, brokers_text, restart_step, start_step
+from ottla.core.health.steps import Action, Step, command_step, manual_step, remedy_text
 from ottla.core.levels import Level
 from ottla.core.text.units import time_text
 from ottla.protocol.calls.healing import Obstacle
@@ -23,11 +32,45 @@ TEXTS_MAX: Final = 10
 """The most waiting texts, and the most obstacles, that are reported. All problems of a node must
 fit into one string of Kafka's protocol.
 """
-_STALLED: Final = Obstacle(
+_STALLED: Final = Obstacle.with_steps(
     "the new replicas of {} do not catch up",
-    "run 'ottla doctor', and raise the throttle or ottla.healing.bytes.per.second if producers "
-    "write faster than that",
+    manual_step(Action.WAIT, "resolve the other findings of the doctor"),
+    manual_step(
+        Action.CHANGE_SETTINGS, "raise the throttle or ottla.healing.bytes.per.second"
+    ).only_if("if producers write faster than that"),
 )
+CANCEL: Final = command_step("run {}", "reassign", "cancel")
+
+
+@dataclass(frozen=True, slots=True)
+class NoLeader:
+    """The obstacle of partitions without a leader. Its steps depend on all of those partitions."""
+
+    unable: frozenset[int]
+    """The live brokers whose disk or log has failed or is missing."""
+
+    @classmethod
+    def of(cls, current: Round, one: PartitionMetadata) -> NoLeader:
+        return cls(frozenset({*one.offline_replicas, *one.without_directory} & current.live))
+
+    def obstacle(self, current: Round, partitions: Collection[PartitionMetadata]) -> Obstacle:
+        cause, repair = "no live replica is known to have all records of {}", []
+        if unable := sorted(self.unable):
+            cause += f", and a disk or log of {brokers_text(unable)} has failed or is missing"
+            text = "repair or mount that disk"
+            repair = [manual_step(Action.REPAIR_DISK, text, node_ids=unable), restart_step(*unable)]
+        failed = {
+            broker_id
+            for partition in partitions
+            for broker_id in self.unable.intersection(partition.offline_replicas)
+            if current.disks.is_on_failed_disk(current.state, partition, broker_id)
+        }
+        with_topics = [(current.name(partition)[0], partition) for partition in partitions]
+        steps = leaderless_steps(current.state, with_topics, *repair, failed=failed)
+        return Obstacle.with_steps(cause, *steps)
+
+
+Delay: TypeAlias = str | Obstacle | NoLeader
 
 
 class Delays:
@@ -39,10 +82,10 @@ class Delays:
         self.is_copying = False
         """Whether one of the explained moves has no delay."""
         self._round = current
-        self._names: dict[str | Obstacle, set[tuple[str, int]]] = {}
+        self._partitions: dict[Delay, set[PartitionMetadata]] = {}
 
-    def add(self, delay: str | Obstacle, *partitions: PartitionMetadata) -> None:
-        self._names.setdefault(delay, set()).update(map(self._round.name, partitions))
+    def add(self, delay: Delay, *partitions: PartitionMetadata) -> None:
+        self._partitions.setdefault(delay, set()).update(partitions)
 
     def explain(self, moving: Iterable[PartitionMetadata]) -> None:
         for one in moving:
@@ -57,7 +100,7 @@ class Delays:
         If that move is blocked, its obstacle is recorded instead, because waiting does not help.
         """
         delay = _delay_of(self._round, one)
-        self.add(delay if isinstance(delay, Obstacle) else text, one)
+        self.add(delay if isinstance(delay, Obstacle | NoLeader) else text, one)
 
     def awaits_reports(self) -> bool:
         """Return whether a live broker has not reported its disks.
@@ -69,7 +112,8 @@ class Delays:
         if silent and self._round.is_patient:
             self.add(cause)
         elif silent:
-            self.add(Obstacle(cause, "look for a hanging disk with 'ottla doctor'"))
+            step = manual_step(Action.REPAIR_DISK, "look for a hanging disk there", node_ids=silent)
+            self.add(Obstacle.with_steps(cause, step))
         return bool(silent)
 
     def note_rejections(self) -> None:
@@ -87,17 +131,40 @@ class Delays:
 
     @property
     def waiting(self) -> tuple[str, ...]:
-        texts = [one for one in self._names if isinstance(one, str)]
-        return tuple(self._with_names(one, one) for one in texts[:TEXTS_MAX])
+        texts = [delay for delay in self._partitions if isinstance(delay, str)]
+        return tuple(self._with_names(text, text) for text in texts[:TEXTS_MAX])
 
     @property
     def obstacles(self) -> tuple[Obstacle, ...]:
-        found = [one for one in self._names if isinstance(one, Obstacle)][:TEXTS_MAX]
-        return tuple(Obstacle(self._with_names(one.cause, one), one.remedy) for one in found)
+        found = [delay for delay in self._partitions if not isinstance(delay, str)]
+        return tuple(map(self._completed, found[:TEXTS_MAX]))
 
-    def _with_names(self, text: str, delay: str | Obstacle) -> str:
-        names = [f"{topic}-{index}" for topic, index in sorted(self._names[delay])]
-        return text.format(named("partition", names))
+    def _completed(self, delay: Obstacle | NoLeader) -> Obstacle:
+        """Return the obstacle with the names of its partitions in its cause and its commands."""
+        partitions = self._partitions[delay]
+        obstacle = delay.obstacle(self._round, partitions) if isinstance(delay, NoLeader) else delay
+        topics = sorted({self._round.name(partition)[0] for partition in partitions})
+        steps = (_for_topics(step, topics) for step in obstacle.steps)
+        return Obstacle.with_steps(self._with_names(obstacle.cause, delay), *steps)
+
+    def _with_names(self, text: str, delay: Delay) -> str:
+        names = sorted(map(self._round.name, self._partitions[delay]))
+        return text.format(named("partition", [f"{topic}-{index}" for topic, index in names]))
+
+
+def _for_topics(step: Step, topics: Sequence[str]) -> Step:
+    """Limit a step that runs `ottla reassign` to the first topics, so that other moves continue."""
+    if step.command[1:2] != ("reassign",):
+        return step
+    options = (word for topic in topics[:TOPICS_MAX] for word in ("--topic", topic))
+    command = (*step.command, *options)
+    text = step.text.replace(shlex.join(step.command), shlex.join(command))
+    return replace(step, command=command, text=text)
+
+
+def absence_text(current: Round, broker_id: int) -> str:
+    """Return what ends the wait for a broker that is down, and does not yet count as dead."""
+    return remedy_text(current.start_or_remove([broker_id]))
 
 
 def escaped(text: str) -> str:
@@ -124,32 +191,9 @@ def records_at_risk(
     return f"the {kind} offsets {needed.base_offset} to {needed.end_offset - 1}"
 
 
-def no_leader(current: Round, one: PartitionMetadata) -> Obstacle:
-    """Return the obstacle for a partition without a leader.
-
-    Its remedy first names what restores a leader without a loss, and only then the unclean
-    election.
-    """
-    cause = "no live replica is known to have all records of {}"
-    remedies = []
-    if down := {*one.replicas}.difference(current.live):
-        remedies.append(f"start {brokers_text(down)}")
-    if unable := {*one.offline_replicas, *one.without_directory}.intersection(current.live):
-        cause += f", and a disk or log of {brokers_text(unable)} has failed or is missing"
-        remedies.append(
-            "repair or mount that disk as 'ottla doctor' advises, and restart "
-            f"{brokers_text(unable)}"
-        )
-    remedy = ", or ".join(remedies) or "run 'ottla doctor'"
-    return Obstacle(
-        cause,
-        f"{remedy}; only if that is impossible, accept a loss with 'ottla leader elect --unclean'",
-    )
-
-
-def _delay_of(current: Round, one: PartitionMetadata) -> str | Obstacle | None:
+def _delay_of(current: Round, one: PartitionMetadata) -> Delay | None:
     if one.leader_id is None:
-        return no_leader(current, one)
+        return NoLeader.of(current, one)
     state = current.state
     for broker_id in leaving_replicas(state, one):
         if (records := records_at_risk(state, current.disks, one, broker_id)) is not None:
@@ -186,9 +230,11 @@ def _proof(current: Round, one: PartitionMetadata, verifier_id: int) -> str | Ob
         why = f"no progress for {time_text(STALLED_MS / 1000)}"
     else:
         return f"broker {verifier_id} checks its copy of {{}} before another replica leaves"
-    return Obstacle(
+    text = f"repair what the log of broker {verifier_id} reports"
+    return Obstacle.with_steps(
         f"broker {verifier_id} cannot check its copy of {{}}, so no other replica leaves ({why})",
-        f"repair what the log of broker {verifier_id} reports, or restart that broker",
+        manual_step(Action.INVESTIGATE, text, node_ids=[verifier_id]),
+        restart_step(verifier_id).only_if("if it reports nothing"),
     )
 
 
@@ -204,10 +250,7 @@ def _too_few_in_sync(current: Round, one: PartitionMetadata) -> str | Obstacle:
     )
     if not all(isinstance(_unable_replica(current, one, b), Obstacle) for b in behind):
         return cause
-    remedy = f"start, repair or drain {brokers_text(behind)} as 'ottla doctor' advises"
-    if one.replaced_replicas:
-        remedy += ", or run 'ottla reassign cancel'"
-    return Obstacle(cause, remedy)
+    return Obstacle.with_steps(cause, *_steps_for_unable(current, one, behind))
 
 
 def _needed_replica(
@@ -215,10 +258,13 @@ def _needed_replica(
 ) -> str | Obstacle:
     if broker_id in one.unmatched_replicas and not _unable_replica(current, one, broker_id):
         return f"broker {broker_id} compares its copy of {{}} with the leader's before it leaves"
-    remedy = "run 'ottla doctor'" if broker_id in current.live else "start that broker"
-    return Obstacle(
+    words = ("reassign", "give-up", broker_id, "--execute")
+    give_up = command_step("accept the loss with {}", *words, loses_records=True)
+    text = f"resolve the other findings of the doctor about broker {broker_id}"
+    return Obstacle.with_steps(
         f"broker {broker_id} may have the only intact copy of {records} in {{}}",
-        f"{remedy}, or accept the loss with 'ottla reassign give-up {broker_id}'",
+        manual_step(Action.WAIT, text) if broker_id in current.live else start_step([broker_id]),
+        give_up.only_if("only if that is impossible"),
     )
 
 
@@ -227,12 +273,36 @@ def _unable_replica(
 ) -> str | Obstacle | None:
     if broker_id not in current.live:
         cause = f"the move of {{}} needs broker {broker_id}, which is down"
-        if current.is_gone(broker_id):
-            return Obstacle(cause, "start or drain that broker, or run 'ottla reassign cancel'")
-        return cause
-    if broker_id in one.full_replicas or broker_id in one.offline_replicas:
-        return Obstacle(
-            f"broker {broker_id} cannot store its replica of {{}}",
-            "mend its disk as 'ottla doctor' advises, or run 'ottla reassign cancel'",
-        )
-    return None
+        if not current.is_gone(broker_id):
+            return f"{cause}; start it"
+    elif broker_id in one.full_replicas or broker_id in one.offline_replicas:
+        cause = f"broker {broker_id} cannot store its replica of {{}}"
+    else:
+        return None
+    return Obstacle.with_steps(cause, *_steps_for_unable(current, one, [broker_id]))
+
+
+def repair_step(broker_ids: Collection[int]) -> Step:
+    text = f"mend the disk of {brokers_text(broker_ids)} as the doctor advises"
+    return manual_step(Action.REPAIR_DISK, text, node_ids=broker_ids)
+
+
+def _steps_for_unable(
+    current: Round, one: PartitionMetadata, broker_ids: Collection[int]
+) -> list[Step]:
+    """Return the remedy for a move that waits for brokers that are down, or cannot store it.
+
+    A drain would wait for a user's reassignment, and healing would begin its cancelled move again.
+    """
+    down, live = {*broker_ids} - current.live, {*broker_ids} & current.live
+    steps = [start_step(down)] if down else []
+    steps += [repair_step(live)] if live else []
+    condition = "if that is impossible" if live else gone_condition(down)
+    if is_exact_move(one):
+        return [*steps, CANCEL.only_if(condition)]
+    is_emptied = current.brokers_of(GoalKind.DRAIN, GoalKind.REMOVE).issuperset(broker_ids)
+    if not is_emptied:
+        steps += current.emptying_steps(broker_ids, "drain" if live else "remove", condition)
+    if one.replaced_replicas and not one.move_reason.is_of_healing:
+        steps.append(CANCEL.only_if("to give up the move"))
+    return steps

@@ -10,15 +10,19 @@ A round does the first of these that applies:
 from __future__ import annotations
 
 from collections import Counter
+from dataclasses import replace
 from typing import Final
 
 from controller.metadata.goals import Goal, GoalKind, GoalState
 from controller.metadata.rules import rules_of
 from controller.metadata.state import MoveReason, PartitionMetadata
-from controller.mover.delays import Delays, no_leader
-from controller.mover.planning import MOVES_MAX, Planned, Round, brokers_text, is_exact_move
+from controller.mover.delays import CANCEL, Delays, NoLeader
+from controller.mover.planning import MOVES_MAX, Planned, Round, is_exact_move
 from controller.mover.space import up_to_percent
 from controller.partitions.healing_policy import is_paused
+from controller.partitions.remedies import gone_condition
+from ottla.core.health.remedies import brokers_text, start_step
+from ottla.core.health.steps import Action, command_step, manual_step
 from ottla.core.levels import Level
 from ottla.core.reassignment.planner import Change, Wishes
 from ottla.core.text.units import time_text
@@ -92,18 +96,18 @@ class Healing:
         outage_ms, now_ms = self._history.outage_ms, self._history.now_ms
         if is_paused(self._state):
             cause = f"it is paused, and the replicas of {brokers_text(self._dead)} are missing"
-            remedy = "run 'ottla healing resume'"
+            steps = [command_step("run {}", "healing", "resume")]
         elif outage_ms == now_ms:
             absent = brokers_text(self._round.absent_ms)
             cause = f"{absent} are down together, which looks like an outage"
-            remedy = "start them, or run 'ottla broker remove' for each that will not return"
+            steps = self._round.start_or_remove(self._round.absent_ms)
         elif outage_ms is not None and now_ms - outage_ms < self._policy.settle_ms:
             self._delays.add("an outage has just ended, and more brokers may return")
             return True
         else:
             return False
         if self._dead:
-            self._delays.add(Obstacle(cause, remedy))
+            self._delays.add(Obstacle.with_steps(cause, *steps))
         return True
 
     # ---- the three steps
@@ -143,10 +147,17 @@ class Healing:
         if changes or self._is_replacing() or self._down:
             return
         self._delays.awaits_reports()
-        obstacle = Obstacle(
+        percent = self._policy.disk_percent_max
+        lacks_space = any(current.live - current.drained - {*one.replicas} for one in movable)
+        text = f"free disk space: healing fills a disk up to {percent} %"
+        freeing = manual_step(Action.ENLARGE_DISK, text, node_ids=current.live)
+        obstacle = Obstacle.with_steps(
             f"no broker can receive the replicas of {{}} from {brokers_text(self._dead)}",
-            "start the broker again, add one in its rack, or free disk space: healing fills a disk "
-            f"up to {self._policy.disk_percent_max} %",
+            start_step(self._dead),
+            manual_step(Action.ADD_BROKER, "add a broker in the same rack").only_if(
+                gone_condition(self._dead)
+            ),
+            *([freeing.only_if("if a broker of that rack lacks the space")] if lacks_space else []),
         )
         self._delays.add(obstacle, *movable)
 
@@ -166,13 +177,22 @@ class Healing:
             return
         if full := current.short_of_space(self._new, self._limit):
             percent = self._policy.disk_percent_max
-            obstacle = Obstacle(
+            obstacle = Obstacle.with_steps(
                 f"{brokers_text(full)} cannot be filled: a disk would be above {percent} %",
-                "free space, such as folders that end in -stray, or raise the setting "
-                "ottla.healing.disk.max.percent",
+                manual_step(
+                    Action.ENLARGE_DISK,
+                    "free space, such as folders that end in -stray, or raise the setting "
+                    "ottla.healing.disk.max.percent",
+                    node_ids=full,
+                ),
             )
             self._delays.add(obstacle)
-        if current.is_settled:
+        if gone := current.gone_brokers_in_the_way(self._new, self._limit):
+            self._delays.add(
+                f"{brokers_text(self._new)} will be filled once the replicas of "
+                f"{brokers_text(gone)} are replaced"
+            )
+        elif current.is_settled:
             filled = self._new.difference(full, self._history.retry_at_ms)
             current.command.filled_broker_ids.extend(sorted(filled))
         else:
@@ -182,19 +202,22 @@ class Healing:
 
     # ---- conditions
 
-    def _obstacle_of(self, one: PartitionMetadata) -> Obstacle | None:
+    def _obstacle_of(self, one: PartitionMetadata) -> Obstacle | NoLeader | None:
         """Return why the dead replica of a partition cannot be replaced, or None if it can."""
         if one.leader_id is None:
-            return no_leader(self._round, one)
+            return NoLeader.of(self._round, one)
+        dead = self._dead.intersection(one.replicas)
         if is_exact_move(one):
-            return Obstacle(
-                "a user's reassignment of {} waits for a dead broker",
-                "start that broker, or run 'ottla reassign cancel'",
+            cause = "a user's reassignment of {} waits for a dead broker"
+            return Obstacle.with_steps(
+                cause, start_step(dead), CANCEL.only_if(gone_condition(dead))
             )
         if self._needs_dead_replica(one):
-            return Obstacle(
+            steps = self._round.emptying_steps(dead, "drain", "to give the copy up")
+            return Obstacle.with_steps(
                 "a dead broker may have the only copy of some records of {}",
-                "start that broker, or give the copy up with 'ottla broker drain'",
+                start_step(dead),
+                *(replace(step, loses_records=bool(step.command)) for step in steps),
             )
         return None
 

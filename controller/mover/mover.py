@@ -25,6 +25,7 @@ from controller.settings import ControllerSettings
 from ottla.core.clock import Clock
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.problems import Problem, ProblemKind
+from ottla.core.health.steps import Action, manual_step
 from ottla.core.levels import Level
 from ottla.protocol.calls.healing import HealingStatus, Obstacle
 from storage.process.interpreter import compute_in_thread
@@ -40,7 +41,10 @@ PAUSE_PER_WORK: Final = 10
 REPORT_AGE_MS_MAX: Final = 60_000
 REPORT_WAIT_MS_MAX: Final = 5_000
 PROBLEMS_MAX: Final = 10
-FAILED: Final = Obstacle("the planning has failed", "report the error in the controller's log")
+FAILED: Final = Obstacle.with_steps(
+    "the planning has failed",
+    manual_step(Action.INVESTIGATE, "report the error in the controller's log"),
+)
 
 
 class Mover:
@@ -101,15 +105,15 @@ class Mover:
     def problems(self) -> Iterator[Problem]:
         of_healing = self.healing_status.obstacles
         for one in of_healing:
-            yield Problem(
-                ProblemKind.HEALING_BLOCKED, f"healing is blocked: {one.cause}", one.remedy
+            yield Problem.with_steps(
+                ProblemKind.HEALING_BLOCKED, f"healing is blocked: {one.cause}", *one.steps
             )
         if self.outcome is not None:
             progresses = (self.outcome.moves, *self.outcome.goals.values())
             obstacles = dict.fromkeys(one for each in progresses for one in each.obstacles)
             for one in [one for one in obstacles if one not in of_healing][:PROBLEMS_MAX]:
-                yield Problem(
-                    ProblemKind.MOVE_BLOCKED, f"a move is blocked: {one.cause}", one.remedy
+                yield Problem.with_steps(
+                    ProblemKind.MOVE_BLOCKED, f"a move is blocked: {one.cause}", *one.steps
                 )
 
     # ---- rounds

@@ -6,6 +6,7 @@ replication factors, drains, fills, and a rebalance. A lower factor may make a d
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence, Set
 from dataclasses import dataclass, field, replace
 from typing import Final
@@ -15,9 +16,11 @@ from controller.decisions.removal_commands import leaving_replicas
 from controller.decisions.set_aside_commands import folder_obstacle
 from controller.metadata.goals import Goal, GoalKind, GoalState
 from controller.metadata.state import MoveReason, PartitionMetadata
-from controller.mover.delays import Delays, escaped, no_leader
-from controller.mover.planning import MOVES_MAX, Planned, Round, brokers_text, is_exact_move
+from controller.mover.delays import Delays, NoLeader, absence_text, escaped, repair_step
+from controller.mover.planning import MOVES_MAX, Planned, Round, is_exact_move
 from controller.mover.space import most_of_free_space
+from ottla.core.health.remedies import brokers_text
+from ottla.core.health.steps import Action, command_step, manual_step
 from ottla.core.reassignment.planner import Broker, Change, PlacementError, Wishes
 from ottla.protocol.calls.healing import Obstacle
 from ottla.protocol.calls.moves import Progress
@@ -25,9 +28,6 @@ from ottla.protocol.calls.moves import Progress
 STOPPED_MS: Final = 10_000
 """A fenced broker that has not shut down counts as stopped after this time. Earlier, it may only
 have paused, and would register again as a new broker."""
-_OFFLINE: Final = Obstacle(
-    "a replica of {} is offline", "mend its disk as 'ottla doctor' advises, or drain its broker"
-)
 _REASONS: Final = {
     GoalKind.DRAIN: MoveReason.DRAIN,
     GoalKind.REMOVE: MoveReason.DRAIN,
@@ -167,7 +167,7 @@ class OperatorGoals:
                 pursuit.delays.add_earlier_move("a user's reassignment of {} has to end first", one)
             elif one.leader_id is None and current.state.unclean_election_allowed(topic):
                 # A new, empty replica would be elected.
-                pursuit.delays.add(no_leader(current, one), one)
+                pursuit.delays.add(NoLeader.of(current, one), one)
             elif current.knows_disks and _is_only_on(one, draining & {*one.joining_replicas}):
                 pursuit.delays.add_earlier_move("the move of {} has to end first", one)
             else:
@@ -184,17 +184,17 @@ class OperatorGoals:
         try:
             current.plan(wanted.__contains__, brokers, wishes)
         except PlacementError as error:
-            cause, remedy = error.cause, error.remedy
+            cause, steps = error.cause, [*error.steps]
         else:
-            cause, remedy = "no broker can receive the replicas", "add a broker"
+            cause = "no broker can receive the replicas"
+            steps = [manual_step(Action.ADD_BROKER, "add a broker")]
         drained = [
             one.broker_id for one in brokers if not one.is_dead and one.broker_id in current.drained
         ]
         if drained:
-            remedy += (
-                f"; broker {drained[0]} receives nothing until 'ottla broker fill {drained[0]}'"
-            )
-        return Obstacle(cause, remedy)
+            fill = command_step("run {}", "broker", "fill", drained[0])
+            steps.append(fill.only_if(f"if the drained broker {drained[0]} may receive replicas"))
+        return Obstacle.with_steps(cause, *steps)
 
     def _finish(self, pursuit: Pursuit) -> None:
         goal = pursuit.goal
@@ -227,6 +227,10 @@ class OperatorGoals:
         }
         if not ready:
             return
+        if planned := self._replace_gone(ready.keys()):
+            self._begin([*ready.values()], planned)
+            if any(pursuit.planned for pursuit in ready.values()):
+                return
         wishes = Wishes(fill=frozenset(ready), partial=True)
         planned = current.plan(current.is_steady, current.brokers(most_of_free_space), wishes)
         self._begin([*ready.values()], planned)
@@ -243,15 +247,57 @@ class OperatorGoals:
                     pursuit.delays.note_rejections()
             elif broker_id in current.history.retry_at_ms:
                 pursuit.delays.note_rejections()
-            elif self._is_settled(pursuit):
+            elif not self._is_settled(pursuit):
+                continue
+            elif gone := current.gone_brokers_in_the_way({broker_id}, most_of_free_space):
+                cause = (
+                    f"broker {broker_id} lacks its share of the partitions that wait for "
+                    f"{brokers_text(gone)}"
+                )
+                pursuit.delays.add(Obstacle.with_steps(cause, *current.start_or_remove(gone)))
+            else:
                 current.record(pursuit.goal, GoalState.REACHED)
+
+    def _replace_gone(self, filled: Set[int]) -> Planned:
+        """Plan the moves that give the `filled` brokers the replicas of brokers that are gone.
+
+        A broker receives them up to the mean count of the live brokers, and at no cost in racks.
+        """
+        current = self._round
+        if not (gone := set(filter(current.is_gone, current.absent_ms))):
+            return []
+        brokers = [
+            replace(broker, is_drained=broker.broker_id not in filled)
+            for broker in current.brokers(most_of_free_space, gone)
+        ]
+        planned = current.plan(
+            lambda one: one.leader_id is not None and current.is_movable(one),
+            brokers,
+            Wishes(keep=True, partial=True),
+        )
+        racks = {broker.broker_id: broker.rack for broker in brokers}
+        counts = Counter(b for one in current.partitions for b in current.target(one))
+        mean = counts.total() / len(current.live - current.drained)
+        chosen = []
+        for one, change in planned:
+            keeps_racks = len({*map(racks.get, change.after)}) >= len(
+                {*map(racks.get, change.before)}
+            )
+            if change.added and keeps_racks and all(counts[b] < mean for b in change.added):
+                counts.update(change.added)
+                chosen.append((one, change))
+        return chosen
 
     def _can_fill(self, pursuit: Pursuit, broker_id: int) -> bool:
         if broker_id not in self._round.live:
-            pursuit.refuse(Obstacle(f"broker {broker_id} is not live", "start it first"))
+            start = manual_step(Action.START_NODE, "start it first", node_ids=[broker_id])
+            steps = [start]
+            if any(goal.key == pursuit.goal.key for goal in self._round.state.active_goals()):
+                steps += self._round.emptying_steps([broker_id], "remove", "if it is gone for good")
+            pursuit.refuse(Obstacle.with_steps(f"broker {broker_id} is not live", *steps))
         elif broker_id in self._round.drained:
-            remedy = f"run 'ottla broker fill {broker_id}' again"
-            pursuit.refuse(Obstacle(f"broker {broker_id} is marked as drained", remedy))
+            step = command_step("run {} again", "broker", "fill", broker_id)
+            pursuit.refuse(Obstacle.with_steps(f"broker {broker_id} is marked as drained", step))
         return pursuit.refusal is None and not pursuit.delays.awaits_reports()
 
     def _rebalance(self, pursuit: Pursuit) -> None:
@@ -263,9 +309,7 @@ class OperatorGoals:
         current = self._round
         if current.absent_ms:
             cause = f"the replicas of {brokers_text(current.absent_ms)} are down"
-            pursuit.refuse(
-                Obstacle(cause, "start each broker, or run 'ottla broker remove' for it")
-            )
+            pursuit.refuse(Obstacle.with_steps(cause, *current.start_or_remove(current.absent_ms)))
             return
         if pursuit.unfinished or pursuit.delays.awaits_reports() or not self._is_settled(pursuit):
             return
@@ -296,8 +340,13 @@ class OperatorGoals:
         for one in current.partitions:
             if one.is_reassigning or current.is_planned(one):
                 pursuit.delays.add_earlier_move("the move of {} has to end first", one)
-            elif current.live.intersection(one.offline_replicas):
-                pursuit.delays.add(_OFFLINE, one)
+            elif offline := current.live.intersection(one.offline_replicas):
+                drain = current.emptying_steps(offline, "drain", "if that is impossible")
+                cause = "a replica of {} is offline"
+                pursuit.delays.add(Obstacle.with_steps(cause, repair_step(offline), *drain), one)
+            elif down := current.absent_ms.keys() & one.replicas:
+                text = f"broker {min(down)} is down, and has replicas of {{}}"
+                pursuit.delays.add(f"{text}; {absence_text(current, min(down))}", one)
             elif not current.is_steady(one):
                 pursuit.delays.add("all replicas of {} have to be in sync first", one)
         pursuit.delays.explain(current.moving)
@@ -359,7 +408,8 @@ def _is_only_on(one: PartitionMetadata, broker_ids: Set[int]) -> bool:
 
 def _lack_of_space(broker_id: int) -> Obstacle:
     cause = f"broker {broker_id} lacks the space for its share"
-    return Obstacle(cause, "free some, such as folders that end in -stray")
+    text = "free some, such as folders that end in -stray"
+    return Obstacle.with_steps(cause, manual_step(Action.ENLARGE_DISK, text, node_ids=[broker_id]))
 
 
 def _fulfils(goal: Goal, target: Sequence[int]) -> bool:

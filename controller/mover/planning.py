@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Sequence, Set
+from collections.abc import Callable, Collection, Iterable, Sequence, Set
 from dataclasses import replace
 from functools import cached_property
 from typing import Final, TypeAlias
@@ -18,6 +18,9 @@ from controller.mover.history import History
 from controller.mover.space import Disk, Space, SpaceLimit, all_free_space
 from controller.partitions.demotion import drained_brokers
 from controller.partitions.healing_policy import Policy
+from controller.partitions.remedies import emptying_steps, gone_condition
+from ottla.core.health.remedies import brokers_text, start_step
+from ottla.core.health.steps import Action, Step, manual_step
 from ottla.core.identifiers import Uuid
 from ottla.core.levels import Level
 from ottla.core.reassignment.planner import Broker, Change, PartitionPlace, Wishes, plan
@@ -79,6 +82,7 @@ class Round:
         self.explanations: dict[tuple[str, int], str] = {}
         """The explanation of each move of the command, by topic and partition."""
         self._targets: dict[tuple[str, int], tuple[int, ...]] = {}
+        self._emptying_steps: dict[tuple[frozenset[int], str, str], list[Step]] = {}
         self._chosen: dict[tuple[PartitionMetadata, int], Disk] = {}
         """The disk of each replica that a plan of this round adds."""
 
@@ -270,6 +274,21 @@ class Round:
                     self._chosen[one, broker_id] = disk
         return [(one, change) for one, change in planned if one not in left_out]
 
+    def gone_brokers_in_the_way(self, filled: Set[int], limit: SpaceLimit) -> set[int]:
+        """Return the brokers that are gone, if a fill needs their partitions for its share.
+
+        Those partitions may not move for balance. An empty plan therefore does not show that the
+        `filled` brokers have their share.
+        """
+        if not (gone := set(filter(self.is_gone, self.absent_ms))):
+            return set()
+        changes = self.plan(
+            lambda one: self.is_steady(one) or not gone.isdisjoint(one.replicas),
+            self.brokers(limit),
+            Wishes(fill=frozenset(filled), partial=True),
+        )
+        return {b for one, change in changes if change.added for b in one.replicas} & gone
+
     def short_of_space(self, filled: Set[int], limit: SpaceLimit) -> set[int]:
         """Return the `filled` brokers that lack space.
 
@@ -294,6 +313,22 @@ class Round:
                 brokers[index] = replace(broker, disks=disks)
         changes = self.plan(self.is_steady, brokers, wishes)
         return {b for _, change in changes for b in change.added}
+
+    # ---- remedies
+
+    def emptying_steps(self, broker_ids: Iterable[int], verb: str, condition: str) -> list[Step]:
+        """Return `remedies.emptying_steps`, which reads all partitions, once in each round."""
+        key = frozenset(broker_ids), verb, condition
+        if key not in self._emptying_steps:
+            self._emptying_steps[key] = emptying_steps(self.state, *key)
+        return self._emptying_steps[key]
+
+    def start_or_remove(self, broker_ids: Collection[int]) -> list[Step]:
+        """Return the remedy for brokers that are down, except for those that are drained now."""
+        kept = {*broker_ids} - self.brokers_of(GoalKind.DRAIN, GoalKind.REMOVE)
+        if not kept:
+            return [manual_step(Action.WAIT, f"let the drain of {brokers_text(broker_ids)} end")]
+        return [start_step(kept), *self.emptying_steps(kept, "remove", gone_condition(kept))]
 
     # ---- the command
 
@@ -378,8 +413,3 @@ def is_exact_move(one: PartitionMetadata) -> bool:
     move.
     """
     return not one.move_reason and bool(one.joining_replicas or one.replaced_replicas)
-
-
-def brokers_text(broker_ids: Iterable[int]) -> str:
-    ids = sorted(broker_ids)
-    return f"broker{'' if len(ids) == 1 else 's'} {', '.join(map(str, ids))}"

@@ -55,8 +55,10 @@ class LogDirectory:
         "damage_count",
         "delay_ms",
         "directory_id",
+        "failed_path",
         "failing_work",
         "failure",
+        "failure_errno",
         "free_space",
         "has_blocks",
         "has_manifests",
@@ -114,6 +116,8 @@ class LogDirectory:
         self.used_logs: UsedLogs | None = None  # None if the start could not read the directory
         self._running = False
         self.failure: str | None = None
+        self.failure_errno: int | None = None
+        self.failed_path = ""  # the file or folder that `failure` concerns, if the error names it
         self.failing_work = FailingWork()
         self.incoming = Incoming()
         self.open_segments = OpenSegments()
@@ -190,6 +194,7 @@ class LogDirectory:
         """Take the directory offline. Only the first error is kept."""
         if self.failure is None:
             with self.health_lock:
+                self.failure_errno, self.failed_path = error.errno, str(error.filename or "")
                 self.failure = str(error)
                 self._resolve_health()
             _log.error("log directory %s is offline: %s", self.path, error)

@@ -10,12 +10,16 @@ import contextlib
 import logging
 import os
 import random
+import shlex
 from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
 from functools import partial
 from itertools import dropwhile
 
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.problems import Problem, ProblemKind
+from ottla.core.health.remedies import saving_steps
+from ottla.core.health.steps import Step
 from ottla.core.identifiers import Uuid, random_uuid
 from storage import names
 from storage.ballast import with_ballast
@@ -282,11 +286,19 @@ class DivergedFolders:
         if paths:
             others = len(paths) - 1
             more = f", and so may {others} other folders that end in -diverged" if others else ""
-            yield Problem(
+            yield Problem.with_steps(
                 ProblemKind.LOG_SET_ASIDE,
                 f"{paths[0]} may have committed records that its partition lacks{more}",
-                "first compare it with the folder of a replica: 'ottla log verify --compare "
-                "--verbose FOLDER REPLICA'. If the replica lacks records, 'ottla log replay FOLDER "
-                "--to TOPIC' writes them to a topic, and --from OFFSET skips those that it has. "
-                "Then delete the folder. For an internal topic, see docs/operate/recovery.md",
+                *self._steps(paths[0]),
             )
+
+    def _steps(self, path: str) -> list[Step]:
+        topic, index = names.parse_set_aside(os.path.basename(path)) or ("records", 0)
+        steps = saving_steps(path, topic)
+        replicas = (os.path.join(home.path, f"{topic}-{index}") for home in self.by_directory())
+        with contextlib.suppress(OSError):
+            if replica := next(filter(self._vfs.is_dir, replicas), None):
+                compare = shlex.join(["ottla", "log", "verify", "--compare", "-v", path, replica])
+                condition = f"if '{compare}' shows that the replica has all its records"
+                steps.append(replace(steps[-1], text="only delete it", condition=condition))
+        return steps

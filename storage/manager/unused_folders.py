@@ -24,6 +24,7 @@ from typing import Final, TypeVar
 
 from ottla.core.clock import Clock
 from ottla.core.errors import ProtocolError
+from ottla.core.health import steps
 from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.identifiers import NIL_UUID, Uuid
 from storage import names
@@ -110,11 +111,20 @@ class UnusedFolders:
         if unknown := self.unknown:
             paths = ", ".join(folder.path for folder in unknown[:SHOWN_MAX])
             more = f" and {len(unknown) - SHOWN_MAX} more" if len(unknown) > SHOWN_MAX else ""
-            yield Problem(
+            yield Problem.with_steps(
                 ProblemKind.UNKNOWN_LOGS,
                 f"the cluster's metadata has never named the logs in {paths}{more}",
-                "if the controllers have lost metadata, run 'ottla recover brokers'; if the "
-                "records are not needed, remove these folders",
+                steps.manual_step(
+                    steps.Action.INVESTIGATE,
+                    "stop all nodes, and adopt the logs as 'All controllers are lost' in "
+                    "docs/operate/recovery.md describes",
+                ).only_if("if the controllers have lost metadata"),
+                steps.manual_step(
+                    steps.Action.DELETE_FILES,
+                    "remove these folders",
+                    path=unknown[0].path,
+                    loses_records=True,
+                ).only_if("if the records are not needed"),
             )
 
     # Logs that go out of use

@@ -20,6 +20,8 @@ from typing import Final, Protocol, TypeVar
 from ottla.core.clock import Clock
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.problems import Problem, ProblemKind, named
+from ottla.core.health.remedies import saving_steps
+from ottla.core.health.steps import Action, command_step, manual_step
 from storage import names
 from storage.directories import marks
 from storage.directories.directory import LogDirectory
@@ -144,13 +146,22 @@ class Scrubber:
             if not one.directory.offline:
                 yield from one.problems(broker_id)
         if self._cut_files:
-            yield Problem(
+            path = self._cut_files[0]
+            topic = os.path.basename(os.path.dirname(path)).rpartition("-")[0]
+            yield Problem.with_steps(
                 ProblemKind.BYTES_SET_ASIDE,
                 "the end of a damaged log was cut off, and is kept in "
-                + named("file", self._cut_files),
-                "its records are lost if they were written with acks=1, or if the partition had no "
-                "other in-sync replica; 'ottla log replay FILE' saves the intact ones; delete the "
-                "files when you have no use for them",
+                + named("file", self._cut_files)
+                + "; its records are lost if they were written with acks=1, or if the partition "
+                "had no other in-sync replica",
+                *saving_steps(path, topic, [broker_id]),
+                manual_step(
+                    Action.DELETE_FILES,
+                    "only delete the file",
+                    node_ids=[broker_id],
+                    path=path,
+                    loses_records=True,
+                ).only_if("if you have no use for them"),
             )
 
 
@@ -211,22 +222,28 @@ class DirectoryScrub:
 
     def problems(self, broker_id: int) -> Iterator[Problem]:
         state, interval_ms, path = self.current(), self._owner.interval_ms, self.directory.path
-        yield from state.disk_problems(path, f"run 'ottla scrub reset-count --broker {broker_id}'")
+        reset = command_step("run {}", "scrub", "reset-count", "--broker", broker_id)
+        yield from state.disk_problems(path, reset)
         age_ms = state.time_ms - (state.finished_ms or 0)
         if state.error:
-            yield Problem(
+            yield Problem.with_steps(
                 ProblemKind.SCRUB_OVERDUE,
                 f"the last scrub of {path} is incomplete ({state.error})",
-                f"mend the cause, and run 'ottla scrub --broker {broker_id}'",
+                manual_step(Action.REPAIR_DISK, "mend the cause", node_ids=[broker_id], path=path),
+                command_step("run {}", "scrub", "--broker", broker_id),
             )
         if not interval_ms or age_ms <= 2 * interval_ms:
             self._in_time_ms = self._advanced_ms
         elif self._advanced_ms - self._in_time_ms >= OVERDUE_GRACE_MS:
-            yield Problem(
+            yield Problem.with_steps(
                 ProblemKind.SCRUB_OVERDUE,
                 f"no scrub of {path} has finished for {age_ms / DAY_MS:.1f} days",
-                "'ottla scrub status' shows its progress; raise ottla.scrub.bytes.per.second or "
-                "ottla.scrub.interval.ms",
+                command_step("run {}", "scrub", "--broker", broker_id),
+                manual_step(
+                    Action.CHANGE_SETTINGS,
+                    "raise ottla.scrub.bytes.per.second or ottla.scrub.interval.ms",
+                    node_ids=[broker_id],
+                ).only_if("if scrubs take too long"),
             )
 
     async def run(self) -> None:

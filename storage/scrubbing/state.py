@@ -14,6 +14,7 @@ from typing import Final
 from crc32c import crc32c
 
 from ottla.core.health.problems import Problem, ProblemKind
+from ottla.core.health.steps import Action, Step, manual_step
 from storage.vfs import Vfs, read_file
 
 STATE_NAME: Final = "scrub.state"
@@ -125,18 +126,20 @@ class ScrubState:
     def damage_count(self) -> int:
         return sum(count for _, count in self.damage)
 
-    def disk_problems(self, folder: str, way_out: str) -> list[Problem]:
+    def disk_problems(self, folder: str, way_out: Step) -> list[Problem]:
         if self.damage_count < DAMAGE_COUNT_ALERT:
             return []
         cause = (
             f"the disk of {folder} keeps damaging data: {self.damage_count} places within "
             f"{DAMAGE_DAYS} days"
         )
-        remedy = (
-            "check it with 'dmesg' and 'smartctl -a', and replace it. If the disk is sound, for "
-            f"example because somebody has removed or replaced these files, {way_out}"
+        text = "check it with 'dmesg' and 'smartctl -a', and replace it"
+        repair = manual_step(Action.REPAIR_DISK, text, path=folder)
+        condition = (
+            "if the disk is sound, for example because somebody has removed or replaced these files"
         )
-        return [Problem(ProblemKind.DISK_DAMAGES_DATA, cause, remedy)]
+        steps = repair, way_out.only_if(condition)
+        return [Problem.with_steps(ProblemKind.DISK_DAMAGES_DATA, cause, *steps)]
 
     def encode(self) -> bytes:
         text = json.dumps(asdict(self)).encode()

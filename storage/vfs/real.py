@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import errno
 import os
 import resource
 import shutil
@@ -57,26 +58,38 @@ class OsFile:
             if cached is None:
                 raise NotCached(self, position, size)
             return cached
-        data = _pread(self._descriptor, size, position)
-        if len(data) == size or not data:
-            return data
-        parts = [data]
-        read = len(data)
-        while read < size and (data := _pread(self._descriptor, size - read, position + read)):
-            parts.append(data)
-            read += len(data)
+        try:
+            data = _pread(self._descriptor, size, position)
+            if len(data) == size or not data:
+                return data
+            parts = [data]
+            read = len(data)
+            while read < size and (data := _pread(self._descriptor, size - read, position + read)):
+                parts.append(data)
+                read += len(data)
+        except OSError as error:
+            self._name_in(error)
+            raise
         return b"".join(parts)
 
     def write(self, data: Buffer) -> int:
         # Not O_APPEND: on Linux that would make every pwrite an append as well.
-        taken = _pwrite(self._descriptor, data, self._end)
+        try:
+            taken = _pwrite(self._descriptor, data, self._end)
+        except OSError as error:
+            self._name_in(error)
+            raise
         self._end += taken
         if self._written is not None:
             self._written.add(self.path)
         return taken
 
     def pwrite(self, data: Buffer, position: int) -> int:
-        taken = _pwrite(self._descriptor, data, position)
+        try:
+            taken = _pwrite(self._descriptor, data, position)
+        except OSError as error:
+            self._name_in(error)
+            raise
         if position + taken > self._end:
             self._end = position + taken
             if self._written is not None:
@@ -84,11 +97,24 @@ class OsFile:
         return taken
 
     def truncate(self, size: int) -> None:
-        os.ftruncate(self._descriptor, size)
+        try:
+            os.ftruncate(self._descriptor, size)
+        except OSError as error:
+            self._name_in(error)
+            raise
         self._end = size
 
     def fsync(self) -> None:
-        operating_system.sync(self._descriptor)
+        try:
+            operating_system.sync(self._descriptor)
+        except OSError as error:
+            self._name_in(error)
+            raise
+
+    def _name_in(self, error: OSError) -> None:
+        """Add the path to the error of a call on the descriptor, so that reports name the file."""
+        if error.errno not in (None, errno.ENOMEM):  # with a path, ENOMEM would be retried
+            error.filename = self.path
 
     def size(self) -> int:
         return os.fstat(self._descriptor).st_size

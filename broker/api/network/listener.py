@@ -11,6 +11,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
+import resource
 import ssl
 from collections import Counter
 from collections.abc import Callable, Coroutine, Iterator, Sequence
@@ -40,6 +41,8 @@ from broker.ports.listening import bind_fault, hosts_of_listener
 from ottla.core.clock import Clock, SystemClock
 from ottla.core.errors import ConfigError
 from ottla.core.health.problems import Problem, ProblemKind
+from ottla.core.health.remedies import LIMIT_CONNECTIONS, descriptors_step
+from ottla.core.health.steps import Action, manual_step
 from storage.process.memory import REPORTED_MS, Use, budget
 from storage.process.slicing import for_each
 from storage.process.tasks import start_in
@@ -193,12 +196,12 @@ class Server:
     def problems(self) -> Iterator[Problem]:
         """Yield the current problems of the client listeners."""
         if self._crowded_ms is not None and self.clock.now_ms() - self._crowded_ms < REPORTED_MS:
-            yield Problem(
+            yield Problem.with_steps(
                 ProblemKind.MEMORY_SHORT,
                 "the broker has no memory for more connections, so new ones replace old ones of "
                 "the client that has most",
-                "raise the memory limit, add brokers, or limit connections with 'ottla config set "
-                "max.connections.per.ip=N --all-brokers'",
+                manual_step(Action.REPAIR_HOST, "raise the memory limit, or add brokers"),
+                LIMIT_CONNECTIONS.only_if("if that is impossible"),
             )
         shortage = self._shortage()
         if shortage is None and self._last_shortage is not None:
@@ -210,12 +213,13 @@ class Server:
             f"; {count} of {len(self._connections)} client connections are from {address}"
             for address, count in self._by_address.most_common(1)
         )
-        yield Problem(
+        yield Problem.with_steps(
             ProblemKind.OUT_OF_DESCRIPTORS,
             f"the broker refuses new connections, because {shortage}{clients}",
-            "stop the client that leaks connections, limit it with 'ottla config set "
-            "max.connections.per.ip=N --all-brokers', or raise the limit with 'prlimit --pid "
-            f"{os.getpid()} --nofile=N'",
+            LIMIT_CONNECTIONS,
+            descriptors_step(os.getpid(), resource.getrlimit(resource.RLIMIT_NOFILE)[0]).only_if(
+                "if the connections are needed"
+            ),
         )
 
     def set_connection_limits(self, limits: NetworkLimits) -> None:

@@ -34,6 +34,8 @@ The list may name topics that only the archive has.
 _NAME: Final = re.compile(r"[\w.-]+")
 _OPTION: Final = re.compile(r"--topic[ =]([\w.-]+)")
 _PARTITION: Final = re.compile(r"(?<![\w.-])[\w.-]+(?=-\d+\b)")
+_ARGUMENT: Final = re.compile(r"(?<=--topic )[\w.-]+|(?<= )[\w.-]+(?=-recovered\b)")
+"""Matches a topic in the command of a remedy."""
 
 
 class VisibleTopics:
@@ -51,7 +53,7 @@ class VisibleTopics:
         return topic if self.covers(topic) else HIDDEN
 
     def text(self, sentence: str) -> str:
-        """Return the sentence with the hidden topics masked in its lists and partition names."""
+        """Return the sentence with the hidden topics masked in lists, partitions and commands."""
 
         def in_list(found: re.Match[str]) -> str:
             opening, noun, names = found.groups()
@@ -61,6 +63,7 @@ class VisibleTopics:
         def elsewhere(found: re.Match[str]) -> str:
             return self.name(found[0]) if found[0] in self._existing else found[0]
 
+        sentence = _ARGUMENT.sub(lambda found: self.name(found[0]), sentence)
         return _PARTITION.sub(elsewhere, _LIST.sub(in_list, sentence))
 
     def report(self, report: str) -> str:

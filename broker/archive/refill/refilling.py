@@ -28,15 +28,17 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from broker.archive.cuts import TRANSACTION_TOPIC
-from broker.archive.membership import ForeignArchive, OlderArchive
+from broker.archive.membership import MembershipError
 from broker.archive.refill.refill_copy import RefillCopy, epochs_of, tail_offset
 from broker.archive.refill.refill_transactions import abort_finished
+from broker.archive.remedies import GIVE_UP_OBJECTS
 from broker.archive.selection import wants_backup
 from broker.archive.uploads.continuity import first_difference
 from broker.replication.state.partition_machine import Role
 from ottla.core.backoff import Backoff
 from ottla.core.errors import DecodeError, ProtocolError
 from ottla.core.health.problems import Problem, ProblemKind, named
+from ottla.core.health.steps import Action, manual_step
 from storage.archive.store import ArchiveError, DamagedObject
 from storage.config import NEVER
 from storage.directories.directory import StopState
@@ -163,19 +165,21 @@ class Refills:
             f"{r.topic}-{r.index}": one.error for r, one in self._refills.items() if one.error
         }
         if stalled:
-            remedy = (
-                "repair the store or the disk, or put the object back; a lost object with records "
-                f"is skipped after {LOST_WAIT_MS // 1000} s, and 'ottla backup repair' replaces a "
-                "lost manifest"
+            text = (
+                "repair the store or the disk, or put the objects back (a lost object with records "
+                f"is skipped after {LOST_WAIT_MS // 1000} s)"
             )
-            if isinstance(refusal := self._view.refusal, ForeignArchive | OlderArchive):
-                remedy = refusal.remedy  # a repair is refused
-            yield Problem(
+            steps = [manual_step(Action.REPAIR_ARCHIVE, text), *GIVE_UP_OBJECTS]
+            if isinstance(refusal := self._view.refusal, MembershipError):
+                steps = [*refusal.steps]  # a repair is refused
+            text = "restart this broker without ottla.archive.url"
+            without = manual_step(Action.CHANGE_SETTINGS, text, loses_records=True)
+            yield Problem.with_steps(
                 ProblemKind.RESTORE_STALLED,
                 f"{named('partition', [*stalled])} out of service, because the leader cannot "
                 f"continue from the archive: {next(iter(stalled.values()))}",
-                f"{remedy}; to continue without the archived records, restart this broker "
-                "without ottla.archive.url",
+                *steps,
+                without.only_if("to continue without the archived records"),
             )
 
     # ---- deciding

@@ -23,6 +23,7 @@ from ottla.core.backoff import Backoff
 from ottla.core.clock import Clock
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.problems import Problem, ProblemKind, named
+from ottla.core.health.steps import Action, command_step, manual_step
 from ottla.core.levels import Level
 from storage.archive.manifests import cluster_ids, latest_manifest
 from storage.archive.store import ArchiveError, Store
@@ -84,12 +85,14 @@ class Reservations:
     def problems(self) -> Iterator[Problem]:
         known = self._metadata.state.topic_ids
         if names := sorted(name for name in self._refused & self._reserved() if name not in known):
-            yield Problem(
+            yield Problem.with_steps(
                 ProblemKind.ARCHIVE_FOREIGN,
                 f"clients wait for {named('topic', names)}: a topic is not created automatically "
                 f"while the archive {self._store.url} has a backup of it",
-                "run 'ottla restore'; to begin with an empty topic instead, run 'ottla topic "
-                "create'",
+                command_step("run {}", "restore"),
+                manual_step(Action.CHANGE_CLIENTS, "create the topic explicitly").only_if(
+                    "to begin with an empty topic instead"
+                ),
             )
 
     async def run(self) -> None:

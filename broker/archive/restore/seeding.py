@@ -23,6 +23,8 @@ from ottla.core.backoff import Backoff
 from ottla.core.clock import Clock
 from ottla.core.errors import ProtocolError
 from ottla.core.health.problems import Problem, ProblemKind, named
+from ottla.core.health.remedies import inspection_step
+from ottla.core.health.steps import Action, manual_step
 from ottla.core.identifiers import Uuid
 from ottla.record.build import build_batch
 from storage.archive.manifests import read_location, read_message, read_page
@@ -101,12 +103,22 @@ class Seeder:
     def problems(self) -> Iterator[Problem]:
         replicas = (one for of_topic in self.progress.values() for one in of_topic.values())
         if stalled := [one for one in replicas if one.error is not None]:
-            yield Problem(
+            yield Problem.with_steps(
                 ProblemKind.RESTORE_STALLED,
                 f"{named('restored partition', [one.name for one in stalled])} without a log on "
                 f"this broker, because {stalled[0].error}",
-                "repair the archive or the disk, and the restore continues; if an object is lost "
-                "for good, delete the topic and run 'ottla restore --topic' with an earlier point",
+                manual_step(
+                    Action.REPAIR_ARCHIVE,
+                    "repair the archive or the disk, and the restore continues",
+                ),
+                inspection_step(
+                    "choose an earlier point from {}", "backup", "list", "--all"
+                ).only_if("if an object is lost for good"),
+                manual_step(
+                    Action.INVESTIGATE,
+                    "delete the topic, and restore it from that point",
+                    loses_records=True,
+                ),
             )
 
     def _on_unseeded(self, group: asyncio.TaskGroup, key: PartitionKey) -> None:

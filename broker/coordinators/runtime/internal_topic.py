@@ -17,6 +17,8 @@ from broker.coordinators.runtime.topic_settings import MIN_ISR, OFFSETS, Metadat
 from controller.metadata.state import TopicMetadata
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.problems import Problem, ProblemKind
+from ottla.core.health.remedies import inspection_step
+from ottla.core.health.steps import Action, manual_step
 
 logger = logging.getLogger(__name__)
 
@@ -110,21 +112,26 @@ class InternalTopic:
             return
         factor, broker_count = self._replication_factor, len(self._metadata.state.brokers)
         if broker_count < factor:
-            yield Problem(
+            yield Problem.with_steps(
                 ProblemKind.INTERNAL_TOPIC_MISSING,
                 f"clients wait for {self.name}, which needs {factor} brokers, but the cluster has "
                 f"{broker_count}",
-                f"start more brokers, or set {self._replication_setting}={broker_count} in the "
-                "settings of each broker and restart it",
+                manual_step(Action.ADD_BROKER, "start more brokers"),
+                manual_step(
+                    Action.CHANGE_SETTINGS,
+                    f"set {self._replication_setting}={broker_count} in the settings of each "
+                    "broker and restart it",
+                    node_ids=self._metadata.state.brokers,
+                ).only_if("if the cluster is complete"),
             )
         elif self._failure is not None:
             cause, failed_s = self._failure
             if (asyncio.get_running_loop().time() - failed_s) * 1000 < FAILURE_REPORTED_MS:
-                yield Problem(
+                yield Problem.with_steps(
                     ProblemKind.INTERNAL_TOPIC_MISSING,
                     f"clients wait for {self.name}, which could not be created: {cause}",
-                    "check the controllers with 'ottla quorum describe'; the broker retries at "
-                    "the next request of a client",
+                    inspection_step("check the controllers with {}", "quorum", "describe"),
+                    manual_step(Action.WAIT, "the broker retries at the next request of a client"),
                 )
 
     async def ensure(self) -> TopicMetadata:

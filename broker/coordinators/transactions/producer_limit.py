@@ -25,6 +25,7 @@ from typing import TYPE_CHECKING, Final
 from ottla.core.clock import Clock
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.core.health.problems import Problem, ProblemKind
+from ottla.core.health.steps import Action, Step, command_step, manual_step
 from ottla.record.batch import read_header
 from storage.process.slicing import for_each
 from storage.producers.state import Producer
@@ -50,6 +51,7 @@ entries.
 REPORTED_MS: Final = 15 * 60_000
 """How long the problem lasts after the limit was reached."""
 _ENTRIES_PER_TURN: Final = 2_000
+_SHORT_EXPIRATION_MS: Final = 3_600_000
 _SETTING: Final = "ottla.producer.state.max.entries"
 
 
@@ -110,14 +112,24 @@ class ProducerLimit:
             return
         topic, index = self._largest
         effect = "refuses new producers" if self.is_full else "forgets idle producers early"
-        yield Problem(
+        yield Problem.with_steps(
             ProblemKind.TOO_MANY_PRODUCERS,
             f"the producer state has reached {self.entries_max} entries, so the broker {effect}; "
             f"partition {index} of topic '{topic}' has the most",
-            "make the applications that write to this topic reuse their producers, let idle ones "
-            "expire sooner with 'ottla config set producer.id.expiration.ms=3600000 "
-            f"--all-brokers', or raise {_SETTING} in the settings file",
+            *self._steps(),
         )
+
+    def _steps(self) -> Iterator[Step]:
+        text = "make the applications that write to this topic reuse their producers"
+        yield manual_step(Action.CHANGE_CLIENTS, text)
+        # If the state is full, no producer is idle, and an earlier expiry frees nothing.
+        if not self.is_full and self._ageing.producer_expiration_ms > _SHORT_EXPIRATION_MS:
+            setting = f"producer.id.expiration.ms={_SHORT_EXPIRATION_MS}"
+            text = "let idle ones expire sooner with {}"
+            step = command_step(text, "config", "set", setting, "--all-brokers")
+            yield step.only_if("if that is impossible")
+        step = manual_step(Action.CHANGE_SETTINGS, f"raise {_SETTING} in the settings file")
+        yield step.only_if("if the broker has the memory")
 
     async def enforce(self) -> None:
         """Count the entries, and forget idle ones if the limit is reached."""

@@ -115,7 +115,7 @@ class Monitor:
         own = [acl for acl in denials if acl.name in only_here or not found.link.syncs_rights]
         if denial := write_denial(own, sorted(copy.name for copy in found.copies)):
             cause = f"producers would fail after a switch of the mirror '{found.link.name}'"
-            yield Problem(ProblemKind.MIRROR_BEHIND, f"{cause}: {denial[0]}", denial[1])
+            yield Problem.with_steps(ProblemKind.MIRROR_BEHIND, f"{cause}: {denial[0]}", denial[1])
 
     async def _respond(self, call: AdminCall) -> LinkStatus:
         wanted = call.arguments(Selection)

@@ -14,7 +14,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Final
 
-from broker.mirror.differences import excluding_topics
+from broker.mirror.differences import exclusion_step
 from broker.mirror.source import Source, SourceError, SourceTopics, read_topics
 from broker.mirror.switches.switch_state import chosen, promoted
 from broker.mirror.syncing.hidden import is_ottla
@@ -25,6 +25,7 @@ from ottla.client.connections.cluster import Cluster
 from ottla.client.connections.leaders import TopicPartition
 from ottla.client.inspection.log_ends import bounds_of
 from ottla.core.errors import ProtocolError
+from ottla.core.health import steps
 from ottla.core.health.problems import Problem, ProblemKind, named
 from ottla.protocol.calls.mirror import Action, Selection
 from ottla.protocol.calls.mirror_switch import LinkPromotion, PromotedTopic
@@ -65,26 +66,29 @@ class LateWrites:
         """Yield the link's problems after a switch. Only the runner of the link knows them."""
         found = self._findings.get(name, Finding())
         if found.is_circular:
-            yield Problem(
+            yield Problem.with_steps(
                 ProblemKind.MIRROR_STOPPED,
                 f"the source of the mirror '{name}' was rolled back, and follows this cluster, so "
                 "neither accepts writes",
-                f"run 'ottla mirror failover {name}' here",
+                steps.command_step("run {} here", "mirror", "failover", name),
             )
         if found.is_overtaken:
-            yield Problem(
+            yield Problem.with_steps(
                 ProblemKind.MIRROR_SOURCE_WRITTEN,
                 f"the source of the mirror '{name}' was promoted after this cluster, so both "
                 "clusters accept writes",
-                f"move this cluster's clients there; then run 'ottla mirror reverse {name}' here",
+                steps.manual_step(steps.Action.CHANGE_CLIENTS, "move this cluster's clients there"),
+                steps.command_step("run {} here", "mirror", "reverse", name),
             )
         if found.uncopied and (link := self._context.state.mirror_links.get(name)):
-            yield Problem(
+            yield Problem.with_steps(
                 ProblemKind.MIRROR_SOURCE_WRITTEN,
                 f"the source of the mirror '{name}' has records in "
                 f"{named('topic', sorted(found.uncopied))} without a copy here",
-                "copy them with another link, or ignore them with "
-                f"{excluding_topics(link, sorted(found.uncopied))}",
+                steps.manual_step(steps.Action.INVESTIGATE, "copy them with another link"),
+                exclusion_step("ignore them with {}", link, sorted(found.uncopied)).only_if(
+                    "if they are not needed"
+                ),
             )
         if count := sum(found.late_records.values()):
             cause = (
@@ -95,10 +99,13 @@ class LateWrites:
             cause = "runs after the failover, so both clusters accept writes"
         else:
             return
-        yield Problem(
+        yield Problem.with_steps(
             ProblemKind.MIRROR_SOURCE_WRITTEN,
             f"the source of the mirror '{name}' {cause}",
-            "move its clients and any late records here; then reverse or delete the link",
+            steps.manual_step(
+                steps.Action.CHANGE_CLIENTS, "move its clients and any late records here"
+            ),
+            steps.manual_step(steps.Action.INVESTIGATE, "reverse or delete the link"),
         )
 
     async def watch(self, name: str) -> None:

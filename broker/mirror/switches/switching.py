@@ -265,7 +265,7 @@ class Switching:
         """Yield an obstacle if an ACL denies writes on these topics to all users."""
         context = self._context
         if context.has_authorizer and (denial := write_denial(context.state.acls, sorted(names))):
-            yield "; ".join(denial)
+            yield f"{denial[0]}; {denial[1].text}"
 
     async def _reverse(self, call: AdminCall) -> ReverseReport:
         context, request = self._context, call.arguments(ReverseRequest)

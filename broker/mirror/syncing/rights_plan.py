@@ -27,12 +27,13 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from broker.mirror.differences import Differences, with_option
+from broker.mirror.differences import Differences, sentence_step, with_option
 from broker.mirror.syncing.link_notes import declined_marks, kept_marks, mark
 from broker.mirror.syncing.scope import Scope, is_aside
 from controller.metadata.mirror_state import MirrorLink
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.problems import named
+from ottla.core.health.steps import Step
 from ottla.core.security.acls import (
     GROUP_PREFIX,
     WILDCARD,
@@ -43,7 +44,7 @@ from ottla.core.security.acls import (
     ResourceType,
 )
 from ottla.core.security.authorization import EVERYONE
-from ottla.protocol.calls.mirror import RIGHTS, WARNING, sentence_command
+from ottla.protocol.calls.mirror import RIGHTS, WARNING
 
 ENTRIES_MAX: Final = 25_000
 LOST_ENTRIES_MIN: Final = 3
@@ -374,7 +375,7 @@ def denied_to_all(acls: Iterable[Acl], topics: Sequence[str]) -> list[str]:
     return sorted({name for one in filter(stops_all_writes, acls) for name in covered(one, topics)})
 
 
-def write_denial(acls: Collection[Acl], topics: Sequence[str]) -> tuple[str, str] | None:
+def write_denial(acls: Collection[Acl], topics: Sequence[str]) -> tuple[str, Step] | None:
     """Return the cause and the remedy if nobody may write to some of the sorted `topics`.
 
     The entry that stopped the producers of a former source outlives the reversal.
@@ -386,8 +387,13 @@ def write_denial(acls: Collection[Acl], topics: Sequence[str]) -> tuple[str, str
     words = acl.principal, "write", f"topic:{acl.name}", *prefix
     return (
         f"this cluster denies Write on {named('topic', denied)} to all users",
-        f"remove that entry with {sentence_command('acl', 'remove', *words)}. If it is permanent, "
-        "add it again after the switch",
+        sentence_step(
+            "remove that entry with {}. If it is permanent, add it again after the switch",
+            "acl",
+            "remove",
+            *words,
+            "--deny",
+        ),
     )
 
 

@@ -21,6 +21,7 @@ from broker.replication.partition import Partition
 from broker.replication.state.disk_delay import NO_DELAY, SAMPLE_MS, DelayHistory, DiskDelay
 from controller.metadata.rules import rules_of
 from ottla.core.health.problems import Problem, ProblemKind
+from ottla.core.health.steps import Action, manual_step
 from ottla.core.levels import Level
 from storage.process.slicing import for_each
 
@@ -64,12 +65,16 @@ class DiskWatch:
     def problems(self) -> Iterator[Problem]:
         for directory, histories in self._histories.items():
             if any(one.is_slow for one in histories) and not directory.offline:
-                yield Problem(
+                yield Problem.with_steps(
                     ProblemKind.DISK_SLOW,
                     f"the disk of log directory {directory.path} is slow: a write has taken "
                     f"{max(one.delay.recent_ms for one in histories):,} ms or more",
-                    "look for its fault or its load with 'dmesg' and 'iostat -x 1'; replicas that "
-                    "have left their ISR return by themselves when the disk is fast again",
+                    manual_step(
+                        Action.REPAIR_DISK,
+                        "look for its fault or its load with 'dmesg' and 'iostat -x 1'; replicas "
+                        "that have left their ISR return by themselves when the disk is fast again",
+                        path=directory.path,
+                    ),
                 )
 
     async def run(self) -> None:

@@ -19,7 +19,8 @@ from typing import TYPE_CHECKING
 
 from broker.control.requests import ReplicaState
 from broker.replication.logs.replica_logs import PartitionKey
-from controller.metadata.state import TopicMetadata
+from controller.metadata.state import ClusterState, TopicMetadata
+from controller.partitions.remedies import leaderless_steps
 from ottla.core.health.problems import Problem, ProblemKind, named
 
 if TYPE_CHECKING:
@@ -51,14 +52,18 @@ class MissingLogs:
         self._leaderless: dict[PartitionKey, str] = {}
         """The names of missing replicas whose partition has no leader."""
 
-    def problems(self) -> Iterator[Problem]:
-        if self._leaderless:
-            yield Problem(
+    def problems(self, state: ClusterState) -> Iterator[Problem]:
+        partitions = [
+            (topic.name, topic.partitions[index])
+            for topic_id, index in self._leaderless
+            if (topic := state.topics.get(topic_id)) is not None
+        ]
+        if partitions:
+            yield Problem.with_steps(
                 ProblemKind.UNDELETED_LOG_MISSING,
                 f"the folders of {named('undeleted partition', [*self._leaderless.values()])} are "
                 "gone from this broker, and no live replica has all records",
-                "start the brokers that are down; if all run, 'ottla leader elect --topic TOPIC "
-                "--unclean' accepts the loss",
+                *leaderless_steps(state, partitions),
             )
 
     def may_open(self, topic: TopicMetadata, index: int) -> bool:

@@ -46,6 +46,7 @@ from controller import distance
 from controller.metadata.rules import rules_of
 from ottla.core.addresses import Address
 from ottla.core.health.problems import Problem, ProblemKind
+from ottla.core.health.steps import Action, manual_step
 from ottla.core.levels import Level
 from storage.process.slicing import for_each
 
@@ -112,13 +113,17 @@ class PeerWatch:
             if broker is None or not broker.active or silent_ms <= self._silence_ms_max:
                 continue
             address = Address(broker.internal_host, broker.internal_port)
-            yield Problem(
+            yield Problem.with_steps(
                 ProblemKind.BROKER_UNREACHABLE,
                 f"broker {self._node_id} cannot replicate from broker {peer} at {address}, "
                 "although its metadata lists that broker as alive",
-                "check the network, the firewalls and the certificates between the two brokers, "
-                f"beginning with 'nc -vz {address.host} {address.port}' on broker {self._node_id}; "
-                "replication then resumes without a restart",
+                manual_step(
+                    Action.REPAIR_NETWORK,
+                    "check the network, the firewalls and the certificates between the two "
+                    f"brokers, beginning with 'nc -vz {address.host} {address.port}' on broker "
+                    f"{self._node_id}; replication then resumes without a restart",
+                    node_ids=[self._node_id, peer],
+                ),
             )
 
     async def run(self) -> None:

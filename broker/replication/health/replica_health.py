@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import os
+import resource
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING
 
@@ -15,6 +17,8 @@ from broker.replication.logs.replica_logs import PartitionKey, ReplicaLogs
 from broker.replication.partition import Partition
 from broker.replication.state.partition_machine import Role
 from ottla.core.health.problems import Problem, ProblemKind
+from ottla.core.health.remedies import LIMIT_CONNECTIONS, descriptors_step, restart_step
+from ottla.core.health.steps import Action, Step, manual_step
 
 if TYPE_CHECKING:
     from broker.replication.logs.replica_logs import PartitionKey
@@ -150,20 +154,39 @@ def disk_problems(
         if directory.is_unmounted:
             continue  # missing_mounts.py reports it
         if directory.offline:
-            yield Problem(
+            yield Problem.with_steps(
                 ProblemKind.LOG_DIRECTORY_OFFLINE,
                 f"log directory {directory.path} is offline: {directory.failure}",
-                "find the fault of its disk with 'dmesg', repair or replace the disk, and restart "
-                "this broker; 'ottla doctor' names the partitions that lack a replica meanwhile",
+                *_offline_steps(directory, broker_id),
             )
         else:
             yield from space_problems(logs, directory, state, broker_id)
     if without_descriptors:
-        yield Problem(
+        yield Problem.with_steps(
             ProblemKind.OUT_OF_DESCRIPTORS,
             f"{len(without_descriptors)} of this broker's logs cannot be opened, such as "
             f"{next(iter(without_descriptors.values()))}",
-            f"close client connections, or raise the limit with 'prlimit --pid {os.getpid()} "
-            "--nofile=N' and for later starts with 'ulimit -n'; the logs then open without a "
-            "restart",
+            descriptors_step(os.getpid(), resource.getrlimit(resource.RLIMIT_NOFILE)[0]),
+            manual_step(Action.WAIT, "the logs open without a restart"),
+            LIMIT_CONNECTIONS.only_if("if that is impossible"),
         )
+
+
+def _offline_steps(directory: LogDirectory, broker_id: int) -> list[Step]:
+    """Return the remedy for an offline log directory. A missing right is no fault of the disk."""
+    path = directory.failed_path or directory.path
+    if directory.failure_errno in (errno.EACCES, errno.EPERM):
+        text = f"let the broker read and write {path} and its folder (see 'ls -l' and 'lsattr')"
+    elif directory.failure_errno == errno.EROFS:
+        text = "find with 'dmesg' why its file system is read-only, and mount it for writing"
+    else:
+        text = "find the fault of its disk with 'dmesg', and repair the disk"
+    repair = manual_step(Action.REPAIR_DISK, text, node_ids=[broker_id], path=path)
+    if directory.failure_errno in (errno.EACCES, errno.EPERM):
+        return [repair, restart_step(broker_id)]
+    text = "replace the disk, which loses the records that no other replica has"
+    exchange = manual_step(
+        Action.EMPTY_FOLDER, text, node_ids=[broker_id], path=directory.path, loses_records=True
+    )
+    restart = restart_step(broker_id)
+    return [repair, restart, exchange.only_if("if it is beyond repair"), restart]

@@ -11,8 +11,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING
 
+from controller.metadata.state import ClusterState
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.problems import Problem, ProblemKind, named
+from ottla.core.health.remedies import start_step
+from ottla.core.health.steps import Action, manual_step
 
 if TYPE_CHECKING:
     from broker.replication.partition import Partition
@@ -29,22 +32,33 @@ def check_may_overrule(leader: Partition, follower_id: int, offset: int) -> None
         raise ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER, "the leader's tail is unchecked too")
 
 
-def dispute_problems(replicas: Iterable[Partition]) -> Iterator[Problem]:
+def dispute_problems(replicas: Iterable[Partition], state: ClusterState) -> Iterator[Problem]:
     """Yield a problem if followers wait because nothing shows whose last batch is right."""
-    names = [
-        f"{replica.topic}-{replica.index} (broker {disputing[1]})"
+    followers = {
+        replica: disputing[1]
         for replica in replicas
         if (disputing := replica.serving.disputing) is not None
         and disputing[0] == replica.leader_epoch
         and len(replica.isr) == 1
-    ]
-    if names:
-        yield Problem(
-            ProblemKind.LOG_SET_ASIDE,
-            f"{named('partition', names)} with a follower that waits, because its last batch "
-            "differs from this leader's, and both brokers have crashed",
-            "start the brokers of the other replicas. If there are none, compare the two folders "
-            "with 'ottla log verify --compare --verbose FOLDER REPLICA'. Stop the broker with the "
-            "wrong one, move that folder out of its log directory, and start the broker. If that "
-            "was this broker, 'ottla leader elect --unclean' then elects the follower",
-        )
+    }
+    if not followers:
+        return
+    names = [f"{led.topic}-{led.index} (broker {follower})" for led, follower in followers.items()]
+    down = {
+        broker_id
+        for led, follower_id in followers.items()
+        if (topic := state.topics.get(led.topic_id)) is not None
+        for broker_id in topic.partitions[led.index].replicas
+        if broker_id != follower_id and not state.is_active(broker_id)
+    }
+    compare = manual_step(
+        Action.INVESTIGATE,
+        "compare the two folders, and move the wrong one away, as 'A follower waits after two "
+        "crashes' in docs/operate/recovery.md describes",
+    )
+    yield Problem.with_steps(
+        ProblemKind.LOG_SET_ASIDE,
+        f"{named('partition', names)} with a follower that waits, because its last batch "
+        "differs from this leader's, and both brokers have crashed",
+        *([start_step(down), compare.only_if("if that is impossible")] if down else [compare]),
+    )

@@ -12,9 +12,12 @@ from typing import TYPE_CHECKING, Final, Protocol, TypeAlias
 
 from broker.control.requests import ReplicaState
 from broker.replication.logs.log_state import Action, LogState, decide_action, state_after
-from controller.metadata.state import PartitionMetadata, TopicMetadata
+from controller.metadata.state import ClusterState, PartitionMetadata, TopicMetadata
+from controller.partitions.remedies import leaderless_steps
 from ottla.core.errors import ProtocolError
+from ottla.core.health import steps
 from ottla.core.health.problems import Problem, ProblemKind, named
+from ottla.core.health.remedies import restart_step
 from ottla.core.identifiers import Uuid
 from storage.config import LogConfig
 from storage.errors import DiskFull, LogDamaged, NoFolder, OutOfDescriptors
@@ -302,18 +305,19 @@ class ReplicaLogs:
                 partition.index,
             )
 
-    def problems(self) -> Iterator[Problem]:
+    def problems(self, state: ClusterState) -> Iterator[Problem]:
         """Yield a problem for the operator if damaged replicas have no leader to copy from."""
-        keys = (key for key, state in self._states.items() if state is LogState.LEADERLESS)
+        keys = (key for key in self._states if self._states[key] is LogState.LEADERLESS)
         topics = ((self._host.wanted(key), key[1]) for key in keys)
-        if names := sorted(f"{topic.name}-{index}" for topic, index in topics if topic is not None):
-            yield Problem(
+        partitions = [(topic.name, topic.partitions[index]) for topic, index in topics if topic]
+        if names := sorted(f"{topic}-{partition.index}" for topic, partition in partitions):
+            text = "put back the files that were moved"
+            put_back = steps.manual_step(steps.Action.REPAIR_DISK, text, node_ids=[self._node_id])
+            yield Problem.with_steps(
                 ProblemKind.LOG_DAMAGED,
                 f"{named('partition', names)} without a leader, because the log on this broker is "
                 "damaged or was removed",
-                "start the brokers of the other replicas, or put back what was moved and restart "
-                "this broker; if that fails, 'ottla leader elect --unclean' copies back what a "
-                "backup has, and accepts the loss of the rest",
+                *leaderless_steps(state, partitions, put_back, restart_step(self._node_id)),
             )
 
     async def _open_batch(self, queue: dict[PartitionKey, None]) -> None:

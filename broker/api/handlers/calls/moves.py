@@ -6,6 +6,7 @@ A goal covers every topic. Results and errors name only the topics that the user
 from __future__ import annotations
 
 import json
+import shlex
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
@@ -70,6 +71,9 @@ def _hidden(visible: VisibleTopics, value: object, field: str = "") -> object:
     match value:
         case dict():
             return {name: _hidden(visible, one, name) for name, one in value.items()}
+        case list() if field == "command":
+            line = shlex.join(value)
+            return value if visible.text(line) == line else []
         case list():
             return [_hidden(visible, one) for one in paced(value)]
         case str():

@@ -14,6 +14,7 @@ from broker.api.security.access import Access, Operation, ResourceType
 from broker.api.security.visible_topics import VisibleTopics
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.problems import Problem, ProblemKind
+from ottla.core.health.remedies import inspection_step
 from ottla.protocol.calls import table
 from ottla.protocol.calls.scrub import Action, Arguments, DamagedRange, DirectoryStatus, ScrubStatus
 
@@ -85,7 +86,8 @@ def range_problems(ranges: Sequence[RangeStatus]) -> Iterator[Problem]:
     yield from (damaged_range(one).problem() for one in stuck[:PROBLEMS_MAX])
     if len(stuck) > PROBLEMS_MAX:
         cause = f"{len(stuck) - PROBLEMS_MAX} more ranges are damaged"
-        yield Problem(ProblemKind.RECORDS_DAMAGED, cause, "'ottla scrub status' lists them")
+        step = inspection_step("{} lists them", "scrub", "status")
+        yield Problem.with_steps(ProblemKind.RECORDS_DAMAGED, cause, step)
 
 
 def _directory_status(

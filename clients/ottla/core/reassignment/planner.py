@@ -17,6 +17,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from ottla.core.errors import ConfigError
+from ottla.core.health.steps import Action, Step, manual_step, remedy_text
 from ottla.core.reassignment.balancing import SWAPS_MAX as SWAPS_MAX
 from ottla.core.reassignment.balancing import UNEVEN_BYTES as UNEVEN_BYTES
 from ottla.core.reassignment.balancing import balance_leaders, balance_replicas
@@ -30,10 +31,11 @@ from ottla.core.text.units import bytes_text
 class PlacementError(ConfigError):
     """No broker can receive a replica."""
 
-    def __init__(self, cause: str, remedy: str) -> None:
-        super().__init__(cause, remedy)
+    def __init__(self, cause: str, *steps: Step) -> None:
+        super().__init__(cause, *steps)
         self.cause = cause
-        self.remedy = remedy
+        self.steps = steps
+        self.remedy = remedy_text(steps)
 
     def __str__(self) -> str:
         return f"{self.cause}: {self.remedy}"
@@ -169,19 +171,22 @@ def _place(layout: Layout, one: Planned, wishes: Wishes) -> None:
         elif best and all(layout.brokers[broker].is_absent for broker in best):
             raise PlacementError(
                 f"the brokers that may receive {place.topic}-{place.index} ({_ids(best)}) are down",
-                "start one of them, or add a broker",
+                manual_step(Action.START_NODE, "start one of them, or add a broker", node_ids=best),
             )
         elif best:
             raise PlacementError(
                 f"{place.topic}-{place.index} needs {bytes_text(place.size_bytes)}, and the "
                 f"brokers that may receive it ({_ids(best)}) lack the space",
-                "free some, or add a broker",
+                manual_step(Action.ENLARGE_DISK, "free some, or add a broker", node_ids=best),
             )
         else:
             raise PlacementError(
                 f"{place.topic}-{place.index} needs {factor} replicas, and only "
                 f"{len(layout.receivers)} brokers may have them ({_ids(layout.receivers)})",
-                "start more brokers, name more of them, or ask for fewer replicas",
+                manual_step(
+                    Action.ADD_BROKER,
+                    "start more brokers, name more of them, or ask for fewer replicas",
+                ),
             )
 
 

@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
+from ottla.core.health.steps import Step, remedy_text
+
 STATES: Final = ("off", "paused", "blocked", "moving", "waiting", "idle")
 
 
@@ -29,6 +31,12 @@ class Obstacle:
 
     cause: str = ""
     remedy: str = ""
+    """The text of `steps`."""
+    steps: tuple[Step, ...] = ()
+
+    @classmethod
+    def with_steps(cls, cause: str, *steps: Step) -> Obstacle:
+        return cls(cause, remedy_text(steps), steps)
 
     def __str__(self) -> str:
         return f"{self.cause}; {self.remedy}"

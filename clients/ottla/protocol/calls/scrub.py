@@ -8,6 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import StrEnum
 
+from ottla.core.health import steps
 from ottla.core.health.problems import Problem, ProblemKind
 
 
@@ -60,16 +61,23 @@ class DamagedRange:
         )
 
     def problem(self) -> Problem:
-        command = f"ottla scrub give-up {self.topic} {self.partition} {self.base_offset}"
+        words = ("scrub", "give-up", self.topic, self.partition, self.base_offset)
         if self.state == "no_copy":  # the same words on all replicas, which the doctor joins
             cause = f"{self} are damaged, and no intact copy exists"
-            remedy = f"consumers wait there until '{command}' accepts the loss"
+            text = "consumers wait there until {} accepts the loss"
+            remedy = [steps.command_step(text, *words, loses_records=True)]
         elif self.state == "waiting":
             cause = f"{self} are damaged, and their repair waits ({self.reason})"
-            remedy = f"mend that; if it is impossible, '{command} --force' accepts the loss"
+            force = steps.command_step("{} accepts the loss", *words, "--force", loses_records=True)
+            remedy = [
+                steps.manual_step(steps.Action.INVESTIGATE, "mend that"),
+                force.only_if("if it is impossible"),
+            ]
         else:
-            cause, remedy = f"{self} are damaged", "wait for the repair, which is under way"
-        return Problem(ProblemKind.RECORDS_DAMAGED, cause, remedy)
+            cause = f"{self} are damaged"
+            text = "wait for the repair, which is under way"
+            remedy = [steps.manual_step(steps.Action.WAIT, text)]
+        return Problem.with_steps(ProblemKind.RECORDS_DAMAGED, cause, *remedy)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

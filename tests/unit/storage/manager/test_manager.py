@@ -663,7 +663,9 @@ def test_of_two_logs_of_a_partition_the_longer_one_is_opened(
     assert kept.endswith(f"-{ending}")
     remedies = [problem.remedy for problem in manager.problems()]
     assert len(remedies) == (ending == "diverged")
-    assert all(one.index("log verify --compare") < one.index("log replay") for one in remedies)
+    for remedy in remedies:
+        assert f"'ottla log replay /b/{kept} --to t-recovered', then delete /b/{kept}" in remedy
+        assert f"'ottla log verify --compare -v /b/{kept} /a/t-0'" in remedy
     manager.close()
     assert len([*take(vfs, *paths).problems()]) == len(remedies)
 

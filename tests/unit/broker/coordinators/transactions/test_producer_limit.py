@@ -43,6 +43,7 @@ class Broker:
 
     def __init__(self) -> None:
         self.clock = ManualClock()
+        self.producer_expiration_ms = 86_400_000
         self.replicas: list[Any] = [Replica(0), Replica(1)]
         settings = TransactionSettings(producer_entries_max=100)
         self.limit = ProducerLimit(lambda: self.replicas, self, settings, self.clock)
@@ -84,6 +85,9 @@ def test_the_producers_that_were_idle_longest_are_forgotten_in_all_replicas() ->
     (problem,) = broker.limit.problems()
     assert problem.kind is ProblemKind.TOO_MANY_PRODUCERS
     assert "forgets idle producers early; partition 1 of topic 'orders'" in problem.cause
+    assert "'ottla config set producer.id.expiration.ms=3600000 --all-brokers'" in problem.remedy
+    broker.producer_expiration_ms = 600_000  # the command would now raise it
+    assert "producer.id.expiration.ms" not in str(*broker.limit.problems())
     metrics = values(producer_families(broker.limit))
     assert metrics["ottla_producer_state_entries",] == 90
     assert metrics["ottla_producer_state_forgotten_entries_total",] == 15

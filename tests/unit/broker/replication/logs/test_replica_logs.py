@@ -296,7 +296,10 @@ def test_an_operator_can_elect_a_replica_whose_log_cannot_be_opened() -> None:
         host.tell(leader_id=1, offline=False)  # the controller does not know yet
         assert not host.replicas.waiting
         host.tell(leader_id=None)
-        assert [one.kind for one in host.replicas.problems()] == [ProblemKind.LOG_DAMAGED]
+        (problem,) = host.replicas.problems(ClusterState())
+        assert problem.kind is ProblemKind.LOG_DAMAGED
+        assert [step.loses_records for step in problem.steps] == [False] * 3 + [True] * 2
+        assert problem.remedy.endswith("'ottla leader elect --unclean --topic t --partition 0'")
         host.tell(leader_id=1, offline=False)
         await wait_idle(host, 2)
         assert (len(host.asides()), host.replicas.failed) == (1, {})

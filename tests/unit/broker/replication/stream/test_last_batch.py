@@ -10,6 +10,7 @@ from broker.replication.leader.disputes import dispute_problems
 from broker.replication.state.partition_machine import Role
 from broker.replication.state.progress import PartitionView
 from controller.metadata.rules import RULES_FEATURE
+from controller.metadata.state import ClusterState
 from storage.lookups import LOADS_MAX
 from storage.segments.placeholders import given_up
 from tests.support.broker.partitions import Reads, leader_session, make_logs
@@ -154,7 +155,7 @@ def test_a_leader_with_a_foreign_tail_does_not_replace_an_intact_log() -> None:
     assert (outcome(pair), ask_again(pair)) == ("waits", Role.FOLLOWER)
     assert not pair.leader_host.proposals
     pair.leader.serving.check_leader(-1)  # it keeps serving
-    (problem,) = dispute_problems([pair.leader])
+    (problem,) = dispute_problems([pair.leader], ClusterState())
     assert "topic-0 (broker 2)" in str(problem)
 
 
@@ -162,7 +163,10 @@ def test_a_third_replica_in_sync_decides_for_the_leader() -> None:
     pair = after_both_crashed([at(0)], [at(0, b"foreign")])
     assert outcome(pair) == "waits"
     pair.leader.apply(PartitionView(1, 5, 6, (1, 2, 3), (1, 3)))
-    assert (ask_again(pair), [*dispute_problems([pair.leader])]) == (Role.OFFLINE, [])
+    assert (ask_again(pair), [*dispute_problems([pair.leader], ClusterState())]) == (
+        Role.OFFLINE,
+        [],
+    )
 
 
 def test_a_batch_that_the_leader_has_written_since_its_crash_counts_as_right() -> None:

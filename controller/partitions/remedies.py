@@ -1,0 +1,78 @@
+"""The remedies for brokers that are down, and for partitions without a leader.
+
+Pure. Brokers and the controller both use them, so that they give the same advice.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+
+from controller.metadata.state import ClusterState, PartitionMetadata
+from controller.partitions.demotion import drained_brokers
+from ottla.core.health.remedies import brokers_text, start_step, unclean_steps
+from ottla.core.health.steps import Action, Step, command_step, manual_step
+
+
+def emptying_steps(
+    state: ClusterState, broker_ids: Collection[int], verb: str, condition: str
+) -> list[Step]:
+    """Return the alternative that runs `ottla broker VERB`, where `verb` is drain or remove.
+
+    The command is refused unless other brokers can receive the replicas, so it may follow a step
+    that adds brokers.
+    """
+    emptied = set(broker_ids)
+    receivers = set(filter(state.is_active, state.brokers)) - drained_brokers(state) - emptied
+    placements = {partition.target_replicas for partition in state.partitions()}
+    lacking = max(
+        (len(emptied & {*placed}) - len(receivers - {*placed}) for placed in placements), default=0
+    )
+    steps = [command_step("run {}", "broker", verb, broker_id) for broker_id in sorted(emptied)]
+    if lacking > 0:
+        text = "add a broker" if lacking == 1 else f"add {lacking} brokers"
+        steps.insert(0, manual_step(Action.ADD_BROKER, text))
+    return [steps[0].only_if(condition), *steps[1:]]
+
+
+def gone_condition(broker_ids: Collection[int]) -> str:
+    return f"if {'it is' if len(broker_ids) == 1 else 'they are'} gone for good"
+
+
+def start_or_remove(state: ClusterState, broker_ids: Collection[int]) -> list[Step]:
+    """Return the remedy for brokers that are down, and have replicas."""
+    removal = emptying_steps(state, broker_ids, "remove", gone_condition(broker_ids))
+    return [start_step(broker_ids), *removal]
+
+
+def leaderless_steps(
+    state: ClusterState,
+    partitions: Iterable[tuple[str, PartitionMetadata]],
+    *repair: Step,
+    failed: Collection[int] = (),
+) -> list[Step]:
+    """Return the remedy for partitions without a leader. Each comes with the name of its topic.
+
+    The remedy first names what restores a leader without a loss: a start of the brokers that are
+    down, or else `repair`. An unclean election is last. It needs a live replica that is not
+    on one of the `failed` brokers, whose disk has failed.
+    """
+    down: set[int] = set()
+    without_candidate: set[int] = set()
+    names = []
+    for topic, partition in partitions:
+        names.append((topic, partition.index))
+        live = set(filter(state.is_active, partition.replicas))
+        down |= {*partition.replicas} - live
+        if live.issubset(failed):
+            without_candidate.add(min(live, default=partition.replicas[0]))
+    steps = [start_step(down)] if down else []
+    if repair:
+        steps += [repair[0].only_if("if that is impossible" if down else ""), *repair[1:]]
+    condition = "only if that is impossible" if steps else "if no disk with the records returns"
+    if without_candidate:
+        text = f"start {brokers_text(without_candidate)} with a new disk"
+        start = manual_step(
+            Action.REPLACE_NODE, text, node_ids=without_candidate, loses_records=True
+        )
+        return [*steps, start.only_if(condition), *unclean_steps(names, "")]
+    return [*steps, *unclean_steps(names, condition)]
