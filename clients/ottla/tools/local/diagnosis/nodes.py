@@ -116,24 +116,31 @@ def fenced_brokers(facts: ClusterFacts) -> Iterator[Finding]:
                 f"broker {broker_id} at {address} does not answer the controller, and is fenced",
                 start_step("broker", [broker_id]),
                 _check_running(broker_id),
-                _give_up_broker(facts, broker_id),
+                *_give_up_broker(facts, broker_id),
             )
 
 
-def _give_up_broker(facts: ClusterFacts, broker_id: int) -> Step:
-    """Return the step for a broker that does not return."""
+def _give_up_broker(facts: ClusterFacts, broker_id: int) -> list[Step]:
+    """Return the alternative for a broker that does not return.
+
+    A voter's own finding describes its replacement, which needs more than an empty disk.
+    """
+    if facts.active_controller_id is None:
+        return []
     if _can_remove_broker(facts, broker_id):
         step = command_step("run {}", "broker", "remove", broker_id, node_ids=[broker_id])
+    elif broker_id in facts.voters:
+        return []
     else:
         text = "start a node with the same node.id on an empty disk"
         step = manual_step(Action.REPLACE_NODE, text, node_ids=[broker_id])
-    return step.only_if("if it is gone for good")
+    return [step.only_if("if it is gone for good")]
 
 
 def _can_remove_broker(facts: ClusterFacts, broker_id: int) -> bool:
     """Return whether each replica of the broker has a leader, and another broker to move to."""
     is_known = all(unseen.subject not in (SOME_TOPICS, "the partitions") for unseen in facts.unseen)
-    if not is_known or not facts.has_goals or facts.active_controller_id is None:
+    if not is_known or not facts.has_goals:
         return False
     usable = {live_id for live_id in facts.live_brokers if not facts.is_drained(live_id)}
     return all(

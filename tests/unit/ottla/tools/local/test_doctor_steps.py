@@ -117,6 +117,12 @@ def test_a_dead_broker_is_replaced_if_its_removal_may_not_end(changes):
     assert actions == [Action.START_NODE, Action.REPAIR_NETWORK, Action.REPLACE_NODE]
 
 
+def test_a_dead_broker_that_is_a_voter_is_replaced_only_by_the_steps_for_the_voter():
+    facts = replace(DEAD_BROKER, has_goals=False, voters=SILENT_VOTER.voters, silent_voters=[3])
+    assert Action.REPLACE_NODE not in [step.action for step in steps_of("broker_down", facts)]
+    assert "--join" in steps_of("voter_silent", facts)[-1].text
+
+
 LEADERLESS = replace(DEAD_BROKER, partitions=[PartitionFacts("t", 0, None, (1, 3), ())])
 
 
