@@ -66,7 +66,7 @@ def test_three_nodes_lose_one_two_and_three_metadata_folders(tmp_path: Path) -> 
         nodes.start(2)
         nodes.start(3)
         nodes.wait_health(3, "ready", 503, "'ottla recover controller' on controller 1")
-        advice = nodes.wait_health(1, "ready", 503, "'ottla recover controller' on this node")
+        advice = nodes.wait_health(1, "ready", 503, "'ottla recover controller' on controller 1")
         assert "--join" not in advice
         assert nodes.get(1, "/health/serving?after=ready")[0] == 200
         assert nodes.get(3, "/health/serving")[0] == 503

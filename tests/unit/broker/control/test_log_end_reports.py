@@ -133,3 +133,20 @@ def test_who_is_not_asked_says_nothing() -> None:
         assert harness.sent == []
 
     run_on_virtual_time(test())
+
+
+def test_an_unclean_election_is_advised_only_for_the_partitions_that_lost_a_disk() -> None:
+    cluster = Cluster(2)
+    cluster.topic("t", [1], [2])
+    cluster.topic("u", [1])
+    for broker_id in (1, 2):
+        cluster.fence(broker_id)
+    t, u = (cluster.state.topic_ids[name] for name in "tu")
+
+    def scopes(*keys: PartitionId) -> list[str]:
+        steps = log_end_reports._unclean_elections(cluster.state, {*keys})
+        assert all(step.loses_records for step in steps)
+        return [" ".join(step.command[4:]) for step in steps]
+
+    assert scopes((t, 0), (u, 0)) == ["--topic t --partition 0", "--topic u"]
+    assert scopes((t, 0), (t, 1), (u, 0)) == [""]

@@ -7,9 +7,11 @@ import pytest
 
 from controller.generated.raft_pb2 import Hello, StatusRequest, VoterStatus
 from controller.quorum.auto_join import AutoJoin, JoinPolicy, obstacle_to_new_cluster
+from controller.quorum.mounts import VoterMounts
 from controller.quorum.outcomes import Applied
 from controller.quorum.voter_set import VoterNode
 from tests.support.controller.raft_simulation import Simulation, address_of, virtual_time
+from tests.support.storage.memory_vfs import MemoryVfs
 
 IDS = (1, 2, 3)
 EMPTY = VoterStatus(is_empty=True, voter_ids=IDS)
@@ -57,9 +59,8 @@ def test_a_leader_admits_only_a_node_that_it_reaches(
     with virtual_time() as clock:
         events: list[Any] = []
         calls: Any = SimpleNamespace(ask=lambda _: {2: called_back})
-        leader = AutoJoin(
-            1, {}, policy, Simulation(clock, 1).leader().running, calls, events.append
-        )
+        engine, mounts = Simulation(clock, 1).leader().running, VoterMounts(MemoryVfs(), "/q")
+        leader = AutoJoin(1, {}, policy, engine, calls, events.append, mounts)
         request = StatusRequest()
         request.join_at.host, request.join_at.port = "two", 2
         status = leader.respond(Hello(sender_id=2, directory_id=NEW_DISK), request)
@@ -77,7 +78,7 @@ def test_a_removed_voter_does_not_ask_to_join_again() -> None:
         def asks() -> bool:
             unused: Any = None
             engine = quorum.voters[4].running
-            return not AutoJoin(4, {}, JoinPolicy(), engine, unused, unused)._has_joined()
+            return not AutoJoin(4, {}, JoinPolicy(), engine, unused, unused, unused)._has_joined()
 
         assert asks()
         assert isinstance(quorum.add_voter(4), Applied)
@@ -115,3 +116,27 @@ def test_a_disk_is_replaced_although_leaders_crash_meanwhile(seed: int) -> None:
         assert quorum.voters[3].running.members.may_lead()
         quorum.converge()
         quorum.check_nothing_lost()
+
+
+@pytest.mark.parametrize(("mount_point", "is_admitted"), [("/", False), ("/mnt", True)])
+def test_a_leader_replaces_no_voter_whose_disk_is_not_mounted(
+    mount_point: str, is_admitted: bool
+) -> None:
+    with virtual_time() as clock:
+        quorum = Simulation(clock)
+        quorum.commit("one")
+        quorum.run(1)
+        engine, mounts = quorum.leader().running, VoterMounts(MemoryVfs(), "/q")
+        node_id = next(node_id for node_id in IDS if node_id != quorum.leader().voter_id)
+        hello = Hello(sender_id=node_id, folder="/mnt/q", mount_point="/mnt")
+        hello.directory_id = quorum.voters[node_id].directory_id
+        mounts.note(hello)
+        quorum.crash(node_id)
+        quorum.run(4)
+        events: list[Any] = []
+        calls: Any = SimpleNamespace(ask=lambda _: {node_id: VoterStatus(directory_id=NEW_DISK)})
+        leader = AutoJoin(1, {}, JoinPolicy(), engine, calls, events.append, mounts)
+        hello.directory_id, hello.mount_point = NEW_DISK, mount_point
+        status = leader.respond(hello, StatusRequest(join_at={"host": "two", "port": 2}))
+    assert (bool(events), bool(status.missing_mount_point)) == (is_admitted, not is_admitted)
+    assert not status.voter_responds

@@ -58,7 +58,7 @@ def test_a_voter_that_lost_its_journal_does_not_vote() -> None:
     _format(vfs)
     open_voter("/q", 1, vfs)[1].close()
     vfs.unlink("/q/journal")
-    with pytest.raises(ConfigError, match="journal of voter 1 is missing .*--join.*recover"):
+    with pytest.raises(ConfigError, match="journal of voter 1 is missing .*do not start"):
         open_voter("/q", 1, vfs)
 
 

@@ -1,9 +1,11 @@
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 import pytest
 
+from ottla.cli.cluster import quorum
 from ottla.client.admin import Admin
 from ottla.client.model import QuorumDescription, QuorumReplica
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -104,3 +106,26 @@ def test_wrong_usage(
 def test_a_dry_run_fails_if_the_voters_rule_the_change_out(ottla, calls, command, error):
     done = ottla("quorum", *command.split(), "--dry-run")
     assert (done.code, error in done.errors, calls) == (bool(error), True, [])
+
+
+@pytest.mark.parametrize(
+    ("is_terminal", "words", "typed", "is_removed", "is_warned"),
+    [
+        (True, "1", b"n\n", False, True),
+        (True, "1", b"y\n", True, True),
+        (True, "1 --yes", b"", True, False),
+        pytest.param(True, "2", b"", True, False, id="the voter is dead"),
+        pytest.param(False, "1", b"", True, True, id="a script is not asked"),
+    ],
+)
+def test_a_healthy_voter_is_not_removed_silently(
+    ottla, calls, monkeypatch, is_terminal, words, typed, is_removed, is_warned
+):
+    healthy = replace(FOUND.voters[0], lag=0)
+    found = replace(FOUND, voters=(healthy, FOUND.voters[1]))
+    monkeypatch.setattr(Admin, "describe_quorum", lambda _: found)
+    monkeypatch.setattr(quorum, "must_ask", lambda yes: is_terminal and not yes)
+    done = ottla("quorum", "remove-voter", *words.split(), stdin=typed)
+    assert (bool(calls), done.code == 0) == (is_removed, is_removed)
+    addition = f"ottla quorum add-voter 1 --directory-id {DIRECTORY} --raft one:1"
+    assert (addition in done.errors) == is_warned

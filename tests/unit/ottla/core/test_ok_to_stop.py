@@ -118,3 +118,15 @@ def test_a_replica_on_the_same_machine_does_not_count(state, live, expected):
     for one in found:
         assert expected[0] in one.reason
         assert one.is_permanent == expected[1]
+
+
+@pytest.mark.parametrize(("controller_count", "is_permanent"), [(2, True), (3, False)])
+def test_two_voters_wait_for_a_third_controller_that_is_no_voter(controller_count, is_permanent):
+    (obstacle,) = obstacles_to_stop(
+        1,
+        partitions=(),
+        live_brokers=(),
+        voters=voters(WELL, WELL),
+        controller_count=controller_count,
+    )
+    assert obstacle.is_permanent == is_permanent
