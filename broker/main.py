@@ -409,6 +409,7 @@ def _run(
     beside_node: BesideNode | None,
     test_control: Path | None,
 ) -> None:
+    import greenlet  # noqa: F401  (no request is served without it, and an upgrade may replace it)
     import uvloop
 
     with cached_dataclasses("node"):  # import everything before gc.freeze() below

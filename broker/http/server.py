@@ -32,6 +32,7 @@ from broker.http.routes import HttpResponse as HttpResponse
 from broker.http.routes import Route as Route
 from broker.ports.listening import Backlog, bind_fault, hosts_of_listener
 from ottla.core.errors import ConfigError
+from ottla.core.system.installed_files import FilesReplaced
 from storage.process.interpreter import compute_in_thread
 
 if TYPE_CHECKING:
@@ -135,7 +136,7 @@ class HttpServer:
                 count >= CONNECTIONS_MAX and Descriptors().shortage() is not None
             )
             if is_full and not self._slots.evict_for(address):
-                _refuse(client, count)
+                _refuse(client, f"{count} connections are open: close some, or try again later")
                 continue
             slot = self._slots.add(address)
             task = tasks.create_task(self._serve(client, slot))
@@ -150,7 +151,11 @@ class HttpServer:
             with contextlib.ExitStack() as undo:
                 undo.callback(client.close)
                 client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-                connections = await self._load()
+                try:
+                    connections = await self._load()
+                except FilesReplaced as error:
+                    _refuse(client, str(error))
+                    return
                 tls = await self._tls_of(client)
                 undo.pop_all()
             await connections.serve(client, tls, slot)
@@ -197,8 +202,8 @@ class HttpServer:
         return Connections(HttpApp(self._routes, self._site, limits), limits)
 
 
-def _refuse(client: socket.socket, open_count: int) -> None:
-    text = f"{open_count} connections are open: close some, or try again later\n"
+def _refuse(client: socket.socket, reason: str) -> None:
+    text = f"{reason}\n"
     head = (
         "HTTP/1.1 503 Service Unavailable\r\ncontent-type: text/plain; charset=utf-8\r\n"
         f"content-length: {len(text)}\r\ncache-control: no-store\r\nconnection: close\r\n\r\n"

@@ -10,7 +10,7 @@ from collections.abc import AsyncGenerator
 from typing import Final
 
 from ottla.core.errors import DecodeError
-from ottla.core.system.child_process import python_command
+from ottla.core.system.child_process import inherited_descriptors, python_command
 from storage.compaction.job import CleanedSegment, CompactionJob, Outcome, decode_outcome
 
 _START_WORKER: Final = (
@@ -47,7 +47,12 @@ class WorkerProcess:
         if process is None or process.returncode is not None:
             command = python_command(_START_WORKER, str(os.getpid()))
             process = await asyncio.create_subprocess_exec(
-                *command, stdin=PIPE, stdout=PIPE, stderr=PIPE, limit=_LINE_BYTES_MAX
+                *command,
+                stdin=PIPE,
+                stdout=PIPE,
+                stderr=PIPE,
+                limit=_LINE_BYTES_MAX,
+                pass_fds=inherited_descriptors(),
             )
         is_done = False
         try:

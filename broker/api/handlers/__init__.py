@@ -131,8 +131,7 @@ def handlers(*, telemetry: bool) -> tuple[Handler, ...]:
 async def load_later() -> None:
     """Load the modules that no request has needed yet, once the node is no longer busy starting.
 
-    Loading cannot be put off for ever: an upgrade replaces the files while the node still runs, and
-    modules of another release do not fit it.
+    The first request for such an API then causes no import, which would delay other clients.
     """
     await asyncio.sleep(LATER_SECONDS)
     for handler in handlers(telemetry=True):

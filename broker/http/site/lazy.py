@@ -19,6 +19,7 @@ from broker.http.site.base_path import without_base
 from broker.http.site.sessions import Sessions
 from broker.server.settings import NodeSettings
 from broker.server.settings.exposure import exposure_of
+from ottla.core.system.installed_files import FilesReplaced
 from storage.process.interpreter import compute_in_thread
 
 if TYPE_CHECKING:
@@ -42,6 +43,7 @@ class LazySite:
         self._is_wanted = asyncio.Event()
         self._is_loaded = asyncio.Event()
         self._site: WebSite | None = None
+        self._failure = 500, "the node's log has the cause"
 
     @property
     def connections_max(self) -> int:
@@ -76,8 +78,10 @@ class LazySite:
         await self._is_wanted.wait()
         try:
             self._site = await compute_in_thread(self._load)
-        except Exception:  # for example, an upgrade has replaced the files; the broker serves on
+        except Exception as error:  # the broker serves on
             logger.exception("the console and the HTTP API cannot be loaded; restart the node")
+            if isinstance(error, FilesReplaced):
+                self._failure = 503, str(error)
             return
         finally:
             self._is_loaded.set()
@@ -95,7 +99,7 @@ class LazySite:
         self._is_wanted.set()
         await self._is_loaded.wait()
         if self._site is None:
-            await self._refuse(scope, send, 500, "the node's log has the cause")
+            await self._refuse(scope, send, *self._failure)
         else:
             await self._site(scope, receive, send)
 

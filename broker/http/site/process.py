@@ -17,7 +17,7 @@ from broker.http.site import messages
 from broker.http.site.messages import LENGTH_BYTES, Cancel, Reply, Request, Respond, frame_of
 from broker.http.site.problems import Problem
 from ottla import __version__
-from ottla.core.system.child_process import python_command
+from ottla.core.system.child_process import inherited_descriptors, python_command
 
 logger = logging.getLogger(__name__)
 
@@ -139,6 +139,7 @@ class WebProcess:
                 stdin=theirs.fileno(),
                 stdout=asyncio.subprocess.DEVNULL,
                 stderr=asyncio.subprocess.PIPE,
+                pass_fds=inherited_descriptors(),
             )
             theirs.close()
             assert process.stderr is not None

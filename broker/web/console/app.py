@@ -52,6 +52,7 @@ from broker.web.exchange import Capacity, Exchange, Response, Router
 from broker.web.records.schemas import Schemas
 from broker.web.records.writing import Writer
 from broker.web.user_request import Users
+from ottla.core.system.installed_files import list_package_folder, read_package_file
 
 PAGES_MAX: Final = 16
 """The most pages that are rendered for one user at once."""
@@ -91,9 +92,12 @@ class Console:
         self._pages = Capacity(PAGES_MAX, "pages")
         self._renderer = Renderer()
         self._router = Router((link(page.path), page) for page in PAGES)
+        static = Path(__file__).parent / "static"
         self._static = {
-            link(f"/static/{path.name}"): Response(path.read_bytes(), _MEDIA_TYPES[path.suffix])
-            for path in (Path(__file__).parent / "static").iterdir()
+            link(f"/static/{path.name}"): Response(
+                read_package_file(path), _MEDIA_TYPES[path.suffix]
+            )
+            for path in map(static.joinpath, list_package_folder(static))
             if path.suffix in _MEDIA_TYPES
         }
 

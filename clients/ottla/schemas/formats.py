@@ -14,6 +14,7 @@ from dataclasses import dataclass, replace
 from typing import Any, ClassVar, Final, Protocol
 
 from ottla.core.system.installation import install_command
+from ottla.core.system.installed_files import FilesReplaced
 
 _MODULES: Final = {"AVRO": "avro", "JSON": "json_schema", "PROTOBUF": "protobuf"}
 KINDS: Final = tuple(_MODULES)
@@ -219,6 +220,8 @@ def needing_libraries(kind: str) -> Iterator[None]:
     """Turn a failed import into MissingLibrary."""
     try:
         yield
+    except FilesReplaced as error:
+        raise MissingLibrary(str(error)) from None
     except ImportError as error:
         raise MissingLibrary(
             f"{kind} schemas need the library {error.name}: {install_command('schemas')}"

@@ -10,18 +10,30 @@ from contextlib import suppress
 from subprocess import PIPE, Popen
 from typing import IO
 
+from ottla.core.system.installed_files import active_files
+
 
 def python_command(code: str, *arguments: str) -> list[str]:
     """Return the command with which a node runs `code` in a child process.
 
     The child ignores SIGHUP, which is for the node. It receives the node's module path, since the
-    server's packages are not on the default path.
+    server's packages are not on the default path. It runs the node's release, and needs
+    `inherited_descriptors` for that. Raises OSError if that release or its Python is gone.
     """
     start = (
         "import signal; signal.signal(signal.SIGHUP, signal.SIG_IGN); "
         "import json, sys; sys.path[:] = json.loads(sys.argv.pop(1)); "
     )
-    return [sys.executable, "-I", "-c", start + code, json.dumps(sys.path), *arguments]
+    python = sys.executable
+    if files := active_files():
+        python, start = files.interpreter(), start + files.code_for_child()
+    return [python, "-I", "-c", start + code, json.dumps(sys.path), *arguments]
+
+
+def inherited_descriptors() -> tuple[int, ...]:
+    """Return the `pass_fds` for a child that runs a `python_command`."""
+    files = active_files()
+    return () if files is None else files.descriptors
 
 
 class ChildProcess(Popen[bytes]):
@@ -31,7 +43,8 @@ class ChildProcess(Popen[bytes]):
     stdout: IO[bytes]
 
     def __init__(self, command: Sequence[str], *, stderr: int | None = None) -> None:
-        super().__init__(command, stdin=PIPE, stdout=PIPE, stderr=stderr)
+        inherited = inherited_descriptors()
+        super().__init__(command, stdin=PIPE, stdout=PIPE, stderr=stderr, pass_fds=inherited)
 
     def send(self, request: object, payload: bytes = b"") -> None:
         """Write `request` as a line of JSON, then `payload`.

@@ -49,6 +49,7 @@ LOCKS_FILE = Path("/proc/locks")
 
 _PROGRAM_SECONDS_MAX: Final = 10.0
 _PARENT_POLL_SECONDS: Final = 0.02
+_MFD_CLOEXEC: Final = 1
 _PR_SET_PDEATHSIG: Final = 1
 _SO_BUF_LOCK: Final = 72
 _SYNC_FILE_RANGE_WAIT_AFTER: Final = 4
@@ -658,6 +659,16 @@ def packet_socket_pair() -> tuple[socket.socket, socket.socket]:
 def thread_count() -> int:
     """Count this process's threads, including native libraries'. Needs `inherited_by_fork`."""
     return len(os.listdir("/proc/self/task"))
+
+
+def memory_file() -> FileIO:
+    """Return an unnamed file in memory, which children can inherit. Raises OSError."""
+    import ctypes  # a Python for an old libc lacks os.memfd_create
+
+    create = getattr(ctypes.CDLL(None), "memfd_create", None)
+    if create is None or (descriptor := create(b"ottla", _MFD_CLOEXEC)) < 0:
+        raise OSError("this system cannot create a file in memory")
+    return FileIO(descriptor, "r+")
 
 
 def set_process_name(name: str) -> None:
