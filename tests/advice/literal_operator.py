@@ -130,7 +130,8 @@ class Operator:
 
     def _check_step(self, step: Step) -> None:
         site = self._site
-        assert site.may_lose or not step.loses_records, f"a needless loss: {step.text}"
+        may_lose = site.may_lose or site.may_risk_loss
+        assert may_lose or not step.loses_records, f"a needless loss: {step.text}"
         if _begins_with(step.command, "broker remove", "broker unregister"):
             named = {int(word) for word in step.command[3:4] if word.isdigit()}
             assert named <= site.gone, f"a broker that can return is removed: {step.text}"

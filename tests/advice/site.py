@@ -12,6 +12,7 @@ from typing import TypeVar
 from ottla.client import Admin
 from ottla.client.model import NewTopic, PartitionDescription
 from ottla.core.errors import OttlaError
+from ottla.core.health.problems import ProblemKind
 from ottla.core.health.steps import Action, Step, steps_from_json
 from tests.advice.case import Setup
 from tests.support.cluster.shell import Ended
@@ -52,6 +53,8 @@ class Site(ABC):
         """The nodes whose machines never return."""
         self.acknowledged: defaultdict[Key, Records] = defaultdict(set)
         self.may_lose: set[Key] = set()
+        self.may_risk_loss = False
+        """Whether a step may have `loses_records`, although no acknowledged record may be lost."""
         self.doctor_options: list[str] = []
         self.other_advice: list[Callable[[], Iterable[Advice]]] = []
         """The sources of advice that the doctor does not show, such as the log of a node."""
@@ -197,7 +200,9 @@ class Site(ABC):
     def read_advice(self, hint_kinds: Collection[str]) -> list[Advice]:
         """Return the doctor's findings, and its hints of these kinds."""
         other = [advice for source in self.other_advice for advice in source()]
-        report = self.ottla("doctor", "--json", *self.doctor_options, code=None).json
+        ended = self.ottla("doctor", "--json", *self.doctor_options, code=None)
+        assert ended.output, f"the doctor has no verdict: {ended.error}"
+        report = ended.json
         hints = [hint for hint in report["hints"] if hint.get("kind") in hint_kinds]
         return other + [
             Advice(
@@ -225,7 +230,12 @@ class Site(ABC):
             self._actions[step.action](step)
 
     def _run(self, step: Step) -> None:
+        """A goal that is accepted and then blocked is no refusal, if the doctor continues it."""
         ended = self.ottla(*step.command[1:], code=None)
+        if ended.code == 1 and "error: the moves are blocked" in ended.error:
+            kinds = {advice.kind for advice in self.read_advice(())}
+            if kinds & {ProblemKind.MOVE_BLOCKED.value, ProblemKind.HEALING_BLOCKED.value}:
+                return
         assert ended.code == 0, f"a step is refused: {step.text}\n{ended.output}{ended.error}"
 
     def _start_nodes(self, step: Step) -> None:
