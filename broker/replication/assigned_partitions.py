@@ -28,7 +28,7 @@ from controller.metadata.rules import rules_of
 from controller.metadata.state import ALL_BROKERS, BROKER, TOPIC, PartitionMetadata, TopicMetadata
 from ottla.core.configs.topic_configs import topic_defaults
 from ottla.core.errors import ProtocolError
-from ottla.core.identifiers import Uuid
+from ottla.core.identifiers import NIL_UUID, Uuid
 from ottla.core.levels import Level
 from storage.config import LogConfig
 from storage.process.long_lived import LongLived
@@ -85,7 +85,7 @@ class AssignedPartitions:
         self.partitions: dict[PartitionKey, Partition] = {}
         self.by_name: dict[tuple[str, int], Partition] = {}
         self.traffic: dict[Uuid, TopicTraffic] = {}
-        """Counters of each topic that has or had a replica here."""
+        """Counters of each topic that has or had a replica here. NIL_UUID sums the deleted ones."""
         self.removal = LogRemoval(settings.node_id, log_manager, metadata, controller)
         self.replica_logs = ReplicaLogs(
             settings.node_id, log_manager, self, self._note_opened, self.removal.drop_log
@@ -409,8 +409,12 @@ class AssignedPartitions:
                 self._changed[partition.topic_id, partition.index] = None
 
         def forget_traffic(topic_id: Uuid) -> None:
-            if topic_id not in topics:
-                self.traffic.pop(topic_id, None)
+            if topic_id not in topics and topic_id != NIL_UUID:
+                # A new object, because a scrape may be reading the two old ones.
+                deleted = TopicTraffic()
+                for key in (topic_id, NIL_UUID):
+                    deleted.add(self.traffic.pop(key, TopicTraffic()))
+                self.traffic[NIL_UUID] = deleted
 
         self.removal.delete_kept_logs_of_deleted_topics()
         yield from each([*self.partitions.values()], note, NOTES_PER_STEP)

@@ -24,6 +24,8 @@ from broker.replication.state.isr import (
     Effect,
     HighWatermarkMoved,
     IsrChange,
+    IsrState,
+    PendingShrink,
     ProposeIsr,
     WaitersFailed,
     WaitersReleased,
@@ -546,7 +548,7 @@ class Partition:
     def apply(self, view: PartitionView) -> None:
         log = self.log
         end = 0 if log is None else log.written_end_offset
-        before = self.isr
+        before, proposed = self.isr, self.machine.isr_state
         self.run(
             self.machine.on_metadata(
                 view,
@@ -556,7 +558,7 @@ class Partition:
                 queued_end=end if log is None else log.log_end_offset,
             )
         )
-        self._note_isr(before)
+        self._note_isr(before, proposed)
 
     def suspend(self) -> None:
         """Do not act as leader until `resume`, even if elected.
@@ -599,9 +601,11 @@ class Partition:
         self.apply(view)  # a change that completes a reassignment starts a new leader epoch
         self.run(self.machine.on_accepted(change, view, self.host.clock.now_ms()))
 
-    def _note_isr(self, before: tuple[int, ...]) -> None:
+    def _note_isr(self, before: tuple[int, ...], proposed: IsrState) -> None:
         if before and self.is_leader:
             self.traffic.note_isr(before, self.isr)
+            if isinstance(proposed, PendingShrink) and proposed.removed.isdisjoint(self.isr):
+                self.traffic.isr_proposed_shrinks += 1
         if before != self.isr:
             self.consumer_view.wake_fetchers()  # the preferred read replica may have changed
 

@@ -17,6 +17,7 @@ class TopicTraffic:
         "bytes_in",
         "bytes_out",
         "isr_expands",
+        "isr_proposed_shrinks",
         "isr_shrinks",
         "records_in",
         "records_out",
@@ -32,7 +33,13 @@ class TopicTraffic:
         self.replication_bytes_in = 0
         self.replication_bytes_out = 0
         self.isr_shrinks = 0
+        self.isr_proposed_shrinks = 0
         self.isr_expands = 0
+
+    def add(self, other: TopicTraffic) -> None:
+        """Add the counts of another topic."""
+        for name in self.__slots__:
+            setattr(self, name, getattr(self, name) + getattr(other, name))
 
     def note_isr(self, before: tuple[int, ...], after: tuple[int, ...]) -> None:
         """Count a change of the committed ISR as a shrink, an expansion or both."""

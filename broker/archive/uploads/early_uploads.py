@@ -96,7 +96,7 @@ class EarlyUploads:
             if not self._view.is_owned:
                 continue
             received = sum(topic.bytes_in for topic in self._replicas.traffic.values())
-            if abs(received - checked_bytes) < BYTES_MIN // 4:  # a deleted topic lowers the sum
+            if received - checked_bytes < BYTES_MIN // 4:
                 continue
             checked_bytes = received
             self._idle.clear()

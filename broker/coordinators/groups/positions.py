@@ -15,20 +15,20 @@ from ottla.core.identifiers import NIL_UUID
 
 def group_positions(
     groups: GroupCoordinator,
-) -> Iterator[tuple[str, str, list[tuple[int, int]]] | None]:
+) -> Iterator[tuple[str, str, list[tuple[int, int | None]]] | None]:
     """Yield (group, topic, [(partition, offset)]), and None where the caller may pause.
 
-    A partition that a member owns has the offset 0 until its first commit. Offsets of deleted
+    A partition that a member owns has the offset None until its first commit. Offsets of deleted
     topics are left out, also if a topic with the same name exists. The groups may change while the
     caller pauses.
     """
     for machine in groups.runtime.machines():
         for group_id in dict.fromkeys([*machine.offsets.group_ids, *machine.groups]):
-            owned: dict[str, dict[int, int]] = {}
+            owned: dict[str, dict[int, int | None]] = {}
             if (group := machine.groups.get(group_id)) is not None:
                 for member_id in [*group.members]:
                     for name, index in group.partitions_of(member_id, groups.topic_name):
-                        owned.setdefault(name, {})[index] = 0
+                        owned.setdefault(name, {})[index] = None
                     yield None
             committed = machine.offsets.of_group(group_id)
             for name in dict.fromkeys([*committed, *owned]):
@@ -49,9 +49,13 @@ def group_positions(
 
 
 def partition_lag(
-    replicas: ReplicaManager, remote: RemoteEnds, topic: str, index: int, offset: int
+    replicas: ReplicaManager, remote: RemoteEnds, topic: str, index: int, offset: int | None
 ) -> int | None:
-    """Return the lag of an offset, or None if the leader has not reported its log yet."""
+    """Return the lag of an offset, or None if the leader has not reported its log yet.
+
+    Without an offset, the whole log counts.
+    """
+    offset = offset or 0
     if (here := _in_sync(replicas, topic, index)) is not None:
         return lag_of(
             offset,

@@ -1,12 +1,21 @@
-"""Metrics of a controller: its quorum and, on the active controller, the whole cluster."""
+"""Metrics of a controller: its quorum, its copy of the metadata and, if active, the cluster."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
+from dataclasses import dataclass, field
 
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 
-from broker.http.metrics.families import Family, with_series
+from broker.http.metrics.families import (
+    PARTITIONS_MAX,
+    TOPICS_MAX,
+    Family,
+    LongFamily,
+    label_text,
+    with_series,
+)
+from controller.metadata.state import ClusterState, PartitionMetadata
 from controller.mover.mover import Mover
 from controller.partitions.demotion import demoted_brokers, preferred_leader
 from controller.quorum.raft_log import RaftMetadataLog
@@ -15,6 +24,22 @@ from ottla.core.health.definitions import lagging_replicas
 from ottla.protocol.calls.healing import STATES
 
 PARTITIONS_PER_PAUSE = 300
+
+
+@dataclass(slots=True)
+class _Counts:
+    """The result of one pass over all partitions."""
+
+    topics: int = 0
+    partitions: int = 0
+    offline: int = 0
+    under_replicated: int = 0
+    led_elsewhere: int = 0
+    replica_brokers: set[int] = field(default_factory=set)
+    topic_partitions: list[tuple[str, int]] = field(default_factory=list)
+    """(labels, number of partitions) for up to TOPICS_MAX topics."""
+    offline_partitions: list[tuple[str, PartitionMetadata]] = field(default_factory=list)
+    """(labels, partition) for up to PARTITIONS_MAX partitions without a leader."""
 
 
 def controller_families(
@@ -69,8 +94,12 @@ def controller_families(
         ),
         [([voter], int(is_absent)) for voter, is_absent in quorum.voter_absences().items()],
     )
+    state = service.image.state
+    counts = yield from _count(state)
+    yield from _metadata_families(state, counts)
     if epoch is not None:
-        yield from _cluster_families(service, epoch)
+        yield from _cluster_families(state, counts, epoch)
+        yield from _offline_families(counts)
         yield from _healing_families(service.mover)
 
 
@@ -95,23 +124,79 @@ def _healing_families(mover: Mover) -> Iterator[Family]:
     )
 
 
-def _cluster_families(service: ControllerService, epoch: int) -> Iterator[Family | None]:
-    state = service.image.state
-    brokers = [*state.brokers.values()]
+def _count(state: ClusterState) -> Generator[None, None, _Counts]:
     topics = [*state.topics.values()]
+    counts = _Counts(topics=len(topics))
     demoted = demoted_brokers(state)
-    expected = {*state.brokers}
-    present = {broker_id for broker_id, broker in state.brokers.items() if not broker.fenced}
-    partitions = offline = under_replicated = unpreferred = 0
     for topic in topics:
-        for partition in topic.partitions:
-            partitions += 1
-            expected.update(partition.replicas)
-            offline += partition.leader_id is None
-            under_replicated += bool(lagging_replicas(partition))
-            unpreferred += partition.leader_id != preferred_leader(partition, demoted)
-            if partitions % PARTITIONS_PER_PAUSE == 0:
+        name = "topic", topic.name
+        if len(counts.topic_partitions) < TOPICS_MAX:
+            counts.topic_partitions.append((label_text(name), len(topic.partitions)))
+        for index, partition in enumerate(topic.partitions):
+            counts.partitions += 1
+            counts.replica_brokers.update(partition.replicas)
+            counts.under_replicated += bool(lagging_replicas(partition))
+            counts.led_elsewhere += partition.leader_id != preferred_leader(partition, demoted)
+            if partition.leader_id is None:
+                counts.offline += 1
+                if counts.offline <= PARTITIONS_MAX:
+                    labels = label_text(name, ("partition", str(index)))
+                    counts.offline_partitions.append((labels, partition))
+            if counts.partitions % PARTITIONS_PER_PAUSE == 0:
                 yield None
+    return counts
+
+
+def _metadata_families(state: ClusterState, counts: _Counts) -> Iterator[Family]:
+    """Yield the counts that every controller reports, as in Kafka. They need no quorum."""
+    fenced = sum(broker.fenced for broker in state.brokers.values())
+    for name, subject, value in (
+        (
+            "ottla_controller_known_unfenced_brokers",
+            "Unfenced brokers",
+            len(state.brokers) - fenced,
+        ),
+        ("ottla_controller_known_fenced_brokers", "Fenced brokers", fenced),
+        ("ottla_controller_known_topics", "Topics", counts.topics),
+        ("ottla_controller_known_partitions", "Partitions", counts.partitions),
+        ("ottla_controller_known_partitions_offline", "Leaderless partitions", counts.offline),
+        (
+            "ottla_controller_known_partitions_led_elsewhere",
+            "Partitions without their preferred leader",
+            counts.led_elsewhere,
+        ),
+    ):
+        yield GaugeMetricFamily(name, f"{subject} in the metadata of this controller.", value)
+    yield LongFamily(
+        GaugeMetricFamily(
+            "ottla_controller_known_topic_partitions",
+            "Partitions of a topic in the metadata of this controller.",
+        ),
+        counts.topic_partitions,
+    )
+
+
+def _offline_families(counts: _Counts) -> Iterator[Family]:
+    """Yield the replica counts of the partitions that have no leader to report them."""
+    yield LongFamily(
+        GaugeMetricFamily(
+            "ottla_controller_offline_replicas", "Replicas of a partition without a leader."
+        ),
+        ((labels, len(partition.replicas)) for labels, partition in counts.offline_partitions),
+    )
+    yield LongFamily(
+        GaugeMetricFamily(
+            "ottla_controller_offline_in_sync_replicas",
+            "Members of the ISR of a partition without a leader.",
+        ),
+        ((labels, len(partition.isr)) for labels, partition in counts.offline_partitions),
+    )
+
+
+def _cluster_families(state: ClusterState, counts: _Counts, epoch: int) -> Iterator[Family]:
+    brokers = [*state.brokers.values()]
+    expected = {*state.brokers, *counts.replica_brokers}
+    present = {broker_id for broker_id, broker in state.brokers.items() if not broker.fenced}
     yield GaugeMetricFamily(
         "ottla_controller_epoch", "The Raft term in which this controller became active.", epoch
     )
@@ -135,18 +220,20 @@ def _cluster_families(service: ControllerService, epoch: int) -> Iterator[Family
         ),
         [([broker_id], int(broker_id not in present)) for broker_id in sorted(expected)],
     )
-    yield GaugeMetricFamily("ottla_controller_topics", "Topics of the cluster.", len(topics))
-    yield GaugeMetricFamily("ottla_controller_partitions", "Partitions of the cluster.", partitions)
+    yield GaugeMetricFamily("ottla_controller_topics", "Topics of the cluster.", counts.topics)
     yield GaugeMetricFamily(
-        "ottla_controller_partitions_offline", "Partitions without a leader.", offline
+        "ottla_controller_partitions", "Partitions of the cluster.", counts.partitions
+    )
+    yield GaugeMetricFamily(
+        "ottla_controller_partitions_offline", "Partitions without a leader.", counts.offline
     )
     yield GaugeMetricFamily(
         "ottla_controller_partitions_under_replicated",
         "Partitions with a replica out of sync, other than one that a move is adding.",
-        under_replicated,
+        counts.under_replicated,
     )
     yield GaugeMetricFamily(
         "ottla_controller_partitions_led_elsewhere",
         "Partitions led by another replica than the preferred one, or by none.",
-        unpreferred,
+        counts.led_elsewhere,
     )

@@ -10,11 +10,12 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Histo
 
 from broker.coordinators.groups.all_kinds import all_kinds
 from broker.coordinators.groups.group_coordinator import GroupCoordinator
-from broker.coordinators.groups.positions import group_positions, partition_lag
+from broker.coordinators.groups.positions import group_positions, log_bounds, partition_lag
 from broker.coordinators.runtime.runtime import CoordinatorRuntime
 from broker.coordinators.transactions.states import TransactionState
 from broker.coordinators.transactions.transaction_coordinator import TransactionCoordinator
 from broker.http.metrics.families import (
+    GROUP_PARTITIONS_MAX,
     GROUP_TOPICS_MAX,
     Family,
     LeftOut,
@@ -28,6 +29,8 @@ from broker.replication.remote_ends import RemoteEnds
 from ottla.core.clock import Clock
 
 ENTRIES_PER_PAUSE = 100
+NO_COMMIT = -1
+"""The lag that kafka_exporter reports for a partition without a committed offset."""
 REBALANCE_CAUSES = (
     "member_joined",
     "member_rejoined",
@@ -123,9 +126,15 @@ def group_families(
 def _lag_families(
     groups: GroupCoordinator, replicas: ReplicaManager, remote: RemoteEnds, left_out: LeftOut
 ) -> Iterator[Family | None]:
-    """Yield the lag metrics, with a series for each group and topic, up to GROUP_TOPICS_MAX."""
+    """Yield the lag metrics, with a series for each group and topic, up to GROUP_TOPICS_MAX.
+
+    The metrics in offsets count as kafka_exporter does. A group and topic has series for all its
+    partitions or, beyond GROUP_PARTITIONS_MAX, for none: a sum over some of them would be too low.
+    """
     lags: list[tuple[str, int, int]] = []
-    pairs = entries = 0
+    offset_lags: list[tuple[str, int]] = []
+    partition_lags: list[tuple[str, int]] = []
+    pairs = entries = partitions_left_out = 0
     for position in group_positions(groups):
         if position is None:
             yield None
@@ -135,15 +144,33 @@ def _lag_families(
         if pairs > GROUP_TOPICS_MAX:
             continue
         lag = unknown = 0
+        behind: dict[int, int | None] = {}
         for index, offset in offsets:
             known = partition_lag(replicas, remote, topic, index, offset)
             lag += known or 0
             unknown += known is None
+            if offset is not None:
+                bounds = log_bounds(replicas, remote, topic, index)
+                # The high watermark may be older than the commit.
+                behind[index] = None if bounds is None else max(0, bounds[1] - offset)
             entries += 1
             if entries % ENTRIES_PER_PAUSE == 0:
                 yield None
-        lags.append((label_text(("group", group_id), ("topic", topic)), lag, unknown))
+        pair = ("group", group_id), ("topic", topic)
+        lags.append((label_text(*pair), lag, unknown))
+        if not behind or (metadata := groups.topic_named(topic)) is None:
+            continue
+        offset_lags.append((label_text(*pair), sum(filter(None, behind.values()))))
+        if len(partition_lags) + len(metadata.partitions) > GROUP_PARTITIONS_MAX:
+            partitions_left_out += len(metadata.partitions)
+            continue
+        for index in range(len(metadata.partitions)):
+            if (distance := behind.get(index, NO_COMMIT)) is not None:
+                partition_lags.append((label_text(*pair, ("partition", str(index))), distance))
+                if len(partition_lags) % ENTRIES_PER_PAUSE == 0:
+                    yield None
     remote.page_is_made()
+    left_out.note("group_partitions", partitions_left_out)
     left_out.note("group_topics", pairs - GROUP_TOPICS_MAX)
     yield LongFamily(
         GaugeMetricFamily(
@@ -159,6 +186,21 @@ def _lag_families(
             "yet.",
         ),
         [(label, unknown) for label, _, unknown in lags],
+    )
+    yield LongFamily(
+        GaugeMetricFamily(
+            "ottla_group_lag_offsets",
+            "High watermark minus committed offset, summed over the partitions that have a commit.",
+        ),
+        offset_lags,
+    )
+    yield LongFamily(
+        GaugeMetricFamily(
+            "ottla_group_partition_lag_offsets",
+            "High watermark minus committed offset. -1 if only other partitions of the topic have "
+            "a commit.",
+        ),
+        partition_lags,
     )
 
 

@@ -25,7 +25,7 @@ from storage.process.measures import Durations
 
 HISTOGRAM_BITS: Final = (18, 20, 22, 24, 26, 28, 30, 32, 34)
 """Upper bounds of durations, 2^n ns each: 0.26 ms, 1 ms, 4.2 ms, … 17 s."""
-LABELS_KEPT: Final = 16_384
+LABELS_KEPT: Final = 24_576
 """How many label texts are cached.
 
 This must exceed all caps on series together. Otherwise a page evicts what the next page needs.
@@ -35,7 +35,15 @@ _Simple = TypeVar("_Simple", CounterMetricFamily, GaugeMetricFamily)
 TOPICS_MAX: Final = 1_000
 PARTITIONS_MAX: Final = 2_000
 GROUP_TOPICS_MAX: Final = 1_000
-_KINDS: Final = ("topics", "partitions", "group_topics", "share_deliveries", "share_lags")
+GROUP_PARTITIONS_MAX: Final = 5_000
+_KINDS: Final = (
+    "topics",
+    "partitions",
+    "group_topics",
+    "group_partitions",
+    "share_deliveries",
+    "share_lags",
+)
 
 
 @dataclass(frozen=True, slots=True)

@@ -49,17 +49,43 @@ _TRAFFIC = (
     ("ottla_topic_isr_shrinks", "isr_shrinks", "Times that an ISR led here lost a member."),
     ("ottla_topic_isr_expands", "isr_expands", "Times that an ISR led here gained a member."),
 )
+_TOTALS = (
+    ("ottla_broker_received_bytes", "bytes_in", "Record batches appended for producers."),
+    ("ottla_broker_received_records", "records_in", "Records appended for producers."),
+    ("ottla_broker_sent_bytes", "bytes_out", "Record batches sent to consumers."),
+    (
+        "ottla_broker_replication_received_bytes",
+        "replication_bytes_in",
+        "Record batches received from leaders.",
+    ),
+    (
+        "ottla_broker_replication_sent_bytes",
+        "replication_bytes_out",
+        "Record batches sent to followers.",
+    ),
+    (
+        "ottla_broker_isr_proposed_shrinks",
+        "isr_proposed_shrinks",
+        "Times that an ISR lost a member because this broker asked for it as the leader.",
+    ),
+    ("ottla_broker_isr_expands", "isr_expands", "Times that an ISR led here gained a member."),
+)
 ENTRIES_PER_PAUSE = 200
 
 
 def topic_families(
     replicas: ReplicaManager, state: Callable[[], ClusterState], left_out: LeftOut
 ) -> Iterator[Family | None]:
-    """Yield the traffic metrics, with a series for each topic, up to TOPICS_MAX."""
+    """Yield the traffic metrics, with a series for each topic, up to TOPICS_MAX.
+
+    The broker's totals also include deleted topics and those beyond the cap, so they never fall.
+    """
     topics = state().topics
     named: list[tuple[str, TopicTraffic]] = []
     count = 0
+    total = TopicTraffic()
     for number, (topic_id, traffic) in enumerate([*replicas.traffic.items()], 1):
+        total.add(traffic)
         topic = topics.get(topic_id)
         if topic is not None:
             count += 1
@@ -73,13 +99,15 @@ def topic_families(
         yield LongFamily(
             CounterMetricFamily(name, help), ((label, read(traffic)) for label, traffic in named)
         )
+    for name, attribute, help in _TOTALS:
+        yield CounterMetricFamily(name, help, getattr(total, attribute))
 
 
 def replica_families(replicas: ReplicaManager, left_out: LeftOut) -> Iterator[Family | None]:
     """Yield the broker's totals, and then a series for each partition, up to PARTITIONS_MAX."""
     partitions = replicas.partitions
     roles: list[Role] = []
-    under_replicated = under_min_isr = 0
+    under_replicated = below_factor = under_min_isr = 0
     lags: dict[int, int] = {}
     named: list[tuple[str, Partition, Log]] = []
     slowest: list[tuple[str, int]] = []
@@ -92,6 +120,7 @@ def replica_families(replicas: ReplicaManager, left_out: LeftOut) -> Iterator[Fa
         roles.append(machine.role)
         if machine.role is Role.LEADER:
             under_replicated += bool(lagging_replicas(partition))
+            below_factor += len(partition.isr) < _replication_factor(partition)
             under_min_isr += not machine.enough_replicas
             most = 0
             for follower_id, follower in machine.followers.items():
@@ -128,6 +157,11 @@ def replica_families(replicas: ReplicaManager, left_out: LeftOut) -> Iterator[Fa
         "ottla_partitions_under_replicated",
         "Partitions led here with a replica out of sync, other than one that a move is adding.",
         under_replicated,
+    )
+    yield GaugeMetricFamily(
+        "ottla_partitions_below_replication_factor",
+        "Partitions led here with fewer in-sync replicas than their replication factor.",
+        below_factor,
     )
     yield GaugeMetricFamily(
         "ottla_partitions_under_min_isr",
@@ -189,6 +223,13 @@ def _isr_families(named: list[tuple[str, Partition, Log]]) -> Iterator[Family]:
     )
     yield LongFamily(
         GaugeMetricFamily(
+            "ottla_partition_replication_factor",
+            "Replicas of a partition led here, other than those that a move is adding.",
+        ),
+        ((label, _replication_factor(partition)) for label, partition in led),
+    )
+    yield LongFamily(
+        GaugeMetricFamily(
             "ottla_partition_in_sync_replicas", "In-sync replicas of a partition led here."
         ),
         ((label, len(partition.isr)) for label, partition in led),
@@ -201,6 +242,10 @@ def _isr_families(named: list[tuple[str, Partition, Log]]) -> Iterator[Family]:
         ),
         ((label, int(bool(lagging_replicas(partition)))) for label, partition in led),
     )
+
+
+def _replication_factor(partition: Partition) -> int:
+    return len(partition.replicas) - len(partition.adding_replicas)
 
 
 def _start_offset(partition: Partition, log: Log) -> int:

@@ -1,6 +1,8 @@
 from __future__ import annotations
 
+from broker.replication.state.progress import PartitionView
 from broker.replication.traffic import TopicTraffic
+from tests.unit.broker.replication.replicating_brokers import Brokers
 
 
 def test_a_changed_isr_counts_once_in_each_direction() -> None:
@@ -10,3 +12,14 @@ def test_a_changed_isr_counts_once_in_each_direction() -> None:
     traffic.note_isr((1,), (1, 3))
     traffic.note_isr((1, 3), (1, 2))
     assert (traffic.isr_shrinks, traffic.isr_expands) == (2, 2)
+
+
+def test_only_a_shrink_that_the_leader_asked_for_counts_as_proposed() -> None:
+    brokers = Brokers(min_insync=1)
+    leader, machine = brokers.leader, brokers.leader.machine
+    leader.apply(PartitionView(1, 0, machine.partition_epoch + 1, machine.replicas, (1, 2)))
+    assert (leader.traffic.isr_shrinks, leader.traffic.isr_proposed_shrinks) == (1, 0)
+    brokers.streams.clear()
+    brokers.wait(60_000)
+    brokers.accept()
+    assert (leader.traffic.isr_shrinks, leader.traffic.isr_proposed_shrinks) == (2, 1)

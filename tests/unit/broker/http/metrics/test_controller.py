@@ -41,7 +41,10 @@ def service(epoch: int | None, *topics: list[Any]) -> Any:
     state = SimpleNamespace(
         brokers=dict(enumerate(brokers)),
         configs={},
-        topics={number: SimpleNamespace(partitions=made) for number, made in enumerate(topics)},
+        topics={
+            number: SimpleNamespace(name=f"t{number}", partitions=made)
+            for number, made in enumerate(topics)
+        },
     )
     return SimpleNamespace(
         active=SimpleNamespace(controller_epoch=epoch),
@@ -53,7 +56,7 @@ def service(epoch: int | None, *topics: list[Any]) -> Any:
     )
 
 
-def test_who_is_not_active_tells_of_its_quorum_alone() -> None:
+def test_a_standby_controller_reports_its_quorum() -> None:
     found = values(controller_families(quorum(None), service(None)))
     assert found["ottla_controller_active",] == 0
     assert found["ottla_quorum_has_leader",] == 0
@@ -88,6 +91,32 @@ def test_the_active_one_tells_of_the_cluster() -> None:
     assert found["ottla_controller_partitions_under_replicated",] == 2
     assert found["ottla_controller_partitions_led_elsewhere",] == 2
     assert (found["ottla_healing_moves",], found["ottla_healing_remaining_bytes",]) == (2, 14)
+
+
+def test_a_standby_controller_reports_the_counts_of_its_metadata() -> None:
+    made = service(None, [partition(1, (1,), (1,)), partition(None, (), (1, 2))])
+    found = values(controller_families(quorum(None), made))
+    assert found["ottla_controller_known_unfenced_brokers",] == 3  # one of them is stopping
+    assert found["ottla_controller_known_fenced_brokers",] == 1
+    assert found["ottla_controller_known_topics",] == 1
+    assert found["ottla_controller_known_partitions",] == 2
+    assert found["ottla_controller_known_partitions_offline",] == 1
+    assert found["ottla_controller_known_partitions_led_elsewhere",] == 1
+    assert found["ottla_controller_known_topic_partitions", "t0"] == 2
+    assert not any(key[0].startswith("ottla_controller_offline") for key in found)
+
+
+def test_series_of_topics_and_offline_partitions_are_capped(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(module, "TOPICS_MAX", 1)
+    monkeypatch.setattr(module, "PARTITIONS_MAX", 1)
+    offline = partition(None, (1,), (1, 2))
+    found = values(controller_families(quorum(), service(4, [offline], [offline])))
+    assert found["ottla_controller_offline_replicas", "0", "t0"] == 2
+    assert found["ottla_controller_offline_in_sync_replicas", "0", "t0"] == 1
+    assert found["ottla_controller_partitions_offline",] == 2
+    assert not any("t1" in key for key in found)
 
 
 def test_survivors_report_absent_voters_and_brokers() -> None:

@@ -33,6 +33,10 @@ class Remote:
         end = self.ends.get((topic, index))
         return None if end is None else (self.start, end, 0)
 
+    def bounds(self, topic: str, index: int) -> tuple[int, int] | None:
+        report = self.report(topic, index)
+        return None if report is None else report[:2]
+
     def page_is_made(self) -> None:
         self.pages += 1
 
@@ -149,6 +153,33 @@ def test_a_partition_of_a_member_counts_from_its_start_until_the_first_commit() 
     found = page(made, replicas({("t", index): 10 for index in range(4)}, start=3))
     assert found["ottla_group_lag_records", "g", "t"] == 2 + 7
     assert found["ottla_group_lag_records", "new", "t"] == 7 + 7
+    assert offset_lags(found, "g") == (2, {0: 2, 1: -1, 2: -1, 3: -1})
+    assert offset_lags(found, "new") == (None, {})
+
+
+def offset_lags(found: dict[tuple[str, ...], float], group: str) -> tuple[Any, dict[int, float]]:
+    """Return a group's lag in offsets in the topic `t`: the sum, and that of each partition."""
+    name = "ottla_group_partition_lag_offsets"
+    partitions = {int(key[2]): lag for key, lag in found.items() if key[:2] == (name, group)}
+    return found.get(("ottla_group_lag_offsets", group, "t")), partitions
+
+
+def test_the_lag_in_offsets_counts_deleted_records_and_omits_an_unknown_end() -> None:
+    made = groups(machine(("g", "t", 0, 3), ("g", "t", 1, 101), ("g", "t", 2, 5)))
+    found = page(made, replicas({("t", 0): 100}, start=90), Remote({("t", 1): 100}))
+    assert offset_lags(found, "g") == (97, {0: 97, 1: 0, 3: -1})
+
+
+def test_a_topic_beyond_the_cap_on_partitions_keeps_its_sum(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(module, "GROUP_PARTITIONS_MAX", 7)
+    left_out = LeftOut()
+    made = groups(machine(("g", "t", 0, 1), ("h", "t", 0, 2)))
+    found = page(made, replicas({("t", 0): 10}), None, left_out)
+    assert offset_lags(found, "g") == (9, {0: 9, 1: -1, 2: -1, 3: -1})
+    assert offset_lags(found, "h") == (8, {})
+    assert values(left_out.families())["ottla_metrics_left_out", "group_partitions"] == 4
 
 
 def test_series_of_groups_are_capped(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -202,7 +233,7 @@ def test_others_have_turns_while_many_groups_are_counted(monkeypatch: pytest.Mon
     families = list(
         group_families(made, replicas({("orders", 0): 3}), cast(Any, Remote()), LeftOut())
     )
-    assert families.count(None) == 4
+    assert families.count(None) == 4 + 16  # for the commits, and for the series of partitions
 
 
 def test_runtimes_tell_what_they_load() -> None:

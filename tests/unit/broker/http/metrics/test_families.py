@@ -31,4 +31,6 @@ def test_a_bucket_holds_what_is_below_its_bound() -> None:
 
 def test_the_labels_of_a_full_page_are_kept_for_the_next_one() -> None:
     ours = families.TOPICS_MAX + families.PARTITIONS_MAX + families.GROUP_TOPICS_MAX
+    ours += families.GROUP_PARTITIONS_MAX
+    ours += families.TOPICS_MAX + families.PARTITIONS_MAX  # those of a controller
     assert ours + series.SERIES_MAX + series.CLIENTS_MAX <= LABELS_KEPT

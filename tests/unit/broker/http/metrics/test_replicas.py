@@ -79,6 +79,16 @@ def test_the_copy_of_a_move_is_neither_under_replication_nor_the_lag_of_a_follow
     assert found["ottla_partitions_under_replicated",] == 0
     assert found["ottla_follower_lag_max_records", "2"] == 0
     assert found["ottla_partition_replica_lag_records", "0", "orders"] == 4
+    assert found["ottla_partition_replication_factor", "0", "orders"] == 1
+    assert found["ottla_partitions_below_replication_factor",] == 0
+
+
+def test_a_new_replica_that_is_in_sync_counts_towards_the_replication_factor() -> None:
+    moving = partition(0, Role.LEADER, isr=(1, 3))
+    moving.replicas, moving.adding_replicas = (1, 2, 3), (3,)
+    found = page([moving])
+    assert found["ottla_partitions_under_replicated",] == 1
+    assert found["ottla_partitions_below_replication_factor",] == 0
 
 
 def test_series_of_partitions_are_capped_and_the_rest_is_told(
@@ -110,14 +120,18 @@ def test_series_of_topics_are_capped(monkeypatch: pytest.MonkeyPatch) -> None:
     traffic = {topic_id: TopicTraffic() for topic_id in ids}
     traffic[ids[0]].bytes_in = 12
     topics = {topic_id: SimpleNamespace(name=f"t{topic_id[0]}") for topic_id in ids[:3]}
+    traffic[ids[2]].bytes_in = 100
+    manager = manager_of((), traffic)
+    traffic[ids[3]].bytes_in = 1_000
     made = topic_families(
-        cast(Any, SimpleNamespace(traffic=traffic)),
+        manager,
         lambda: cast(Any, SimpleNamespace(topics=topics)),
         left_out,
     )
     found = values(made)
     assert found["ottla_topic_received_bytes_total", "t0"] == 12
-    assert {key[1] for key in found} == {"t0", "t1"}
+    assert {topic for _, *labels in found for topic in labels} == {"t0", "t1"}
+    assert found["ottla_broker_received_bytes_total",] == 1_112
     assert values(left_out.families())["ottla_metrics_left_out", "topics"] == 1  # one is deleted
 
 
