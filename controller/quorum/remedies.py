@@ -107,11 +107,11 @@ def recovery_steps(survivor_id: int | None, condition: str = "") -> list[Step]:
 
 
 def removal_step(node_id: int, directory_id: Uuid | None) -> Step:
-    """Return the step that removes the voter of a former disk, and never the disk that followed."""
+    """Return the step that removes the voter with this disk, and never a later disk."""
     words = ["quorum", "remove-voter", str(node_id)]
     if directory_id is not None and directory_id != NIL_UUID:
         words += ["--directory-id", uuid_text(directory_id)]
-    return command_step("remove the voter of its former disk with {}", *words)
+    return command_step("remove its other disk from the quorum with {}", *words)
 
 
 def addition_step(own: OwnController, directory_id: Uuid) -> Step:
