@@ -61,7 +61,7 @@ def metadata_facts(
     controller_id: int | None,
 ) -> ClusterFacts:
     """Return what the broker `node_id` knows about the brokers and about `topics`."""
-    partitions, targets, unclean = [], {}, {}
+    partitions, targets, unclean, eligible = [], {}, {}, {}
     for topic in topics:
         minimum = state.min_insync_replicas(topic.name)
         if state.unclean_election_allowed(topic.name):
@@ -69,6 +69,8 @@ def metadata_facts(
         for one in paced(topic.partitions):
             where = (topic.name, one.index, one.leader_id, one.replicas, one.isr)
             partitions.append(PartitionState(*where, minimum, one.adding_replicas))
+            if one.leader_id is None:
+                eligible[topic.name, one.index] = frozenset((*one.elr, *one.last_known_elr))
             if one.is_reassigning:
                 targets[topic.name, one.index] = one.target_replicas
     members = {i: row for i, row in rows.items() if row.state != "fenced"}
@@ -89,6 +91,7 @@ def metadata_facts(
         settings={broker_id: {DRAINED.name: "true"} for broker_id in drained_brokers(state)},
         topic_settings=unclean,
         targets=targets,
+        eligible=eligible,
         has_goals=rules_of(state) >= Level.GOALS,
         fenced_brokers={i: row.address for i, row in rows.items() if i not in members},
     )

@@ -21,6 +21,14 @@ from ottla.protocol.messages.describe_configs_request import (
     DescribeConfigsResource,
 )
 from ottla.protocol.messages.describe_configs_response import DescribeConfigsResponse
+from ottla.protocol.messages.describe_topic_partitions_request import (
+    Cursor,
+    DescribeTopicPartitionsRequest,
+    TopicRequest,
+)
+from ottla.protocol.messages.describe_topic_partitions_response import (
+    DescribeTopicPartitionsResponse,
+)
 
 MIN_ISR: Final = "min.insync.replicas"
 _TOPICS_PER_REQUEST: Final = 1_000
@@ -90,6 +98,33 @@ def partition_states(
         for one in topic.partitions:
             where = (topic.name, one.index, one.leader_id, one.replicas, one.isr)
             yield PartitionState(*where, minimum, one.adding_replicas)
+
+
+def eligible_replicas(
+    admin: Admin, topics: Sequence[TopicDescription]
+) -> dict[tuple[str, int], frozenset[int]]:
+    """Return the ELR and the last-known ELR of each partition that has no leader (KIP-966)."""
+    waiting = [
+        TopicRequest(topic.name)
+        for topic in topics
+        if any(partition.leader_id is None for partition in topic.partitions)
+    ]
+    found: dict[tuple[str, int], frozenset[int]] = {}
+    cursor = None
+    while waiting:
+        request = DescribeTopicPartitionsRequest(waiting, cursor=cursor)
+        api = ApiKey.DESCRIBE_TOPIC_PARTITIONS
+        ask = partial(admin.cluster.ask, api, request, DescribeTopicPartitionsResponse)
+        response = admin.cluster.retry("describing partitions", ask)
+        for topic in response.topics:
+            for row in topic.partitions:
+                replicas = [*(row.eligible_leader_replicas or ()), *(row.last_known_elr or ())]
+                if row.leader_id < 0:
+                    found[topic.name or "", row.partition_index] = frozenset(replicas)
+        if (following := response.next_cursor) is None:
+            break
+        cursor = Cursor(following.topic_name, following.partition_index)
+    return found
 
 
 def why_unseen(error: OttlaError) -> Reason:

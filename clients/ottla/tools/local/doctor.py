@@ -30,7 +30,7 @@ from ottla.tools.local.diagnosis.nodes import (
     silent_voters,
     stopped_nodes,
 )
-from ottla.tools.local.diagnosis.partitions import faulty_partitions
+from ottla.tools.local.diagnosis.partitions import faulty_partitions, with_safe_order
 from ottla.tools.local.diagnosis.placement import shared_machines, shared_racks
 from ottla.tools.local.findings import Finding, FindingKind
 
@@ -99,7 +99,9 @@ def diagnose(facts: ClusterFacts, pause: Callable[[], None] = lambda: None) -> D
         # One move mends both.
         findings += [*shared_machines(facts, pause)] or [*shared_racks(facts, pause)]
     findings += [*_archives(facts), *_disk(facts), *_unseen(facts)]
-    return Diagnosis(findings, [*urgent_hints(facts), *backup_hints(facts)])
+    return Diagnosis(
+        [*with_safe_order(facts, findings)], [*urgent_hints(facts), *backup_hints(facts)]
+    )
 
 
 def _archives(facts: ClusterFacts) -> Iterator[Finding]:

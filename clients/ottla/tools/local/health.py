@@ -25,6 +25,7 @@ from ottla.client.inspection.stalled_members import REMEDY, stalled_members
 from ottla.client.inspection.stopping import voter_states
 from ottla.client.inspection.survey import (
     MIN_ISR,
+    eligible_replicas,
     hosts_other_topics,
     partition_states,
     topic_settings,
@@ -448,6 +449,8 @@ def _with_topics(facts: ClusterFacts, admin: Admin) -> ClusterFacts:
             unseen.append(Unseen(SOME_TOPICS, Reason.RIGHTS))
     with contextlib.suppress(OttlaError):
         has_quotas = bool(admin.describe_quotas(QuotaEntity({})))
+    with contextlib.suppress(OttlaError):  # Apache Kafka before 3.8 lacks the request.
+        facts = replace(facts, eligible=eligible_replicas(admin, topics))
     is_whole = len(unseen) == len(facts.unseen)
     return replace(
         facts,

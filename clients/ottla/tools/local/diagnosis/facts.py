@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -102,6 +102,8 @@ class ClusterFacts:
     """What the verdict needs and the cluster has not shown."""
     voters: Mapping[int, str] = field(default_factory=dict)
     """The directory id of each voter, by node id. An unknown directory id is empty."""
+    eligible: Mapping[tuple[str, int], frozenset[int]] = field(default_factory=dict)
+    """The ELR and the last-known ELR of partitions without a leader, if they are known."""
     has_goals: bool = True
     """Whether the cluster accepts `ottla broker remove`, which needs metadata.version 29."""
     run_time_defaults: frozenset[str] = frozenset()
@@ -139,6 +141,16 @@ class ClusterFacts:
     @property
     def live_brokers(self) -> frozenset[int]:
         return self.members - self.unreachable_brokers - self.fenced_brokers.keys()
+
+    def holders(self, partitions: Iterable[PartitionState]) -> set[int]:
+        """Return the brokers that may have all committed records of one of these partitions."""
+        return {
+            replica
+            for partition in partitions
+            for replica in partition.isr
+            or self.eligible.get((partition.topic, partition.index))
+            or partition.replicas
+        }
 
     def is_drained(self, broker_id: int) -> bool:
         return self.settings.get(broker_id, {}).get(DRAINED.name) == "true"

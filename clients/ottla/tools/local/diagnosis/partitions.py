@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import replace
 from typing import Final
 
 from ottla.core.health.definitions import PartitionState, lagging_replicas, required_in_sync
@@ -23,6 +24,7 @@ from ottla.tools.local.findings import (
 )
 
 UNCLEAN: Final = "unclean.leader.election.enable"
+_STARTING: Final = (Action.START_NODE, Action.REPLACE_NODE)
 _OPTIONS_MAX: Final = 20
 """The most topics or partitions in one command. The next verdict names those that are left."""
 
@@ -48,7 +50,7 @@ def faulty_partitions(facts: ClusterFacts, pause: Callable[[], None]) -> Iterato
             FindingKind.ISR_STUCK,
             f"{named_partitions(stuck)} with an in-sync replica that does not respond and that no "
             "controller can remove, so writes with acks=all time out",
-            start_step("broker", dead & _holders(stuck)),
+            start_step("broker", dead & facts.holders(stuck)),
         )
     if under_min:
         yield Finding.with_steps(
@@ -65,18 +67,13 @@ def faulty_partitions(facts: ClusterFacts, pause: Callable[[], None]) -> Iterato
         )
 
 
-def _holders(partitions: Iterable[PartitionState]) -> set[int]:
-    """Return the brokers that may have all committed records of one of these partitions."""
-    return {replica for partition in partitions for replica in partition.isr or partition.replicas}
-
-
 def _without_leader(facts: ClusterFacts, partitions: Sequence[PartitionState]) -> Iterator[Finding]:
     live = facts.live_brokers
-    waiting = [partition for partition in partitions if not _holders([partition]) <= live]
-    others = [partition for partition in partitions if _holders([partition]) <= live]
+    waiting = [partition for partition in partitions if not facts.holders([partition]) <= live]
+    others = [partition for partition in partitions if facts.holders([partition]) <= live]
     if waiting:
         steps = [MEND_CAUSES]
-        if stopped := _stopped(facts, _holders(waiting)):
+        if stopped := _stopped(facts, facts.holders(waiting)):
             verb = "has" if len(stopped) == 1 else "have"
             steps = [start_step("broker", stopped, f", which {verb} the data")]
             steps += _accept_loss(facts, waiting, stopped)
@@ -92,7 +89,7 @@ def _without_leader(facts: ClusterFacts, partitions: Sequence[PartitionState]) -
             ),
         )
     elif others and not facts.has_problem(ProblemKind.DIRECTORY_MISSING, ProblemKind.LOG_DAMAGED):
-        holders = _holders(others)
+        holders = facts.holders(others)
         text = f"read the log of {listed('broker', holders)}"
         yield Finding.with_steps(
             FindingKind.NO_LEADER,
@@ -114,13 +111,14 @@ def _accept_loss(
     if facts.active_controller_id is None:
         return []
     live = facts.live_brokers
-    gone = stopped - (facts.members - facts.fenced_brokers.keys()) - facts.stopped_nodes
+    gone = _stopped(facts, {replica for partition in partitions for replica in partition.replicas})
+    gone -= (facts.members - facts.fenced_brokers.keys()) | facts.stopped_nodes
     failing = {ProblemKind.LOG_DIRECTORY_OFFLINE.value}
     able = {broker_id for broker_id in live if not facts.kinds_reported_by(broker_id) & failing}
     indexes: dict[str, list[int]] = {}
     for partition in partitions:
-        is_automatic = facts.topic_settings.get(partition.topic, {}).get(UNCLEAN) == "true"
-        is_lost = _holders([partition]) - able <= gone
+        is_automatic = _allows_unclean(facts, partition)
+        is_lost = {*(partition.isr or partition.replicas)} - able <= gone
         if is_lost and not is_automatic and not able.isdisjoint(partition.replicas):
             indexes.setdefault(partition.topic, []).append(partition.index)
     counts = Counter(partition.topic for partition in facts.partitions) if indexes else {}
@@ -129,17 +127,49 @@ def _accept_loss(
     for topic in in_order(indexes.keys() - {*whole})[:NAMES_MAX]:
         selections.append(["--topic", topic, *_repeated("--partition", sorted(indexes[topic]))])
     steps = [
-        command_step(
-            "run {}" if number else "accept the loss of records with {}",
-            *("leader", "elect", "--unclean", *selection),
-            loses_records=True,
-        )
-        for number, selection in enumerate(selections)
+        command_step("run {}", "leader", "elect", "--unclean", *selection, loses_records=True)
+        for selection in selections
     ]
+    if stale := _stale_brokers(facts) - facts.stopped_nodes:
+        steps.append(replace(start_step("broker", stale), loses_records=True))
     if steps:
         disks = "its disk is" if len(stopped) == 1 else "all their disks are"
-        steps[0] = steps[0].only_if(f"if {disks} lost for good")
+        steps[0] = steps[0].only_if(f"if {disks} lost for good and you accept the loss of records")
     return steps
+
+
+def _allows_unclean(facts: ClusterFacts, partition: PartitionState) -> bool:
+    return facts.topic_settings.get(partition.topic, {}).get(UNCLEAN) == "true"
+
+
+def _stale_brokers(facts: ClusterFacts) -> set[int]:
+    """Return the stopped brokers that would win an unclean election if they started first."""
+    if facts.active_controller_id is None:
+        return set()
+    leaderless = [partition for partition in facts.partitions if partition.leader_id is None]
+    exposed = {
+        replica
+        for partition in leaderless
+        if _allows_unclean(facts, partition) and _stopped(facts, facts.holders([partition]))
+        for replica in partition.replicas
+    }
+    return _stopped(facts, exposed - facts.holders(leaderless))
+
+
+def with_safe_order(facts: ClusterFacts, findings: Iterable[Finding]) -> Iterator[Finding]:
+    """Postpone each remedy that starts a broker which would lead without the latest records."""
+    stale = _stale_brokers(facts)
+    wait = manual_step(
+        Action.WAIT,
+        f"first mend the partitions without a leader, because with {UNCLEAN}, "
+        f"{listed('broker', stale)} would lead them without their latest records",
+    )
+    for finding in findings:
+        starts = (step for step in finding.steps if step.action in _STARTING)
+        if any(stale.intersection(step.node_ids) and not step.loses_records for step in starts):
+            yield replace(finding, remedy=wait.text, steps=(wait,))
+        else:
+            yield finding
 
 
 def _repeated(option: str, values: Sequence[object]) -> list[str]:

@@ -164,7 +164,7 @@ def test_partitions_that_are_offline_under_minimum_or_behind() -> None:
     found = problems(ClusterFacts(addresses=[address(1), address(2)], partitions=partitions))
     assert found == [
         "4 partitions (lost-0, lost-1, lost-2, …) without a leader; start broker 3, which has "
-        "the data; if its disk is lost for good, accept the loss of records with "
+        "the data; if its disk is lost for good and you accept the loss of records, run "
         "'ottla leader elect --unclean --topic lost'",
         "1 partition (short-0) with fewer in-sync replicas than min.insync.replicas, so "
         "writes with acks=all are refused; start broker 3",

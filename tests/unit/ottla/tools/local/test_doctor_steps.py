@@ -160,6 +160,23 @@ def test_no_unclean_election_is_offered_if_it_is_needless_or_would_fail(changes)
     assert commands("no_leader", replace(LEADERLESS, **changes)) == []
 
 
+def test_with_unclean_elections_the_broker_with_the_latest_records_is_started_first():
+    facts = cluster(
+        1,
+        fenced_brokers={2: "b2:1", 3: "b3:1"},
+        partitions=[PartitionFacts("t", 0, None, (2, 3), ())],
+        eligible={("t", 0): frozenset({3})},
+    )
+
+    def starts(facts):
+        steps = [*steps_of("broker_down", facts), *steps_of("no_leader", facts)]
+        return [(s.node_ids, s.loses_records) for s in steps if s.action == Action.START_NODE]
+
+    assert starts(facts) == [((2,), False), ((3,), False), ((3,), False)]
+    facts = replace(facts, topic_settings={"t": {UNCLEAN: "true"}})
+    assert starts(facts) == [((3,), False), ((3,), False), ((2,), True)]
+
+
 def test_no_moves_are_planned_while_a_broker_is_missing():
     places = {1: BrokerPlace("a", "x"), 2: BrokerPlace("b", "x"), 3: BrokerPlace("c", "y")}
     facts = cluster(1, 2, 3, places=places, partitions=[PartitionFacts("t", 0, 1, (1, 2), (1, 2))])
