@@ -16,6 +16,7 @@ from controller.metadata.rules import rules_of
 from controller.metadata.state import ClusterState, PartitionMetadata
 from controller.mover.disks import Disks
 from controller.mover.planning import Round, is_exact_move
+from controller.partitions.paused_moves import pausing_throttle
 from controller.partitions.remedies import (
     gone_condition,
     leaderless_steps,
@@ -206,6 +207,8 @@ def _delay_of(current: Round, one: PartitionMetadata) -> Delay | None:
     for broker_id in one.copying_replicas if moves_in_steps else one.target_replicas:
         if broker_id not in one.isr and (delay := _unable_replica(current, one, broker_id)):
             return delay
+    if (throttle := pausing_throttle(state, one)) is not None:
+        return f"the move of {{}} is paused, because {throttle}"
     is_stalled = current.history.now_ms - current.history.progress_ms >= STALLED_MS
     return _STALLED if is_stalled and one.copying_replicas else None
 

@@ -47,7 +47,9 @@ class Healing:
         self._dead = current.dead
         self._down = current.absent_ms.keys() - current.dead
         receivers = current.live - current.drained - current.brokers_of(GoalKind.FILL)
-        self._new = {b for b in receivers if current.state.brokers[b].awaits_fill}
+        self._new = {
+            b for b in receivers - current.cordoned if current.state.brokers[b].awaits_fill
+        }
         self._moving = [one for one in current.moving if one.move_reason.is_of_healing]
         self._copying = [(p, b) for p, b in current.copying if p.move_reason.is_of_healing]
         self._limit = up_to_percent(current.policy.disk_percent_max)

@@ -19,6 +19,7 @@ from controller.metadata.state import MoveReason, PartitionMetadata
 from controller.mover.delays import Delays, NoLeader, absence_text, escaped, repair_step
 from controller.mover.planning import MOVES_MAX, Planned, Round, is_exact_move
 from controller.mover.space import most_of_free_space
+from controller.partitions.cordons import uncordon_step
 from ottla.core.health.remedies import brokers_text
 from ottla.core.health.steps import Action, command_step, manual_step
 from ottla.core.reassignment.planner import Broker, Change, PlacementError, Wishes
@@ -194,6 +195,9 @@ class OperatorGoals:
         if drained:
             fill = command_step("run {}", "broker", "fill", drained[0])
             steps.append(fill.only_if(f"if the drained broker {drained[0]} may receive replicas"))
+        if cordoned := (current.live & current.cordoned) - current.drained:
+            condition = "if a cordoned broker may receive replicas"
+            steps.append(uncordon_step(min(cordoned)).only_if(condition))
         return Obstacle.with_steps(cause, *steps)
 
     def _finish(self, pursuit: Pursuit) -> None:
@@ -295,6 +299,9 @@ class OperatorGoals:
             if any(goal.key == pursuit.goal.key for goal in self._round.state.active_goals()):
                 steps += self._round.emptying_steps([broker_id], "remove", "if it is gone for good")
             pursuit.refuse(Obstacle.with_steps(f"broker {broker_id} is not live", *steps))
+        elif broker_id in self._round.cordoned:
+            cause = f"all log directories of broker {broker_id} are cordoned"
+            pursuit.refuse(Obstacle.with_steps(cause, uncordon_step(broker_id)))
         elif broker_id in self._round.drained:
             step = command_step("run {} again", "broker", "fill", broker_id)
             pursuit.refuse(Obstacle.with_steps(f"broker {broker_id} is marked as drained", step))

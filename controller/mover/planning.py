@@ -16,6 +16,7 @@ from controller.metadata.state import ClusterState, MoveReason, PartitionMetadat
 from controller.mover.disks import Disks
 from controller.mover.history import History
 from controller.mover.space import Disk, Space, SpaceLimit, all_free_space
+from controller.partitions.cordons import cordoned_brokers
 from controller.partitions.demotion import drained_brokers
 from controller.partitions.healing_policy import Policy
 from controller.partitions.remedies import emptying_steps, gone_condition
@@ -72,6 +73,7 @@ class Round:
         self.absent_ms = {b: now_ms - ms for b, ms in history.absent_since_ms.items()}
         self.dead = {b for b, ms in self.absent_ms.items() if ms >= policy.delay_ms}
         self.dead |= self.brokers_of(GoalKind.REPLACE) & self.absent_ms.keys()
+        self.cordoned = cordoned_brokers(state)
         self.drained = self.brokers_of(GoalKind.DRAIN, GoalKind.REMOVE) | (
             drained_brokers(state) - {goal.broker_id for goal in stated}
         )
@@ -229,7 +231,7 @@ class Round:
                 b,
                 known[b].rack if b in known else None,
                 free_bytes=-1,
-                is_drained=b in self.drained or self.is_gone(b),
+                is_drained=b in self.drained or b in self.cordoned or self.is_gone(b),
                 is_dead=b in emptied,
                 is_absent=b not in self.live,
                 disks=self.space.free_bytes(b, limit) if b in able else (),

@@ -23,6 +23,7 @@ from controller.metadata.state import ClusterState
 from controller.mover.delays import records_at_risk
 from controller.mover.disks import Disks
 from controller.mover.space import Space, all_free_space
+from controller.partitions.cordons import assignment_fault
 from ottla.core.configs.config_spec import LONG_MAX, shown
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.reassignment.planner import Change
@@ -145,7 +146,7 @@ def add_directories(
             before = named_partition(state, wanted.partition)
             for broker_id in disks.reports.keys() & {*wanted.target.replicas} - {*before.replicas}:
                 added[broker_id].append((wanted, disks.size_bytes(before)))
-    space, lack = Space(state, disks, state.partitions()), None
+    space, lack = Space(state, disks, state.partitions()), assignment_fault(state, sorted(added))
     for broker_id, replicas in sorted(added.items()):
         sizes = [size for _, size in replicas]
         chosen = space.choose(broker_id, sizes, all_free_space)

@@ -10,6 +10,7 @@ from typing import Final, TypeAlias
 from controller.generated import control_pb2 as pb
 from controller.metadata.state import ClusterState, PartitionMetadata
 from controller.mover.disks import Disks
+from controller.partitions.cordons import cordoned_directories
 from ottla.core.identifiers import Uuid
 
 FREE_SHARE_MAX: Final = 0.9
@@ -74,7 +75,8 @@ class Disk:
 class Space:
     """The disks of all brokers, once the replicas of `partitions` have caught up.
 
-    `barred` are directories that receive nothing, whatever their reports say.
+    `barred` are directories that receive nothing, whatever their reports say. Cordoned directories
+    receive nothing either.
     """
 
     def __init__(
@@ -90,7 +92,7 @@ class Space:
         self._disks = disks
         self._by_directory: dict[tuple[int, Uuid], Disk] = {}
         for broker_id, report in disks.reports.items():
-            self._add_broker(broker_id, report, barred)
+            self._add_broker(broker_id, report, barred | cordoned_directories(state, broker_id))
         for one in partitions:
             for broker_id in {*one.replicas}.difference(one.abandoned_replicas):
                 left = disks.bytes_left(one, broker_id)

@@ -69,6 +69,8 @@ class LogDirectoryDescription:
     directory is not included."""
     total_bytes: int
     usable_bytes: int
+    is_cordoned: bool = False
+    """Whether `cordoned.log.dirs` keeps new replicas out of the directory."""
 
 
 def alter_reassignments(
@@ -178,6 +180,7 @@ def _directories_of(
                 },
                 one.total_bytes,
                 one.usable_bytes,
+                one.is_cordoned,
             )
             for one in response.results
         ]

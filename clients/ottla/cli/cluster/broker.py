@@ -146,6 +146,7 @@ def describe(
                     {
                         "path": directory.path,
                         "error": directory.error,
+                        "cordoned": directory.is_cordoned,
                         "bytes": sum(directory.sizes.values()),
                         "disk_bytes": directory.total_bytes,
                         "free_bytes": directory.usable_bytes,
@@ -161,7 +162,7 @@ def describe(
         [
             [
                 directory.path,
-                directory.error or "online",
+                directory.error or ("cordoned" if directory.is_cordoned else "online"),
                 bytes_text(sum(directory.sizes.values())),
                 *(
                     "?" if size < 0 else bytes_text(size)

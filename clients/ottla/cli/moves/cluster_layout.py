@@ -38,6 +38,8 @@ class ClusterLayout:
     """The free space of each broker for which it is known."""
     drained: frozenset[int] = frozenset()
     ongoing: Mapping[tuple[str, int], OngoingReassignment] = field(default_factory=dict)
+    cordoned: frozenset[int] = frozenset()
+    """The brokers whose online log directories are all cordoned."""
 
     def partitions(self, topics: Collection[str] = ()) -> list[PartitionPlace]:
         """Return the partitions of these topics, or of all topics, internal ones included.
@@ -73,7 +75,8 @@ class ClusterLayout:
         missing = [broker_id for broker_id in ids if broker_id not in live]
         if missing:
             raise ConfigError(f"broker {missing[0]} is not live: start it first, or leave it out")
-        return [Broker(b, live[b].rack, self._space_of(b), b in self.drained) for b in sorted(ids)]
+        closed = self.drained | self.cordoned
+        return [Broker(b, live[b].rack, self._space_of(b), b in closed) for b in sorted(ids)]
 
     def _space_of(self, broker_id: int) -> int | None:
         from ottla.core.reassignment.progress import bytes_of
@@ -111,7 +114,7 @@ def layout_of(admin: Admin) -> ClusterLayout:
     ongoing += admin.list_reassignments()  # a move may have begun or ended meanwhile
     directories = admin.describe_log_directories(live_ids)
     free_bytes = {
-        broker_id: sum(one.usable_bytes for one in found if not one.error)
+        broker_id: sum(one.usable_bytes for one in found if not (one.error or one.is_cordoned))
         for broker_id, found in directories.items()
         if all(one.error or one.usable_bytes >= 0 for one in found)
     }
@@ -122,6 +125,11 @@ def layout_of(admin: Admin) -> ClusterLayout:
         free_bytes,
         frozenset(brokers_with_flag(admin, live_ids, DRAINED)),
         {(one.topic, one.index): one for one in ongoing},
+        frozenset(
+            broker_id
+            for broker_id, found in directories.items()
+            if {directory.is_cordoned for directory in found if not directory.error} == {True}
+        ),
     )
 
 
@@ -203,6 +211,8 @@ def plan_for(
 
     for broker_id in sorted(places.drained.intersection(ids)):
         note(f"Broker {broker_id} receives nothing until 'ottla broker fill {broker_id}'.")
+    for broker_id in sorted(places.cordoned.intersection(ids)):
+        note(f"Broker {broker_id} receives nothing, because all its log directories are cordoned.")
     return plan(places.partitions(topics), places.planned_for(ids), wishes)
 
 
