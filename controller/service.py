@@ -7,7 +7,7 @@ import contextlib
 import json
 import logging
 import random
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import asdict
 from functools import partial
 from importlib import import_module
@@ -126,6 +126,8 @@ class ControllerService(control_pb2_grpc.ControlServicer):
         self._streams = SessionStreams(
             log, self.active, self.image, self.sessions, self.time, clock
         )
+        self.disk_problems: Callable[[], Iterator[Problem]] = lambda: iter(())
+        """Yields the warnings about the metadata disks of the controllers."""
         self._watch = (
             VoterWatch(settings.node_id, log, self.active, clock)
             if isinstance(log, WatchedVoter)
@@ -167,6 +169,7 @@ class ControllerService(control_pb2_grpc.ControlServicer):
         """Yield the current problems of this controller."""
         if self._watch is not None:
             yield from self._watch.problems()
+        yield from self.disk_problems()
         yield from self.mover.problems()
         yield from self._refused.problems(self._clock.now_ms())
 

@@ -59,9 +59,11 @@ class VoterStatus(_message.Message):
     IS_LEADER_FIELD_NUMBER: _builtins.int
     WAITS_BECAUSE_FIELD_NUMBER: _builtins.int
     HAS_JOINED_FIELD_NUMBER: _builtins.int
+    DISK_PROBLEMS_FIELD_NUMBER: _builtins.int
     VOTER_DIRECTORY_ID_FIELD_NUMBER: _builtins.int
     VOTER_RESPONDS_FIELD_NUMBER: _builtins.int
     MISSING_MOUNT_POINT_FIELD_NUMBER: _builtins.int
+    NEEDS_VOTER_FIELD_NUMBER: _builtins.int
     directory_id: _builtins.bytes
     is_empty: _builtins.bool
     """The directory has never been a voter, and has neither a term nor an entry."""
@@ -73,6 +75,10 @@ class VoterStatus(_message.Message):
     """From a leader: why the caller is no voter yet."""
     has_joined: _builtins.bool
     """A committed set of voters in this controller's own log names it."""
+    disk_problems: _builtins.str
+    """The warnings about its metadata disk, as `encode_problems` writes them. Empty before version
+    0.7.0.
+    """
     voter_directory_id: _builtins.bytes
     """Releases up to 0.6.0 send none of the next fields. They describe the voter that has the
     caller's node id. The directory id is empty if there is no such voter, and all zeros for a
@@ -82,6 +88,8 @@ class VoterStatus(_message.Message):
     """From a leader: that voter is another process than the caller, and responds."""
     missing_mount_point: _builtins.str
     """Where that voter's disk was mounted, if the caller lacks the mount (controller/quorum/mounts.py)."""
+    needs_voter: _builtins.bool
+    """From a leader: the other voters that respond are no majority without that voter."""
     @_builtins.property
     def voter_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """The ids in controller.quorum.voters, ascending."""
@@ -97,13 +105,15 @@ class VoterStatus(_message.Message):
         is_leader: _builtins.bool = ...,
         waits_because: _builtins.str = ...,
         has_joined: _builtins.bool = ...,
+        disk_problems: _builtins.str = ...,
         voter_directory_id: _builtins.bytes | None = ...,
         voter_responds: _builtins.bool = ...,
         missing_mount_point: _builtins.str = ...,
+        needs_voter: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_voter_directory_id", b"_voter_directory_id", "voter_directory_id", b"voter_directory_id"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_voter_directory_id", b"_voter_directory_id", "directory_id", b"directory_id", "has_caught_up", b"has_caught_up", "has_joined", b"has_joined", "is_empty", b"is_empty", "is_leader", b"is_leader", "missing_mount_point", b"missing_mount_point", "objection", b"objection", "voter_directory_id", b"voter_directory_id", "voter_ids", b"voter_ids", "voter_responds", b"voter_responds", "waits_because", b"waits_because"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_voter_directory_id", b"_voter_directory_id", "directory_id", b"directory_id", "disk_problems", b"disk_problems", "has_caught_up", b"has_caught_up", "has_joined", b"has_joined", "is_empty", b"is_empty", "is_leader", b"is_leader", "missing_mount_point", b"missing_mount_point", "needs_voter", b"needs_voter", "objection", b"objection", "voter_directory_id", b"voter_directory_id", "voter_ids", b"voter_ids", "voter_responds", b"voter_responds", "waits_because", b"waits_because"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__voter_directory_id: _TypeAlias = _typing.Literal["voter_directory_id"]  # noqa: Y015
     _WhichOneofArgType__voter_directory_id: _TypeAlias = _typing.Literal["_voter_directory_id", b"_voter_directory_id"]  # noqa: Y015

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Set
 from dataclasses import replace
 
 from controller.decisions.upgrades import THIS_RELEASE, Software
@@ -43,6 +43,8 @@ class Peers:
         self._engine: GuardedSyncObj | None = None
         self._transport: Transport | None = None
         self._status_calls: StatusCalls
+        self.own_disk_problems = ""
+        """What this voter reports to the others as `disk_problems` of its status."""
         self._heard_at: dict[int, float] = {}
         self._ignored_until: dict[int, float] = {}
 
@@ -176,6 +178,19 @@ class Peers:
         if self._published().leader_id is None and not voters.is_majority(lags):
             return []
         return [VoterState(one, 0 if one in lags else None, lags.get(one)) for one in voters.ids]
+
+    def disk_problems(self, broker_ids: Set[int]) -> list[str]:
+        """Return the other voters' reports about their disks, if this voter is the leader.
+
+        Voters that are among `broker_ids` are not asked. Blocks for a few seconds at most.
+        """
+        engine = self._engine
+        if engine is None or not self._published().is_self:
+            return []
+        asked = {*engine.voter_set().ids} - broker_ids
+        peers = {node_id: at for node_id, at in engine.members.peers().items() if node_id in asked}
+        statuses = self._status_calls.ask(peers).values()
+        return [status.disk_problems for status in statuses if not isinstance(status, str)]
 
     def supports(self, peer_id: int, level: int) -> bool:
         """Return whether a connected voter supports the level."""

@@ -11,7 +11,7 @@ import asyncio
 import contextlib
 import logging
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Set
 
 from controller.decisions.upgrades import Software
 from controller.quorum.auto_join import JoinPolicy
@@ -156,6 +156,14 @@ class RaftMetadataLog:
     def save_mounts(self) -> None:
         """Store the mount points of the other voters. Blocks. Raises the OSError of the disk."""
         self._voter.mounts.save()
+
+    def exchange_disk_problems(self, own: str, broker_ids: Set[int]) -> list[str]:
+        """Set this voter's report about its disk. On the leader, return those of the others.
+
+        Voters that are among `broker_ids` are not asked. Blocks for a few seconds at most.
+        """
+        self._voter.peers.own_disk_problems = own
+        return self._voter.peers.disk_problems(broker_ids)
 
     def silent_voters(self) -> dict[int, str]:
         return self._voter.peers.silent_voters()

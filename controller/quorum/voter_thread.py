@@ -243,7 +243,9 @@ class VoterThread:
     def status(
         self, hello: raft_pb2.Hello, request: raft_pb2.StatusRequest
     ) -> raft_pb2.VoterStatus:
-        return self._auto_join.respond(hello, request)
+        status = self._auto_join.respond(hello, request)
+        status.disk_problems = self.peers.own_disk_problems
+        return status
 
     def told_voters(self, index: int, voters: bytes) -> None:
         self._inbox.put(ToldVoters(index, voters))

@@ -31,6 +31,7 @@ from broker.node.load import CpuReader, LoadWatch
 from broker.node.recovery.copy_writer import CopyWriter
 from broker.node.recovery.returning_logs import return_logs_once
 from broker.node.roles.parts import STOPS, NodeParts, RunningBroker
+from broker.replication.health.disk_headroom import headroom_of
 from broker.rpc.server import GrpcServer
 from broker.rpc.tls import NodeTls
 from broker.server.broker import Broker, compactor
@@ -234,6 +235,13 @@ class BrokerRole:
         client_times.open_sessions = server.sessions
         self._watch_load(group, broker.services)
         self._parts.metrics.add_broker(broker, logs, server, compaction, self._parts.clock)
+        self._parts.metrics.add_disks(
+            lambda: (
+                headroom_of(logs, directory, self._cache.state, self._parts.settings.node_id)
+                for directory in logs.directories
+                if not directory.offline
+            )
+        )
         self._parts.on_broker(RunningBroker(broker, logs, server, cleaner))
         await server.start()
         # Once unfenced, the broker may be elected, so its replicas must be open first.

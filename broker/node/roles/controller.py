@@ -11,6 +11,7 @@ from contextlib import asynccontextmanager
 
 from broker.http.readiness import controller_reasons
 from broker.node.roles.controller_advice import ControllerAdvice
+from broker.node.roles.metadata_disk import MetadataDisk
 from broker.node.roles.parts import NodeParts
 from broker.node.roles.time_file import TimeFile
 from broker.node.roles.voter_scrub import VoterScrub
@@ -131,6 +132,10 @@ class ControllerRole:
         scrub = VoterScrub(quorum.files, folder, self._parts.vfs, self._parts.clock)
         self._parts.scrub_voter = scrub.scrub
         self._parts.readiness.add_problems(scrub.problems)
+        log_dirs = settings.identity.log_dirs if settings.identity.is_broker else ()
+        disk = MetadataDisk(settings.node_id, folder, log_dirs, self._parts.vfs)
+        service.disk_problems = disk.problems
+        self._parts.metrics.add_disks(disk.headroom)
         try:
             if auto_join is None:  # a script may read the command from the first line of the output
                 await self._advice.check_voter(quorum)
@@ -138,6 +143,7 @@ class ControllerRole:
             self._parts.start(group, self._advice.watch_voter(quorum))
             self._parts.start(group, scrub.run(settings.storage.scrub_interval_ms))
             self._parts.start(group, service.run())
+            self._parts.start(group, disk.run(quorum, lambda: {*service.image.state.brokers}))
             self._parts.start(group, time_file.run(service.time.keeper))
             self._parts.start(group, self._watch_folder(folder, quorum))
             self._parts.start(group, remove_once_served(folder, service.image, self._parts.vfs))

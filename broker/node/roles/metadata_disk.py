@@ -12,6 +12,7 @@ import json
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
+from controller.quorum.raft_log import RaftMetadataLog
 from ottla.core.health.problems import Problem, ProblemKind, encode_problems
 from ottla.core.health.steps import Action, manual_step, steps_from_json
 from storage.directories.headroom import Headroom
@@ -32,15 +33,12 @@ class MetadataDisk:
         self._measured: list[Headroom] = []
         self._of_others: list[Problem] = []
 
-    async def run(self, exchange: Callable[[str], list[str]]) -> None:
-        """Measure the disk until cancelled.
-
-        `exchange` blocks. It receives this controller's report, and returns those of the others.
-        """
+    async def run(self, quorum: RaftMetadataLog, broker_ids: Callable[[], set[int]]) -> None:
+        """Measure the disk, and collect the reports of the other controllers, until cancelled."""
         while True:
             await asyncio.to_thread(self.measure)
-            own = "" if self._log_dirs else encode_problems([*self._own_problems()])
-            reports = await asyncio.to_thread(exchange, own)
+            own = encode_problems([*self._own_problems()])
+            reports = await asyncio.to_thread(quorum.exchange_disk_problems, own, broker_ids())
             self._of_others = [problem for report in reports for problem in _decode(report)]
             await asyncio.sleep(CHECK_SECONDS)
 
