@@ -1,5 +1,5 @@
 # What wakes somebody (critical) and what can wait for the morning (warning).
-# alerts_test.yml beside it tests each: promtool test rules alerts_test.yml
+# The files beside it test each: promtool test rules alerts_test.yml alerts_days_test.yml
 #
 # An ordinary rolling restart sets off none of them. What grew is counted as `x - min_over_time(x[…])`
 # since increase() extrapolates (4 events can be reported as 5) and counts a restart's first events.
@@ -311,7 +311,7 @@ groups:
 
       - alert: OttlaMovePaused
         expr: ottla_node_problem{kind="move_paused"} == 1
-        for: 30m
+        for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} copies no replicas, because a throttle is 0 or a target disk lacks space"
@@ -482,16 +482,51 @@ groups:
           remedy: "Check the store, its rate limits and the broker's credentials. The broker's log has the errors."
           procedure: "docs/operate/recovery.md#the-archive-is-behind"
 
-      - alert: OttlaDiskFillsUp
-        expr: >-
-          predict_linear(ottla_log_directory_free_bytes[1h], 4 * 3600) < 0
-          and ottla_log_directory_free_bytes < 0.8 * max_over_time(ottla_log_directory_free_bytes[6h])
-        for: 15m
+      - alert: OttlaDiskLow
+        expr: ottla_node_problem{kind="disk_low"} == 1
+        for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "The disk of {{ $labels.directory }} on {{ $labels.instance }} is full in four hours if it goes on like this"
-          remedy: "Make room, or shorten the retention of the topics that grow."
-          procedure: "docs/operate/recovery.md#a-disk-is-full"
+          summary: "{{ $labels.instance }} reports a disk with few bytes or inodes left"
+          remedy: "Enlarge the disk or remove other files from it. 'ottla doctor' names the disk, and what uses it."
+          procedure: "docs/operate/recovery.md#a-disk-is-filling-up"
+
+      - alert: OttlaDiskFillsUp
+        # The trend of the last hour, and of the last ten minutes, so that the alert ends with a burst.
+        # A move lowers the headroom once, by its accepted bytes. That is no trend.
+        # The last part is for brokers before 0.7.0, and assumes the default reserve.
+        expr: >-
+          ottla_disk_headroom_bytes
+            + 4 * (delta(ottla_disk_headroom_bytes[1h]) + increase(ottla_disk_accepted_bytes_total[1h])) < 0
+          and ottla_disk_headroom_bytes
+            + 24 * (delta(ottla_disk_headroom_bytes[10m]) + increase(ottla_disk_accepted_bytes_total[10m])) < 0
+          or ottla_disk_headroom_inodes + 4 * delta(ottla_disk_headroom_inodes[1h]) < 0
+          and ottla_disk_headroom_inodes + 24 * delta(ottla_disk_headroom_inodes[10m]) < 0
+          or predict_linear(ottla_log_directory_free_bytes[1h], 4 * 3600) < 67108864
+          and ottla_log_directory_free_bytes < 0.8 * max_over_time(ottla_log_directory_free_bytes[6h])
+          unless ottla_disk_headroom_bytes
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "At the present rate, the disk of {{ $labels.directory }} on {{ $labels.instance }} runs out of bytes or inodes within four hours"
+          remedy: "Enlarge the disk, or slow the producers of the topics that grow."
+          procedure: "docs/operate/recovery.md#a-disk-is-filling-up"
+
+      - alert: OttlaDiskFillsSlowly
+        # The trend of each of the last two days. Whole days hide the daily cycle of the traffic.
+        expr: >-
+          ottla_disk_headroom_bytes
+            + 3 * (delta(ottla_disk_headroom_bytes[1d]) + increase(ottla_disk_accepted_bytes_total[1d])) < 0
+          and ottla_disk_headroom_bytes
+            + 3 * (delta(ottla_disk_headroom_bytes[1d] offset 1d) + increase(ottla_disk_accepted_bytes_total[1d] offset 1d)) < 0
+          or ottla_disk_headroom_inodes + 3 * delta(ottla_disk_headroom_inodes[1d]) < 0
+          and ottla_disk_headroom_inodes + 3 * delta(ottla_disk_headroom_inodes[1d] offset 1d) < 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "At the present rate, the disk of {{ $labels.directory }} on {{ $labels.instance }} runs out of bytes or inodes within three days"
+          remedy: "Enlarge the disk, add a broker, or set a retention for the topics that grow."
+          procedure: "docs/operate/recovery.md#a-disk-is-filling-up"
 
       - alert: OttlaFollowerLags
         expr: max by (follower) (ottla_follower_lag_max_records) > 100000

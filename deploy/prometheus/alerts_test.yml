@@ -129,6 +129,50 @@ tests:
         eval_time: 2h
         exp_samples: [{labels: '{directory="z"}', value: 1}]
 
+  # Both disks are steady for an hour, and then full within 30 minutes.
+  - name: bytes and inodes run out quickly
+    interval: 1m
+    input_series:
+      - {series: 'ottla_controller_active{instance="a"}', values: "1x90"}
+      - {series: 'ottla_disk_headroom_bytes{instance="a",directory="bytes"}', values: "90000000000x59 90000000000-3000000000x30"}
+      - {series: 'ottla_disk_accepted_bytes_total{instance="a",directory="bytes"}', values: "0x90"}
+      - {series: 'ottla_disk_headroom_inodes{instance="a",directory="inodes"}', values: "600000x59 600000-20000x30"}
+      - {series: 'ottla_node_problem{instance="a",kind="disk_low"}', values: "0x87 1x3"}
+    promql_expr_test:
+      - expr: 'count by (directory) (ALERTS{alertstate="firing", alertname="OttlaDiskFillsUp"})'
+        eval_time: 59m
+        exp_samples: []
+      - expr: 'count by (directory) (ALERTS{alertstate="firing", alertname="OttlaDiskFillsUp"})'
+        eval_time: 70m
+        exp_samples: [{labels: '{directory="bytes"}', value: 1}, {labels: '{directory="inodes"}', value: 1}]
+      - expr: 'count(ALERTS{alertstate="firing", alertname="OttlaDiskLow"})'
+        eval_time: 90m
+        exp_samples: [{labels: "{}", value: 1}]
+
+  - name: moves that fit fire no alert, and they hide no other growth
+    interval: 1m
+    input_series:
+      - {series: 'ottla_controller_active{instance="a"}', values: "1x60"}
+      # One move takes 80 GB of 100 GB, at 100 MB/s.
+      - {series: 'ottla_disk_headroom_bytes{instance="a",directory="one"}', values: "100000000000x9 20000000000x50"}
+      - {series: 'ottla_disk_accepted_bytes_total{instance="a",directory="one"}', values: "0x9 80000000000x50"}
+      - {series: 'ottla_log_directory_free_bytes{instance="a",directory="one"}', values: "100000000000x9 100000000000-6000000000x13 20000000000x36"}
+      # A fill begins a move of 2 GB each minute.
+      - {series: 'ottla_disk_headroom_bytes{instance="a",directory="many"}', values: "100000000000-2000000000x39 22000000000x20"}
+      - {series: 'ottla_disk_accepted_bytes_total{instance="a",directory="many"}', values: "0+2000000000x39 78000000000x20"}
+      # The broker restarts during a move, and learns its size again.
+      - {series: 'ottla_disk_headroom_bytes{instance="a",directory="restart"}', values: "100000000000x9 20000000000x5 stale 70000000000 20000000000x42"}
+      - {series: 'ottla_disk_accepted_bytes_total{instance="a",directory="restart"}', values: "0x9 80000000000x5 stale 0 50000000000x42"}
+      # Producers add 1 GB each minute during a fill.
+      - {series: 'ottla_disk_headroom_bytes{instance="a",directory="growing"}', values: "100000000000-2000000000x45"}
+      - {series: 'ottla_disk_accepted_bytes_total{instance="a",directory="growing"}', values: "0+1000000000x45"}
+      - {series: 'ottla_disk_headroom_bytes{instance="a",directory="too-large"}', values: "100000000000x9 -5000000000x50"}
+      - {series: 'ottla_disk_accepted_bytes_total{instance="a",directory="too-large"}', values: "0x9 105000000000x50"}
+    promql_expr_test:
+      - expr: 'count by (directory) (count_over_time(ALERTS{alertstate="firing"}[1h]))'
+        eval_time: 1h
+        exp_samples: [{labels: '{directory="growing"}', value: 1}, {labels: '{directory="too-large"}', value: 1}]
+
   - name: followers and groups fall behind
     interval: 30s
     input_series:
@@ -447,6 +491,7 @@ tests:
       - {series: 'ottla_node_problem{instance="a",kind="clock_differs"}', values: "0x8 1x30 0x8"}
       - {series: 'ottla_node_problem{instance="a",kind="healing_blocked"}', values: "0x8 1x30 0x8"}
       - {series: 'ottla_node_problem{instance="a",kind="move_blocked"}', values: "0x8 1x30 0x8"}
+      - {series: 'ottla_node_problem{instance="a",kind="move_paused"}', values: "0x8 1x30 0x8"}
       - {series: 'ottla_node_problem{instance="a",kind="log_set_aside"}', values: "0x8 1x30 0x8"}
       - {series: 'ottla_node_problem{instance="a",kind="unknown_logs"}', values: "0x8 1x30 0x8"}
       - {series: 'ottla_node_problem{instance="a",kind="undeleted_log_missing"}', values: "0x8 1x30 0x8"}
@@ -487,6 +532,7 @@ tests:
           - {labels: '{alertname="OttlaClockDiffers", kind="clock_differs"}', value: 1}
           - {labels: '{alertname="OttlaHealingBlocked", kind="healing_blocked"}', value: 1}
           - {labels: '{alertname="OttlaMoveBlocked", kind="move_blocked"}', value: 1}
+          - {labels: '{alertname="OttlaMovePaused", kind="move_paused"}', value: 1}
           - {labels: '{alertname="OttlaLogSetAside", kind="log_set_aside"}', value: 1}
           - {labels: '{alertname="OttlaUnknownLogs", kind="unknown_logs"}', value: 1}
           - {labels: '{alertname="OttlaUndeletedLogMissing", kind="undeleted_log_missing"}', value: 1}

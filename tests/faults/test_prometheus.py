@@ -183,7 +183,7 @@ def test_the_files_are_sound_and_the_rules_pass_their_tests() -> None:
     for arguments in (
         ["check", "config", "prometheus.yml"],
         ["check", "rules", "--lint-fatal", "alerts.yml"],
-        ["test", "rules", "alerts_test.yml"],
+        ["test", "rules", "alerts_test.yml", "alerts_days_test.yml"],
     ):
         done = subprocess.run(
             ["promtool", *arguments],
@@ -197,7 +197,7 @@ def test_the_files_are_sound_and_the_rules_pass_their_tests() -> None:
 
 
 def test_each_alert_has_a_test() -> None:
-    tested = RULES.with_name("alerts_test.yml").read_text("utf-8")
+    tested = "".join(file.read_text("utf-8") for file in RULES.parent.glob("alerts*_test.yml"))
     assert {name for name in alert_names() if f'"{name}"' not in tested} == set()
 
 
@@ -348,9 +348,10 @@ def a_disk_fills_up(scene: Scene) -> None:
     """Slowly, until that is noticed; then it is full."""
     prometheus = scene.prometheus
     with prometheus.fires("OttlaLogDirectoryFull"):
-        with prometheus.fires("OttlaDiskFillsUp"):
+        trends = {"OttlaDiskFillsUp", "OttlaDiskFillsSlowly"}
+        with prometheus.fires(*trends):
             used_mb = 0
-            while "OttlaDiskFillsUp" not in prometheus.firing():
+            while not trends.issubset(prometheus.firing()):
                 used_mb += FILLED_MB_PER_SECOND
                 assert used_mb < DISK_MB - 16, "it is full before anybody was warned"
                 scene.small.take(FILLED_MB_PER_SECOND)

@@ -41,6 +41,7 @@ ALERTS_OF_THE_PAST_OR_THE_MACHINE = {
     "OttlaEventLoopStalls",
     "OttlaBrokerSaturated",
     "OttlaDiskFillsUp",
+    "OttlaDiskFillsSlowly",
 }
 
 

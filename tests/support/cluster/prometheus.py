@@ -25,8 +25,18 @@ SECONDS_MAX: Final = 60.0
 _STALLS: Final = 'ALERTS{alertname="OttlaEventLoopStalls",alertstate="firing"}'
 _FASTER: Final = (
     # A disk fills up within seconds, a transaction hangs after two. A node has started after two.
-    ("free_bytes[1h], 4 * 3600)", "free_bytes[8s], 60)"),
-    ("free_bytes[6h])", "free_bytes[60s])"),
+    ("4 * (delta(ottla_disk_headroom_bytes[1h])", "8 * (delta(ottla_disk_headroom_bytes[8s])"),
+    ("3 * (delta(ottla_disk_headroom_bytes[1d])", "16 * (delta(ottla_disk_headroom_bytes[4s])"),
+    (
+        "3 * (delta(ottla_disk_headroom_bytes[1d] offset 1d)",
+        "16 * (delta(ottla_disk_headroom_bytes[4s] offset 2s)",
+    ),
+    ("accepted_bytes_total[1h]", "accepted_bytes_total[8s]"),
+    ("accepted_bytes_total[10m]", "accepted_bytes_total[4s]"),
+    ("accepted_bytes_total[1d])", "accepted_bytes_total[4s])"),
+    ("accepted_bytes_total[1d] offset 1d", "accepted_bytes_total[4s] offset 2s"),
+    ("headroom_bytes[10m]", "headroom_bytes[4s]"),
+    ("headroom_inodes[10m]", "headroom_inodes[4s]"),
     ("oldest_open_seconds) > 960", "oldest_open_seconds) > 2"),
     ("transaction_silent_seconds) > 960", "transaction_silent_seconds) > 2"),
     ("group_lag_records offset 10m", "group_lag_records offset 3s"),
