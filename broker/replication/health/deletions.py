@@ -98,9 +98,13 @@ def old_segments(logs: LogManager, log: Log) -> Iterator[tuple[int, Amount]]:
 
 
 def deletion_steps(
-    logs: LogManager, replicas: Sequence[Log], state: ClusterState, lacking: Amount
+    logs: LogManager, replicas: Sequence[Log], state: ClusterState, lacking: Amount, margin: Amount
 ) -> list[Step]:
-    """Return steps that free `lacking` by deleting records of `replicas`, or [] if none do."""
+    """Return steps that free `lacking` by deleting records of `replicas`, or [] if none do.
+
+    The chosen partitions also free `margin` if they can, so that the disk does not fill
+    again at once. No further partition loses records for that.
+    """
     topics: dict[str, list[Log]] = {}
     for log in replicas:
         if _may_lose_records(logs, log, state):
@@ -113,6 +117,7 @@ def deletion_steps(
     }
     if chosen := lacking.fewest(old, PARTITIONS_MAX):
         steps = _larger_segments(chosen, state) if lacking.inodes else []
+        lacking += margin
         for log in chosen:
             end_offset, lacking = _cut(logs, log, lacking)
             steps.append(
@@ -133,12 +138,13 @@ def deletion_steps(
         emptied = [log for topic in names for log in archived[topic]]
         steps = _larger_segments(emptied, state) if lacking.inodes else []
         return steps + [_delete_records(topic, before="end") for topic in names]
-    if lacking.inodes:  # a topic that is only emptied keeps its folders
-        records = {}
-    offers = {topic: size_of(own) for topic, own in archived.items()} | records
+    whole = {topic: size_of(own) for topic, own in archived.items()}
     return [
-        _delete_records(topic, before="end") if topic in records else _delete(topic, lacking)
-        for topic in lacking.fewest(offers, TOPICS_MAX)
+        _delete_records(topic, before="end")
+        # A topic stays if emptying it frees as much. It then keeps the inodes of its folders.
+        if not lacking.inodes and records.get(topic, Amount()).size_bytes == whole[topic].size_bytes
+        else _delete(topic, lacking)
+        for topic in lacking.fewest(whole, TOPICS_MAX)
     ]
 
 

@@ -19,10 +19,13 @@ def headroom_of(
     """Return the headroom of a log directory. This does not wait for the disk."""
     space = directory.free_space
     incoming = incoming_bytes(logs, directory, state, broker_id)
+    appendable_bytes = space.free - space.reserve
+    if not space.full:  # `left` also counts the appends since the measurement
+        appendable_bytes = min(appendable_bytes, space.left)
     return Headroom(
         directory.path,
         space.capacity,
-        appendable_bytes=min(space.free - space.reserve, space.left),
+        appendable_bytes=appendable_bytes,
         reserve_bytes=space.reserve,
         incoming_bytes=sum(incoming.values()),
         accepted_bytes=directory.incoming.accepted_bytes,
@@ -50,7 +53,7 @@ def incoming_bytes(
             and log.directory is directory
             and partition is not None
             and broker_id in partition.replicas
-            and broker_id not in partition.isr
+            and broker_id not in (*partition.isr, *partition.abandoned_replicas)
         ):
             left[key] = max(0, incoming.sizes[key] - log.size_bytes)
         else:

@@ -37,11 +37,11 @@ def space_problems(
 ) -> Iterator[Problem]:
     """Yield `disk_full` or `disk_low` if an online log directory has that problem."""
     headroom = headroom_of(logs, directory, state, broker_id)
+    below_limit = Amount(headroom.lacking_bytes, headroom.lacking_inodes)
     if directory.free_space.full:
-        yield _Disk(logs, directory, state, broker_id).full()
+        yield _Disk(logs, directory, state, broker_id).full(below_limit)
     elif headroom.is_low:
-        lacking = Amount(headroom.lacking_bytes, headroom.lacking_inodes)
-        yield _Disk(logs, directory, state, broker_id).low(headroom.describe(), lacking)
+        yield _Disk(logs, directory, state, broker_id).low(headroom.describe(), below_limit)
 
 
 class _Disk:
@@ -58,11 +58,15 @@ class _Disk:
         self._replicas: list[Log] = []
         self._copies: list[Log] = []
         """The logs that a move is adding. Cancelling the move frees them without a loss."""
+        self._abandoned: list[Log] = []
+        """The logs of cancelled moves, which are about to be removed."""
         for log in logs.logs():
             partition = state.partition(log.topic_id, log.partition)
             if log.directory is not directory or partition is None:
                 continue
-            if broker_id in partition.adding_replicas:
+            if broker_id in partition.abandoned_replicas:
+                self._abandoned.append(log)
+            elif broker_id in partition.adding_replicas:
                 self._copies.append(log)
             elif broker_id in partition.replicas:
                 self._replicas.append(log)
@@ -76,7 +80,8 @@ class _Disk:
             *self._without_loss(lacking),
         )
 
-    def full(self) -> Problem:
+    def full(self, below_limit: Amount) -> Problem:
+        """Return the problem of a full disk. Freeing `below_limit` would also end `disk_low`."""
         space, inodes = self._directory.free_space, self._directory.free_space.capacity.inodes
         lacking_inodes = 0 if inodes is None else max(0, RESUME_INODES - inodes.free)
         cause = f"the disk of log directory {self._directory.path} is full"
@@ -103,7 +108,7 @@ class _Disk:
             cause + self._users(lacking),
             self._enlarge(lacking, "(writes resume without a restart)"),
             *self._without_loss(lacking),
-            *self._with_loss(lacking),
+            *self._with_loss(lacking, below_limit - lacking),
         )
 
     # The cause
@@ -159,11 +164,11 @@ class _Disk:
                 "move the replicas there with {}", "broker", "drain", self._broker_id
             ).only_if("if other brokers have space")
 
-    def _with_loss(self, lacking: Amount) -> Iterator[Step]:
-        lacking -= self._moved
+    def _with_loss(self, lacking: Amount, margin: Amount) -> Iterator[Step]:
+        lacking -= self._moved + size_of(self._abandoned)
         if not (lacking.size_bytes or lacking.inodes):
             return
-        if steps := deletion_steps(self._logs, self._replicas, self._state, lacking):
+        if steps := deletion_steps(self._logs, self._replicas, self._state, lacking, margin):
             cancel = [self._cancel()] if self._copies else []
             yield from _alternative("as a last resort", [*cancel, *steps])
 

@@ -91,14 +91,17 @@ class RemovableDisk:
 class Tmpfs:
     """A small disk in memory."""
 
-    def __init__(self, path: Path, megabytes: int) -> None:
+    def __init__(self, path: Path, megabytes: int, inodes: int | None = None) -> None:
         self.path = path
         self.megabytes = megabytes
+        self._inodes = inodes
 
     @contextlib.contextmanager
     def mounted(self) -> Iterator[Tmpfs]:
         self.path.mkdir(parents=True, exist_ok=True)
         options = f"size={self.megabytes}m,mode=700"
+        if self._inodes is not None:
+            options += f",nr_inodes={self._inodes}"
         _mount("-t", "tmpfs", "-o", options, "tmpfs", str(self.path))
         try:
             yield self

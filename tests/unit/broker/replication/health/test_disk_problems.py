@@ -1,18 +1,27 @@
 from __future__ import annotations
 
 import errno
+from dataclasses import replace
 
+import pytest
+
+from broker.replication.health.disk_headroom import headroom_of
 from broker.replication.health.replica_health import disk_problems
-from controller.metadata.state import ClusterState
+from controller.metadata.state import TOPIC, ClusterState
+from ottla.core.configs.topic_configs import DELETION_PROTECTION
 from ottla.core.health.problems import Problem, ProblemKind
+from ottla.core.health.steps import alternatives
 from storage.config import LogConfig
+from storage.directories.headroom import Headroom
 from storage.log.log import Log
 from storage.log.retention import Hold
+from storage.vfs import Capacity, Inodes
 from tests.support.controller.healing_cluster import HealingCluster
 from tests.support.storage.disk import Disk, fill
 
+PLAIN = LogConfig(segment_bytes=150_000)
 COMPACTED = LogConfig.from_topic_configs({"cleanup.policy": "compact"})
-PLAIN = LogConfig()
+RESERVE = 8 << 20
 
 
 class Broker:
@@ -20,92 +29,221 @@ class Broker:
 
     def __init__(self, brokers: int = 1) -> None:
         self.cluster, self.disk = HealingCluster(brokers), Disk()
+        self.logs = self.disk.manager
+        self.directory = self.logs.directories[0]
+        self.space = self.directory.free_space
+        self.space.reserve = RESERVE
 
     def store(self, name: str, batches: int, config: LogConfig = PLAIN, on: int = 1) -> Log:
         """A batch has 0.1 MB. A partition `on` another broker is moving to this one."""
         self.cluster.add(name, [on])
         if on != 1:
             self.cluster.reassign(1, name=name)
-        log = self.disk.manager.open_log(name, 0, self.cluster.partition(name).topic_id, config)
+        return self.open(name, 0, batches, config)
+
+    def open(self, name: str, index: int, batches: int, config: LogConfig = PLAIN) -> Log:
+        log = self.logs.open_log(name, index, self.cluster.partition(name).topic_id, config)
+        self.space.retry_now()
         fill(log, batches, 100_000)
+        self.space.capacity = Capacity(16 << 20)
+        log.note_high_watermark(log.log_end_offset)
         return log
 
-    def full(self, lacking_bytes: int) -> Problem:
-        assert [*disk_problems(self.disk.manager, {}, self.cluster.state, 1)] == []
-        space = self.disk.manager.directories[0].free_space
-        space.reserve = 8 << 20
-        space.note(0)
-        space.note((10 << 20) - lacking_bytes)
-        (problem,) = disk_problems(self.disk.manager, {}, self.cluster.state, 1)
+    def expect(self, log: Log, size_bytes: int) -> None:
+        key = log.topic_id, log.partition
+        self.directory.incoming.expect(key, size_bytes=size_bytes, stored_bytes=log.size_bytes)
+
+    def headroom(self) -> Headroom:
+        return headroom_of(self.logs, self.directory, self.cluster.state, 1)
+
+    def problems(self) -> list[Problem]:
+        return [*disk_problems(self.logs, {}, self.cluster.state, 1)]
+
+    def full(self, lacking_bytes: int, free_inodes: int = 1_000) -> Problem:
+        self.space.refused()
+        self.space.free = (10 << 20) - lacking_bytes
+        self.space.capacity = Capacity(16 << 20, Inodes(100, free_inodes))
+        (problem,) = self.problems()
         assert problem.kind is ProblemKind.DISK_FULL
+        assert problem.steps[0].action == "enlarge_disk"
         return problem
 
 
-def test_a_full_disk_names_its_largest_topics_and_one_whose_retention_helps() -> None:
+def plans(problem: Problem) -> list[list[str]]:
+    """Return the commands of each alternative after the first one."""
+    found = alternatives(problem.steps)[1:]
+    for step in problem.steps:
+        assert step.loses_records == any(word.startswith("delete") for word in step.command)
+    return [[" ".join(step.command[1:]) for step in plan] for plan in found]
+
+
+def test_a_full_disk_names_its_largest_topics_and_deletes_only_enough_old_segments() -> None:
     broker = Broker()
-    broker.store("state", 3, COMPACTED)
-    broker.store("events", 2)
+    broker.store("state", 6, COMPACTED)
+    broker.store("events", 5)
     problem = broker.full(150_000)
-    assert problem.cause.endswith(
-        "/data is full, and its largest topics are state (0.3 MB), events (0.2 MB)"
+    assert (
+        "is full, and its largest topics are state (600.4 kB), events (500.4 kB)" in problem.cause
     )
-    assert "'ottla config set retention.ms=1h --topic events'" in problem.remedy
-    assert "drain" not in problem.remedy
+    assert plans(problem) == [["topic delete-records events --partition 0 --before 2"]]
 
 
-def test_no_deletion_is_advised_if_it_would_leave_the_disk_full() -> None:
+def test_a_deletion_also_ends_the_warning_if_the_same_partition_can() -> None:
+    broker = Broker()
+    broker.store("events", 30)
+    broker.store("other", 2)
+    broker.full(1)
+    broker.space.free = RESERVE
+    broker.space.capacity = Capacity(RESERVE + 25_000_000)
+    assert plans(*broker.problems()) == [["topic delete-records events --partition 0 --before 25"]]
+    broker.space.capacity = Capacity(RESERVE + 99_000_000)
+    assert plans(*broker.problems()) == [["topic delete-records events --partition 0 --before 30"]]
+
+
+def test_no_deletion_is_advised_if_other_files_would_keep_the_disk_full() -> None:
+    broker = Broker(2)
+    broker.store("events", 2)
+    problem = broker.full(300_000)
+    assert "6.4 MB are not records of this broker" in problem.cause
+    assert plans(problem) == []
+
+
+def test_no_deletion_is_advised_if_the_disk_refuses_writes_although_it_has_space() -> None:
     broker = Broker()
     broker.store("events", 2)
-    broker.store("__consumer_offsets", 2)
-    assert broker.full(300_000).remedy == (
-        "enlarge the disk or remove other files from it; writes then resume without a restart"
-    )
+    problem = broker.full(0)
+    assert "quota" in problem.remedy
+    assert plans(problem) == []
+
+
+@pytest.mark.parametrize("why", ["internal", "protected", "restored", "unarchived", "tiered"])
+def test_some_records_are_never_given_up(why: str) -> None:
+    broker = Broker()
+    name = "__consumer_offsets" if why == "internal" else "t"
+    broker.store(name, 9, replace(PLAIN, is_tiered=why == "tiered"))
+    if why == "protected":
+        broker.cluster.state.configs[TOPIC, name] = {DELETION_PROTECTION: "true"}
+    holds = {"restored": Hold(is_suspended=True), "unarchived": Hold(1)}
+    broker.logs.set_holds(lambda log: holds.get(why, Hold()) if log.topic == name else Hold())
+    assert plans(broker.full(150_000)) == []
+    broker.store("small", 2)
+    assert plans(broker.full(150_000)) == [["topic delete-records small --partition 0 --before 2"]]
+
+
+def test_an_active_segment_counts_only_if_its_uncommitted_rest_is_small() -> None:
+    broker = Broker()
+    log = broker.store("events", 10, LogConfig())
+    log.note_high_watermark(9)
+    assert plans(broker.full(150_000)) == [["topic delete-records events --partition 0 --before 9"]]
+    log.note_high_watermark(3)
+    assert plans(broker.full(150_000)) == [["topic delete events"]]
 
 
 def test_an_unfinished_copy_is_cancelled_and_never_deleted() -> None:
     broker = Broker(2)
     broker.store("moving", 5, on=2)
-    remedy = broker.full(100_000).remedy
-    assert "free 0.5 MB of unfinished moves with 'ottla reassign cancel'" in remedy
-    assert "give up" not in remedy
-
-
-def test_advice_that_loses_nothing_comes_first() -> None:
-    broker = Broker(2)
-    broker.store("moving", 5, on=2)
     broker.store("events", 2)
-    remedy = broker.full(100_000).remedy
-    steps = ("enlarge", "reassign cancel", "broker drain 1", "give up", "delete-records events")
-    assert sorted(steps, key=remedy.index) == [*steps]
+    assert plans(broker.full(100_000)) == [["reassign cancel --topic moving"]]
 
 
-def test_topics_that_help_only_together_are_named_together() -> None:
+def test_a_deletion_cancels_the_moves_that_would_fill_the_disk_again() -> None:
+    broker = Broker(2)
+    broker.expect(broker.store("moving", 1, on=2), 50_000_000)
+    broker.store("events", 5)
+    assert plans(broker.full(250_000)) == [
+        ["reassign cancel --topic moving", "topic delete-records events --partition 0 --before 2"]
+    ]
+
+
+def test_a_drain_comes_before_a_deletion_and_needs_a_receiver_for_each_replica() -> None:
+    broker = Broker(2)
+    broker.store("events", 2)
+    deletion = ["topic delete-records events --partition 0 --before 1"]
+    assert plans(broker.full(100_000)) == [["broker drain 1"], deletion]
+    broker.cluster.add("everywhere", [1, 2])
+    assert plans(broker.full(100_000)) == [deletion]
+
+
+def test_topics_that_help_only_together_are_in_one_alternative() -> None:
     broker = Broker()
     for name, batches in ("small", 1), ("large", 3), ("medium", 2):
         broker.store(name, batches)
-    assert "large --before end' (that helps only for 2 topics together: also medium);" in (
-        broker.full(400_000).remedy
-    )
+    assert plans(broker.full(450_000)) == [
+        [
+            "topic delete-records large --partition 0 --before 3",
+            "topic delete-records medium --partition 0 --before 2",
+        ]
+    ]
+
+
+def test_many_small_partitions_are_emptied_with_one_command() -> None:
+    broker = Broker()
+    broker.cluster.add("events", *[[1]] * 8)
+    for index in range(8):
+        broker.open("events", index, 1)
+    assert plans(broker.full(650_000)) == [["topic delete-records events --before end"]]
 
 
 def test_a_compacted_topic_can_only_be_deleted_whole() -> None:
     broker = Broker()
     broker.store("state", 3, COMPACTED)
     broker.store("events", 1)
-    remedy = broker.full(200_000).remedy
-    assert "'ottla topic delete state'" in remedy
-    assert "events" not in remedy
+    assert plans(broker.full(200_000)) == [["topic delete state"]]
 
 
-def test_a_full_disk_names_the_archive_and_never_the_total_retention_of_a_tiered_topic() -> None:
+def test_a_tiered_topic_leaves_only_archived_segments_to_the_archive() -> None:
     broker = Broker()
-    log = broker.store("t", 2, LogConfig(is_tiered=True))
-    broker.disk.manager.note_high_watermark(log.topic_id, 0, 2)
-    broker.disk.manager.set_holds(lambda _: Hold(1))
-    problem = broker.full(1)
+    broker.store("t", 4, replace(PLAIN, is_tiered=True))
+    broker.logs.set_holds(lambda _: Hold(2, tiered_start_offset=0))
+    problem = broker.full(150_000)
     assert "not archived" in problem.cause
-    assert "'ottla config set local.retention.ms=1h --topic t'" in problem.remedy
-    assert "give up" not in problem.remedy
+    assert plans(problem) == [["config set local.retention.ms=1000 --topic t"]]
+    assert plans(broker.full(250_000)) == []
+
+
+def test_without_inodes_the_topic_with_the_most_segments_is_named_and_not_the_largest() -> None:
+    broker = Broker()
+    broker.store("orders", 40, LogConfig())
+    problem = broker.full(0, free_inodes=0)
+    assert "its inodes are used up" in problem.cause
+    assert plans(problem) == []
+    broker.store("ticks", 20)
+    broker.cluster.state.configs[TOPIC, "ticks"] = {"segment.ms": "1"}
+    problem = broker.full(0, free_inodes=0)
+    assert "the most segments are ticks (20), orders (1)" in problem.cause
+    assert plans(problem) == [
+        [
+            "config unset segment.ms --topic ticks",
+            "topic delete-records ticks --partition 0 --before 16",
+        ]
+    ]
+
+
+def test_a_low_disk_is_a_warning_that_offers_no_deletion_and_ends() -> None:
+    broker = Broker()
+    broker.store("events", 9)
+    broker.space.note(RESERVE + 500_000)
+    (problem,) = broker.problems()
+    assert (problem.kind, problem.is_warning, plans(problem)) == (ProblemKind.DISK_LOW, True, [])
+    assert "/data has only 500.0 kB of 16.8 MB free for new records" in problem.cause
+    broker.space.note(RESERVE + 900_000)
+    assert broker.problems() == []
+
+
+def test_a_move_counts_against_the_headroom_until_it_ends() -> None:
+    broker = Broker(2)
+    log = broker.store("moving", 1, on=2)
+    stored_bytes = log.size_bytes
+    broker.space.note(RESERVE + 5_000_000)
+    for _subscription in range(2):
+        broker.expect(log, stored_bytes + 4_900_000)
+    headroom = broker.headroom()
+    assert (headroom.left_bytes, headroom.accepted_bytes) == (100_000, 4_900_000)
+    (problem,) = broker.problems()
+    assert "after 4.9 MB that it still has to copy" in problem.cause
+    assert plans(problem) == [["reassign cancel --topic moving"]]
+    broker.cluster.reassign(name="moving")
+    assert broker.headroom().left_bytes == 5_000_000
 
 
 def test_a_failed_directory_names_its_error() -> None:
