@@ -312,6 +312,50 @@ def test_a_replica_is_moved_to_another_directory(tmp_path: Path) -> None:
         assert (there / "moved-0").is_dir()
 
 
+def test_queued_moves_between_disks_outlast_a_kill_and_are_all_cancelled(tmp_path: Path) -> None:
+    old, new = (tmp_path / name for name in ("old", "new"))
+    with Cluster(brokers=1, settings={"log.dirs": f"{old},{new}"}) as cluster:
+        broker = ("--alter", "--entity-type", "brokers", "--entity-name", "1")
+        tool(cluster, CONFIGS, *broker, "--add-config", f"cordoned.log.dirs={new}")
+        tool(cluster, TOPICS, "--create", "--topic", "moved", "--partitions", "5")
+        producer = confluent_kafka.Producer({"bootstrap.servers": cluster.bootstrap})
+        for number in range(50):
+            producer.produce("moved", bytes(100_000), partition=number % 5)
+        assert producer.flush(SECONDS_MAX) == 0
+        del producer
+        assert not [*new.glob("moved-?")]
+        tool(cluster, CONFIGS, *broker, "--add-config", f"cordoned.log.dirs={old}")
+        partitions = [
+            {"topic": "moved", "partition": index, "replicas": [1], "log_dirs": [str(new)]}
+            for index in range(5)
+        ]
+        plan = tmp_path / "plan.json"
+        plan.write_text(json.dumps({"version": 1, "partitions": partitions}))
+
+        def reassign(*arguments: str) -> str:
+            return tool(cluster, REASSIGN, "--reassignment-json-file", str(plan), *arguments)
+
+        def kill_and_verify() -> str:
+            cluster.kill(1)
+            cluster.start(1)
+            cluster.wait_in_sync("moved")
+            return reassign("--verify")
+
+        reassign("--execute", "--replica-alter-log-dirs-throttle", "1000")
+        wait_until(lambda: [*new.glob("moved-?")])
+        assert kill_and_verify().count("is still in progress") == 5
+        assert reassign("--cancel").count(f"moving log directory to {old}") == 5
+        assert kill_and_verify().count(f"is not being moved from log dir {old} to {new}") == 5
+        assert not [*new.glob("moved-?")]
+
+        reassign("--execute", "--replica-alter-log-dirs-throttle", "0")
+        assert kill_and_verify().count("is still in progress") == 5
+        assert not [*new.glob("moved-?")]
+        reassign("--execute", "--additional", "--replica-alter-log-dirs-throttle", "50000000")
+        wait_until(lambda: not [*old.glob("moved-?")])
+        assert reassign("--verify").count("completed successfully") == 5
+
+
 def verify(cluster: Cluster, plan: Path, expected: str) -> str:
     """Verify the plan until the tool prints `expected`. Returns that output."""
     arguments = ("--verify", "--reassignment-json-file", str(plan))

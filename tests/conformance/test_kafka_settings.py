@@ -14,6 +14,7 @@ import pytest
 from broker.server.settings import NodeSettings
 from broker.settings.declared import declared
 from broker.settings.loading import load
+from ottla.core.configs.broker_configs import RUN_TIME_BROKER_CONFIGS
 from ottla.core.configs.config_spec import ConfigSpec
 from ottla.core.configs.group_configs import GROUP_CONFIGS, STREAMS_ASSIGNOR_NAME
 from ottla.core.configs.topic_configs import SCHEMA_CONFIGS, TOPIC_CONFIGS
@@ -59,13 +60,18 @@ def admitted() -> list[list[str]]:
     return [line.split("\t") for line in output.splitlines()]
 
 
+def is_out_of_range(config: ConfigSpec | None, value: str) -> bool:
+    if config is None or config.allowed.startswith("Kafka's default"):
+        return False
+    return config.fault(config.canonical(value)) is not None
+
+
 def is_refused(kind: str, name: str, value: str) -> bool:
     """Whether Ottla implements the setting, but not with this value."""
     if kind != "broker":
-        config = (TOPIC_CONFIGS if kind == "topic" else GROUP_CONFIGS).get(name)
-        if config is None or config.allowed.startswith("Kafka's default"):
-            return False
-        return config.fault(config.canonical(value)) is not None
+        return is_out_of_range(
+            (TOPIC_CONFIGS if kind == "topic" else GROUP_CONFIGS).get(name), value
+        )
     if name not in declared(NodeSettings):
         return False
     required = {"OTTLA_NODE_ID": "1", "OTTLA_CLUSTER_ID": CLUSTER_ID}
@@ -93,6 +99,11 @@ def test_ranges_admit_what_kafkas_admit_unless_the_manual_says_why(admitted) -> 
         for name in re.findall(r"`(.*?)`", names)
     }
     refused = {(name, value) for kind, name, value in admitted if is_refused(kind, name, value)}
+    refused |= {
+        (name, value)
+        for kind, name, value in admitted
+        if kind == "broker" and is_out_of_range(RUN_TIME_BROKER_CONFIGS.get(name), value)
+    }
     assert refused == {
         (name, value)
         for _, name, value in admitted

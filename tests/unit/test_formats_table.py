@@ -26,6 +26,7 @@ WRITTEN = {
     "`*.log`": MAGIC,
     "`*.txnindex`": transaction_index._VERSION,
     "`used-logs`": 0,  # it has no version field
+    "`pending-moves`": 0,  # it has no version field
     "`voter.mark`": int(bootstrap._VERSIONS[-1]),
     "`metadata.copy`": metadata_copy.VERSION,
     "`first.users`": first_users.VERSION,

@@ -3,12 +3,14 @@ import kafka.server.KafkaConfig;
 import org.apache.kafka.common.config.ConfigDef;
 import org.apache.kafka.common.config.ConfigException;
 import org.apache.kafka.coordinator.group.GroupConfig;
+import org.apache.kafka.server.config.QuotaConfig;
 import org.apache.kafka.storage.internals.log.LogConfig;
 
 /** Prints values at the edges of what Kafka admits: a line has a kind, a name and a value. */
 public class Admitted {
     public static void main(String[] arguments) {
         print("broker", KafkaConfig.configDef().configKeys());
+        print("broker", QuotaConfig.brokerQuotaConfigs().configKeys());
         print("topic", LogConfig.configKeys());
         print("group", GroupConfig.CONFIG_DEF.configKeys());
     }

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import json
+import subprocess
+import sys
 from pathlib import Path
 
 import confluent_kafka
@@ -67,6 +70,7 @@ def test_nothing_is_lost_by_moving(tmp_path: Path) -> None:
         move_to(here)
         cluster.kill(1)
         cluster.restart(1)
+        wait_until(lambda: is_in(here))
         send(100)
         assert read_all(cluster, len(sent)) == sent
         mover.close()
@@ -90,3 +94,24 @@ def test_empty_partitions_have_leaders_after_an_emptied_disk_is_retired(tmp_path
             return {one.leader for one in topic.partitions.values()}
 
         wait_until(lambda: leaders() == {1})
+
+
+def test_commands_cordon_a_disk_show_that_and_end_it(tmp_path: Path) -> None:
+    old, new = tmp_path / "a", tmp_path / "b"
+    with Cluster(brokers=1, settings={"log.dirs": f"{old},{new}"}) as cluster:
+
+        def ottla(line: str) -> str:
+            command = [sys.executable, "-m", "ottla", *line.split(), "-b", cluster.bootstrap]
+            return subprocess.check_output(command, text=True, timeout=SECONDS_MAX)
+
+        def cordoned() -> list[bool]:
+            directories = json.loads(ottla("broker describe 1 --json"))["directories"]
+            return [directory["cordoned"] for directory in directories]
+
+        ottla(f"config set cordoned.log.dirs={old}/ --broker 1")
+        cluster.restart(1)
+        ottla("topic create later --partitions 4")
+        wait_until(lambda: len([*new.glob("later-?")]) == 4)
+        assert cordoned() == [True, False]
+        ottla("config unset cordoned.log.dirs --broker 1")
+        assert cordoned() == [False, False]

@@ -258,3 +258,18 @@ def test_a_followers_rate_applies_after_a_bounded_start_if_the_leader_has_none(m
     pair.follow()
     pair.pass_time(3_000)
     assert 2_000 <= pair.throttle_in.bytes_taken <= 2_000 + 1_000 + BATCH
+
+
+@pytest.mark.parametrize("side", ["out", "in"])
+def test_a_rate_of_zero_pauses_only_the_listed_replicas_until_it_is_raised(side: str) -> None:
+    pair = Pair(records=400, partitions=2, **{f"rate_{side}": 0})
+    throttle(pair, *(("*", "") if side == "out" else ("", "*")))
+    pair.follow()
+    pair.talk()
+    paused_size = size_of(pair.followers[0])
+    pair.pass_time(60_000)
+    assert size_of(pair.followers[0]) == paused_size < size_of(pair.leaders[0]) // 2
+    assert size_of(pair.followers[1]) == size_of(pair.leaders[1])
+    getattr(pair, f"throttle_{side}").set_rate(10**9)
+    pair.pass_time(5_000)
+    assert size_of(pair.followers[0]) == size_of(pair.leaders[0])
