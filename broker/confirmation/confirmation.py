@@ -22,7 +22,7 @@ from controller.metadata.rules import rules_of
 from controller.metadata.state import BrokerRegistration
 from ottla.core.errors import ProtocolError
 from ottla.core.health.problems import Problem, ProblemKind
-from ottla.core.health.steps import Action, command_step, manual_step
+from ottla.core.health.steps import Action, Step, command_step, manual_step
 from ottla.core.levels import Level
 from storage.process.tasks import repeat, start_in
 
@@ -155,15 +155,7 @@ class Confirmation:
                 ProblemKind.BROKER_ISOLATED,
                 f"no controller confirms broker {self._node_id}, and the other brokers are silent "
                 "or report it as fenced, so it sends its clients away",
-                manual_step(
-                    Action.REPAIR_NETWORK,
-                    "check the network between this broker and the other nodes",
-                    node_ids=[self._node_id],
-                ),
-                manual_step(Action.START_NODE, "start them").only_if("if they are down"),
-                command_step(
-                    "{} lets clients read what it has", "broker", "serve-reads", self._node_id
-                ).only_if("if all of them stay down"),
+                *isolation_steps(self._node_id),
             )
         elif self._machine.has_consent:
             yield Problem.with_steps(
@@ -296,3 +288,14 @@ class Confirmation:
             report = None
         self._machine.on_outcome(peer.broker_id, number, report)
         self._conclude()
+
+
+def isolation_steps(broker_id: int) -> tuple[Step, ...]:
+    """Return the remedy for a broker that hears neither a controller nor most other brokers."""
+    text = "check the network between this broker and the other nodes"
+    serve = command_step("{} lets clients read what it has", "broker", "serve-reads", broker_id)
+    return (
+        manual_step(Action.REPAIR_NETWORK, text, node_ids=[broker_id]),
+        manual_step(Action.START_NODE, "start them").only_if("if they are down"),
+        serve.only_if("if all of them stay down"),
+    )

@@ -6,8 +6,10 @@ import logging
 from typing import TYPE_CHECKING
 
 from broker.api.handlers.calls.serving import CallContext, CallHandler
+from broker.confirmation.confirmation import isolation_steps
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.standing import Standing
+from ottla.core.health.steps import remedy_text
 from ottla.protocol.calls import table
 from ottla.protocol.calls.call import NoArguments
 
@@ -44,14 +46,11 @@ async def serve_reads(context: CallContext, arguments: NoArguments) -> Standing:
             f"no controller confirms broker {services.node_id}, and most other brokers are silent, "
             "so it serves only what the remaining replicas confirm"
         )
-        remedy = (
-            "check the network between this broker and the silent nodes; if they are down, "
-            f"'ottla broker serve-reads {services.node_id}' lets clients read what it has"
-        )
-        return Standing(services.node_id, refusal, cause, remedy)
+        steps = isolation_steps(services.node_id)
+        return Standing(services.node_id, refusal, cause, remedy_text(steps), steps=steps)
     if problem is None:
         return Standing(services.node_id, refusal, is_confirmed=verdict is None)
-    return Standing(services.node_id, refusal, problem.cause, problem.remedy)
+    return Standing(services.node_id, refusal, problem.cause, problem.remedy, steps=problem.steps)
 
 
 def _refusal(broker_id: int, verdict: Verdict | None, state: ClusterState) -> str:

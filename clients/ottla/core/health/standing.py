@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from ottla.core.health.steps import Step
+
 
 @dataclass(frozen=True, slots=True)
 class Standing:
@@ -15,3 +17,5 @@ class Standing:
     remedy: str = ""
     is_confirmed: bool = False
     """Whether a controller confirms the broker, which proves that the cluster runs."""
+    steps: tuple[Step, ...] = ()
+    """The steps of `remedy`."""

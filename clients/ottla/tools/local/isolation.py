@@ -22,7 +22,7 @@ from ottla.client.security import Security
 from ottla.core.errors import OttlaError
 from ottla.core.health.problems import ProblemKind, ReportedProblem
 from ottla.core.health.standing import Standing
-from ottla.core.health.steps import Action, manual_step, printable
+from ottla.core.health.steps import Action, manual_step, printable, steps_as_json, steps_from_json
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.metadata_request import MetadataRequest
 from ottla.protocol.messages.metadata_response import MetadataResponse
@@ -49,13 +49,15 @@ def isolation_at(address: str, security: Security | None) -> Isolation | None:
             if not standing.cause:
                 return None
             metadata = connection.request(ApiKey.METADATA, MetadataRequest([]), MetadataResponse)
-    except OttlaError:
+        steps = steps_from_json(steps_as_json(standing.steps))  # this checks them
+    except (OttlaError, ValueError, KeyError):
         return None
     problem = ReportedProblem(
         f"node {standing.broker_id}",
         ProblemKind.BROKER_ISOLATED.value,
         printable(standing.cause),
         printable(standing.remedy),
+        steps,
     )
     others = [
         BrokerDescription(one.node_id, one.host, one.port, one.rack)

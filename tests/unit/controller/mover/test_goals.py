@@ -354,3 +354,91 @@ def test_a_drain_is_not_reached_if_a_folder_is_set_aside_just_before_its_end(lev
     assert state_of(cluster, DRAIN) is (GoalState.ACTIVE if level == 30 else GoalState.REACHED)
     broker = cluster.state.brokers[3]
     assert record_from_message(record_message(broker)) == broker
+
+
+def commands(obstacle):
+    return [" ".join(step.command[1:]) or step.action for step in obstacle.steps]
+
+
+def test_a_fill_takes_over_the_replicas_of_a_dead_broker():
+    """Cruise Control 339 and 2173: adding a broker succeeds, and leaves the dead replicas."""
+    cluster = cluster_of(4, partitions=8)
+    cluster.fence(3)
+    cluster.ask(FILL)
+    (waiting,) = progress(cluster).waiting
+    assert waiting.startswith("broker 3 is down, and has replicas of 8 partitions")
+    assert waiting.endswith("start broker 3; if it is gone for good, run 'ottla broker remove 3'")
+    cluster.round(DELAY_MS)
+    cluster.settle()
+    assert state_of(cluster, FILL) is GoalState.REACHED
+    assert {frozenset(one.isr) for one in cluster.partitions()} == {frozenset({1, 2, 4})}
+
+
+def test_a_fill_takes_no_more_than_its_share_from_dead_brokers():
+    cluster = HealingCluster(6, heals=False)
+    cluster.add("t", *([1, 5], [2, 6], [3, 5], [1, 6], [2, 5], [3, 6]) * 2)
+    cluster.fence(5), cluster.fence(6)
+    cluster.ask(FILL)
+    cluster.round(DELAY_MS)
+    cluster.settle()
+    assert (state_of(cluster, FILL), len(cluster.on(4))) == (GoalState.REACHED, 6)
+
+
+def test_a_fill_that_would_cost_a_rack_is_blocked_and_not_reached():
+    """Cruise Control 65: a goal is reported as fixed, although no replica has moved."""
+    cluster = cluster_of(4, partitions=8, racks="abca")
+    cluster.fence(3)
+    cluster.ask(FILL)
+    cluster.round(DELAY_MS)
+    cluster.settle()
+    assert (state_of(cluster, FILL), cluster.on(4)) == (GoalState.ACTIVE, [])
+    assert progress(cluster).is_blocked
+    assert commands(*progress(cluster).obstacles) == ["start_node", "broker remove 3"]
+    cluster.boot(3)
+    cluster.settle()
+    assert (state_of(cluster, FILL), len(cluster.on(4))) == (GoalState.REACHED, 4)
+
+
+def test_healing_does_not_count_a_broker_as_filled_while_its_share_has_no_leader():
+    cluster = HealingCluster(1)
+    cluster.boot(2)
+    cluster.add("t", *[[2]] * 6)
+    cluster.lose(2)
+    cluster.boot(3)
+    assert cluster.state.brokers[3].awaits_fill
+    cluster.round(DELAY_MS)
+    cluster.settle()
+    assert cluster.state.brokers[3].awaits_fill
+    cluster.boot(2)
+    cluster.round(DELAY_MS), cluster.round(DELAY_MS)
+    cluster.settle()
+    assert cluster.on(3)
+
+
+def test_a_removal_is_advised_only_after_a_broker_that_can_receive_the_replicas():
+    """Redpanda 11899: a decommission that cannot allocate hangs without a reason."""
+    cluster = cluster_of(3)
+    cluster.fence(3)
+    with pytest.raises(ProtocolError, match="add a broker, then run 'ottla broker remove 3'"):
+        cluster.ask(REBALANCE)
+
+
+def test_an_unclean_election_is_advised_only_for_the_blocked_partitions():
+    cluster = HealingCluster(4, heals=False)
+    cluster.add("t", [2], [3])
+    cluster.fence(2), cluster.fence(3)
+    cluster.ask(DRAIN)
+    (obstacle,) = progress(cluster).obstacles
+    elect = "leader elect --unclean --topic t --partition 1"
+    assert commands(obstacle) == ["start_node", "replace_node", elect]
+    assert [step.loses_records for step in obstacle.steps] == [False, True, True]
+
+
+def test_a_users_move_to_a_dead_broker_is_cancelled_and_not_drained():
+    """A drain waits for the user's move, so advising it would be a circle."""
+    cluster = cluster_of(4)
+    cluster.reassign(1, 2, 4)
+    cluster.lose(4)
+    (obstacle,) = cluster.decide().moves.obstacles
+    assert commands(obstacle) == ["start_node", "reassign cancel --topic t"]
+    assert obstacle.remedy.endswith("run 'ottla reassign cancel --topic t'")
