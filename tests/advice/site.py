@@ -188,6 +188,9 @@ class Site(ABC):
 
         self.wait_until(are_serving, f"the brokers {broker_ids}")
 
+    def wait_for_finding(self, kind: str) -> None:
+        self.wait_until(lambda: any(entry.kind == kind for entry in self.read_advice([kind])), kind)
+
     # ---- for the operator
 
     def prepare(self) -> None:
