@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 from broker.mirror.differences import NAMES_MAX, Differences
 from ottla.core.health.problems import Problem, ProblemKind, named
 from ottla.core.health.remedies import inspection_step
-from ottla.core.health.steps import Action, command_step, manual_step
+from ottla.core.health.steps import Action, Step, command_step, manual_step
 from ottla.core.text.units import time_text
 from ottla.protocol.calls.mirror import (
     MIRRORING,
@@ -195,7 +195,9 @@ def problems_of(
     if stopped := [one for one in status.topics if one.state == STOPPED]:
         topics = named("topic", [one.name for one in stopped])
         cause = f"the mirror '{name}' has stopped {topics}: {stopped[0].reason}"
-        yield Problem.with_steps(ProblemKind.MIRROR_STOPPED, cause, step)
+        yield Problem.with_steps(
+            ProblemKind.MIRROR_STOPPED, cause, *_stopped_steps(name, stopped[0])
+        )
     following = [one for one in status.copies if one.state != STOPPED]
     lag_ms = max((one.lag_ms or 0 for one in following), default=0)
     severities = (WARNING, PROBLEM) if is_lasting else (WARNING,)
@@ -217,6 +219,17 @@ def problems_of(
     else:
         return
     yield Problem.with_steps(ProblemKind.MIRROR_BEHIND, f"the mirror '{name}' {cause}", step)
+
+
+def _stopped_steps(link: str, topic: TopicStatus) -> list[Step]:
+    """Return the ways out for a stopped copy. Each of them keeps its records."""
+    choice = (link, "--topic", topic.name)
+    failover = command_step("{} opens the copy for writes", "mirror", "failover", *choice)
+    if topic.reason == DELETED:
+        return [failover]
+    text = "{} sets the copy aside and restarts"
+    anew = command_step(text, "mirror", "resume", *choice, "--copy-anew")
+    return [anew.only_if("to follow the source again"), failover.only_if("otherwise")]
 
 
 def not_running(name: str) -> Problem:

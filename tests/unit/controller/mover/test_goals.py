@@ -430,8 +430,8 @@ def test_an_unclean_election_is_advised_only_for_the_blocked_partitions():
     cluster.ask(DRAIN)
     (obstacle,) = progress(cluster).obstacles
     elect = "leader elect --unclean --topic t --partition 1"
-    assert commands(obstacle) == ["start_node", "replace_node", elect]
-    assert [step.loses_records for step in obstacle.steps] == [False, True, True]
+    assert commands(obstacle) == ["start_node", elect]
+    assert [step.loses_records for step in obstacle.steps] == [False, True]
 
 
 def test_a_users_move_to_a_dead_broker_is_cancelled_and_not_drained():
