@@ -132,6 +132,35 @@ def test_a_secure_cluster_returns_after_all_its_nodes_were_killed(user: User) ->
     assert consumed.output == "kept\n"
 
 
+def test_the_doctors_steps_start_killed_nodes_and_recover_nothing(user: User) -> None:
+    user.well("up", "--detach", "--port", first_port(3))
+    user.well("topic", "create", "orders", "--partitions", "3")
+    user.well("produce", "orders", stdin="kept\n")
+
+    def follow(kind: str) -> None:
+        def steps() -> list[dict[str, list[str]]]:
+            findings = user.ottla("doctor", "--json").json["findings"]
+            commands = [step.get("command", []) for found in findings for step in found["steps"]]
+            assert "recover" not in str(findings).replace("recovery.md", "")
+            assert all(command[1] in ("up", "restart") for command in commands if command)
+            kinds = {found["kind"] for found in findings}
+            return findings[0]["steps"] if kind in kinds else []
+
+        (step,) = wait_until(steps)
+        user.well(*step["command"][1:])
+        wait_until(lambda: user.ottla("doctor").code == 0)
+
+    user.well("kill", "1")
+    follow("node_stopped")
+    user.well("kill", "1")
+    user.well("kill", "2")
+    follow("no_quorum")
+    user.well("down")
+    follow("cluster_stopped")
+    consumed = user.well("consume", "orders", "--from-beginning", "--max-messages", "1")
+    assert consumed.output == "kept\n"
+
+
 def test_the_foreground_outlives_a_killed_node_and_stops_its_successor(user: User) -> None:
     terminal = Terminal(user, "up", "--port", first_port(3))
     terminal.wait_for("Ctrl-C stops")
