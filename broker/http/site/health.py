@@ -18,6 +18,7 @@ from ottla.core.health.problems import ReportedProblem, decode_problems
 from ottla.core.health.unseen import Reason, Unseen
 from ottla.core.identifiers import uuid_text
 from ottla.core.levels import Level
+from ottla.tools.local.diagnosis.nodes import AUTO_JOIN
 from ottla.tools.local.diagnosis.partitions import UNCLEAN
 from ottla.tools.local.doctor import AddressFacts, BrokerPlace, ClusterFacts
 from storage.process.slicing import paced
@@ -59,6 +60,7 @@ def metadata_facts(
     *,
     node_id: int,
     controller_id: int | None,
+    auto_join: bool,
 ) -> ClusterFacts:
     """Return what the broker `node_id` knows about the brokers and about `topics`."""
     partitions, targets, unclean, eligible = [], {}, {}, {}
@@ -74,6 +76,8 @@ def metadata_facts(
             if one.is_reassigning:
                 targets[topic.name, one.index] = one.target_replicas
     members = {i: row for i, row in rows.items() if row.state != "fenced"}
+    settings = {broker_id: {DRAINED.name: "true"} for broker_id in drained_brokers(state)}
+    settings.setdefault(node_id, {})[AUTO_JOIN] = str(auto_join).lower()
     silence = f"broker {node_id} gets no response from it"
     return ClusterFacts(
         addresses=[
@@ -88,7 +92,7 @@ def metadata_facts(
         ],
         partitions=partitions,
         places={i: BrokerPlace(_host(row.address), row.rack) for i, row in members.items()},
-        settings={broker_id: {DRAINED.name: "true"} for broker_id in drained_brokers(state)},
+        settings=settings,
         topic_settings=unclean,
         targets=targets,
         eligible=eligible,

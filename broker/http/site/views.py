@@ -190,7 +190,12 @@ class UserView:
         everything = [*state.topics.values()]
         topics = [one for one in paced(everything) if self._sees(ResourceType.TOPIC, one.name)]
         facts = metadata_facts(
-            state, topics, rows, node_id=self._services.node_id, controller_id=controller_id
+            state,
+            topics,
+            rows,
+            node_id=self._services.node_id,
+            controller_id=controller_id,
+            auto_join=self._settings.addresses.auto_join,
         )
         count_replicas(rows, facts.partitions)
         health = Health(state.cluster_id, controller_id, snapshot is not None, [*rows.values()], [])

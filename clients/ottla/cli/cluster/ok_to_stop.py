@@ -88,8 +88,11 @@ def _obstacles(admin: Admin, node_id: int) -> list[Obstacle]:
     from ottla.client.errors import DeadlineError, NoClusterError
     from ottla.client.inspection.stopping import find_obstacles
     from ottla.core.health.ok_to_stop import Obstacle
+    from ottla.core.health.steps import Action, manual_step
 
     try:
         return find_obstacles(admin, node_id)
     except (DeadlineError, NoClusterError) as error:
-        return [Obstacle(f"the state of the cluster is not known: {error}")]
+        step = manual_step(Action.INVESTIGATE, "'ottla doctor' shows the cause")
+        reason = f"the state of the cluster is not known: {error}; {step.text}"
+        return [Obstacle(reason, steps=(step,))]

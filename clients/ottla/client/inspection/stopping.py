@@ -13,11 +13,14 @@ from ottla.client.inspection.survey import (
 from ottla.client.model import QuorumDescription
 from ottla.core.errors import OttlaError
 from ottla.core.health.ok_to_stop import Obstacle, VoterState, obstacles_to_stop
+from ottla.core.health.steps import Action, manual_step
 from ottla.core.machines import machine_of_node
 
+_OTHER_USER = manual_step(
+    Action.CHANGE_CLIENTS, "use a user with Describe and DescribeConfigs on all topics"
+)
 _HIDDEN = Obstacle(
-    "the broker has topics that this user cannot check; use a user with Describe and "
-    "DescribeConfigs on all topics"
+    f"the broker has topics that this user cannot check; {_OTHER_USER.text}", steps=(_OTHER_USER,)
 )
 
 

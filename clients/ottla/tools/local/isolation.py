@@ -20,9 +20,9 @@ from ottla.client.model import BrokerDescription
 from ottla.client.options import ClientOptions
 from ottla.client.security import Security
 from ottla.core.errors import OttlaError
-from ottla.core.health.problems import ProblemKind, ReportedProblem
+from ottla.core.health.problems import Problem, ProblemKind, ReportedProblem
 from ottla.core.health.standing import Standing
-from ottla.core.health.steps import Action, manual_step, printable, steps_as_json, steps_from_json
+from ottla.core.health.steps import Action, manual_step, steps_as_json, steps_from_json
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.metadata_request import MetadataRequest
 from ottla.protocol.messages.metadata_response import MetadataResponse
@@ -52,13 +52,8 @@ def isolation_at(address: str, security: Security | None) -> Isolation | None:
         steps = steps_from_json(steps_as_json(standing.steps))  # this checks them
     except (OttlaError, ValueError, KeyError):
         return None
-    problem = ReportedProblem(
-        f"node {standing.broker_id}",
-        ProblemKind.BROKER_ISOLATED.value,
-        printable(standing.cause),
-        printable(standing.remedy),
-        steps,
-    )
+    reported = Problem(ProblemKind.BROKER_ISOLATED, standing.cause, standing.remedy, standing.steps)
+    problem = ReportedProblem.from_json(f"node {standing.broker_id}", reported.as_json())
     others = [
         BrokerDescription(one.node_id, one.host, one.port, one.rack)
         for one in metadata.brokers

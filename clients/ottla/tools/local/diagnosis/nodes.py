@@ -26,7 +26,7 @@ from ottla.tools.local.findings import (
     start_step,
 )
 
-_AUTO_JOIN: Final = "controller.quorum.auto.join.enable"
+AUTO_JOIN: Final = "controller.quorum.auto.join.enable"
 _VOTERS_MIN: Final = 3
 """A smaller quorum does not survive the loss of a voter."""
 _OF_MISSING_NODES: Final = {ProblemKind.NO_QUORUM.value, ProblemKind.BROKER_ISOLATED.value}
@@ -191,7 +191,7 @@ def _give_up_voter(facts: ClusterFacts, node_id: int) -> list[Step]:
     if responding_count >= _VOTERS_MIN and responding_count % 2 == 1:
         return [remove.only_if(condition)]
     text = "start a node with the same node.id on an empty disk"
-    if any(settings.get(_AUTO_JOIN) == "true" for settings in facts.settings.values()):
+    if any(settings.get(AUTO_JOIN) == "true" for settings in facts.settings.values()):
         text += ", which replaces the voter by itself"
         return [manual_step(Action.REPLACE_NODE, text, node_ids=[node_id]).only_if(condition)]
     text += " with --join, and follow what it reports"
