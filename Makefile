@@ -39,6 +39,7 @@ help:
 
 $(READY): pyproject.toml clients/pyproject.toml constraints.txt
 	@$(or $(PYTHON),false) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { echo "Ottla needs Python $(lastword $(VERSIONS)) to $(firstword $(VERSIONS)), with venv; install one, or name one with 'make PYTHON=/path/to/python …'"; exit 1; }
+	@$(if $(STOP_FIRST),test ! -d .ottla || test ! -x $(BIN)/ottla || $(BIN)/ottla down || true)
 	@grep -qsF "$(abspath $(BIN))/" $(BIN)/pip && test "$(call version_of,$(PYTHON))" = "$(call version_of,$(BIN)/python)" || \
 	  { echo "$(PYTHON) -m venv --clear --without-pip $(VENV)"; $(PYTHON) -m venv --clear --without-pip $(VENV); }
 	$(INSTALL) -e './clients[app]' -e .
@@ -52,6 +53,9 @@ $(GROUP)%: $(READY)
 examples: $(GROUP)examples
 
 ##@ Run
+
+# Running brokers stop before an installation replaces their libraries.
+up down: STOP_FIRST := yes
 
 up: $(READY) ## Start three brokers on loopback; data stays in .ottla/
 	@$(BIN)/ottla up --detach

@@ -65,6 +65,23 @@ def test_a_moved_clone_is_installed_again(tmp_path):
     assert "install.py" in up(clone.rename(tmp_path / "moved"), "--dry-run")
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("target", ["up", "down"])
+def test_running_brokers_stop_before_their_libraries_are_replaced(tmp_path, target):
+    for name in (".ottla/cluster", "clients/pyproject.toml", "pyproject.toml", "constraints.txt"):
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / name).touch()
+    (tmp_path / ".venv/bin").mkdir(parents=True)
+    (tmp_path / ".venv/bin/pip").write_text(f"#!{tmp_path.resolve()}/.venv/bin/python\n")
+    for name, script in {"ottla": 'echo "$1" >>calls', "python": "true"}.items():
+        (tmp_path / ".venv/bin" / name).write_text(f"#!/bin/sh\n{script}\n")
+        (tmp_path / ".venv/bin" / name).chmod(0o755)
+    for _ in range(2):  # the second run has nothing to install
+        make("-C", tmp_path, "-f", ROOT / "Makefile", target, "INSTALL=echo >>calls install")
+    calls = [line.split()[0] for line in (tmp_path / "calls").read_text().splitlines()]
+    assert calls == ["down", "install", target, target]
+
+
 def python_that_make_chooses(folder, commands):
     """`commands` has the version that each command reports, or None if the command fails."""
     for name, version in commands.items():

@@ -29,8 +29,9 @@ NO_WAY_BACK = "This cannot be undone: no node can run an older release afterward
 def upgrade() -> None:
     """Show which release each node runs, and finalize an upgrade.
 
-    First install the new release on one node after the other. Until you finalize the upgrade, each
-    node can go back to the previous release.
+    First restart one node after the other with the new release. Install it into a new folder, or
+    while the node is stopped. Until you finalize the upgrade, each node can go back to the previous
+    release.
     """
 
 
