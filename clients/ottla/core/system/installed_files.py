@@ -127,7 +127,7 @@ class InstalledFiles:
         OSError if they were replaced.
         """
         source = os.path.join(os.path.dirname(os.path.abspath(__file__)), "installed_files.py")
-        if not self.descriptors or source not in self._index.files:
+        if isinstance(self._copy, bytes) or source not in self._index.files:
             if replaced := self.first_replaced(is_thorough=True):
                 raise OSError(_refusal(replaced))
             return ""
@@ -190,8 +190,10 @@ class InstalledFiles:
     def _read(self, position: int, size: int) -> bytes:
         if isinstance(self._copy, bytes):
             return self._copy[position : position + size]
-        assert sys.platform != "win32"
-        return os.pread(self._copy, size, position)
+        if sys.platform == "win32":
+            raise OSError("Windows runs no node")
+        else:  # noqa: RET506  (for the type checker)
+            return os.pread(self._copy, size, position)
 
 
 class _Loader(SourceFileLoader):
