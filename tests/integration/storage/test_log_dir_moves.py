@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import json
-import subprocess
-import sys
+from functools import partial
 from pathlib import Path
 
 import confluent_kafka
@@ -13,6 +11,7 @@ from confluent_kafka.admin import AdminClient
 from confluent_kafka.cimpl import NewTopic
 
 from ottla.testing import Cluster
+from tests.support.client import command_line
 from tests.support.waiting import SECONDS_MAX, wait_until
 
 
@@ -99,13 +98,10 @@ def test_empty_partitions_have_leaders_after_an_emptied_disk_is_retired(tmp_path
 def test_commands_cordon_a_disk_show_that_and_end_it(tmp_path: Path) -> None:
     old, new = tmp_path / "a", tmp_path / "b"
     with Cluster(brokers=1, settings={"log.dirs": f"{old},{new}"}) as cluster:
-
-        def ottla(line: str) -> str:
-            command = [sys.executable, "-m", "ottla", *line.split(), "-b", cluster.bootstrap]
-            return subprocess.check_output(command, text=True, timeout=SECONDS_MAX)
+        ottla = partial(command_line.ottla, cluster.bootstrap)
 
         def cordoned() -> list[bool]:
-            directories = json.loads(ottla("broker describe 1 --json"))["directories"]
+            directories = ottla("broker describe 1 --json").json["directories"]
             return [directory["cordoned"] for directory in directories]
 
         ottla(f"config set cordoned.log.dirs={old}/ --broker 1")

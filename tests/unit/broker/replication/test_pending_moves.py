@@ -12,8 +12,8 @@ from storage import names
 from storage.manager import pending_moves
 from storage.manager.placement import NewCopy
 from storage.vfs import OpenMode
+from tests.support.broker.two_disks import KEY, ONE, TWO, Broker, moved_broker
 from tests.support.storage.disk import SMALL, TOPIC_ID
-from tests.unit.broker.replication.test_log_moves import KEY, ONE, TWO, Broker, moved_broker
 
 FILE = f"{ONE}/{names.PENDING_MOVES}"
 

@@ -42,7 +42,14 @@ def test_brokers_are_listed_with_what_they_hold(ottla: CommandLine, cluster: Mov
 def test_a_broker_is_described(ottla: CommandLine, cluster: MovingCluster) -> None:
     found = ottla("broker", "describe", "2", "--json").json
     assert found["directories"] == [
-        {"path": "/logs", "error": None, "bytes": 3_000, "disk_bytes": 10_000, "free_bytes": 5_000}
+        {
+            "path": "/logs",
+            "error": None,
+            "cordoned": False,
+            "bytes": 3_000,
+            "disk_bytes": 10_000,
+            "free_bytes": 5_000,
+        }
     ]
     assert [(one["partition"], one["leads"]) for one in found["partitions"]] == [
         (0, False),

@@ -150,7 +150,7 @@ def test_a_broker_tells_its_settings_and_no_secret(fake_broker: FakeBroker) -> N
         assert (secret.value, secret.is_sensitive) == (None, True)
         assert all(s.value is None for s in secret.synonyms)
     dynamic = {c.name for c in configs.values() if not c.read_only}
-    assert dynamic == DYNAMIC_BROKER_CONFIGS.keys() - THROTTLES
+    assert dynamic == DYNAMIC_BROKER_CONFIGS.keys() - THROTTLES | {"cordoned.log.dirs"}
     assert "hush" not in repr(configs)
     assert [c.name for c in call(fake_broker, BROKER, "1", ["node.id"]).configs] == ["node.id"]
 
