@@ -104,7 +104,11 @@ class LogEndReports:
                 names.append(f"{state.topics[key[0]].name}-{key[1]}")
         if names:
             mount = "mount its disk or correct log.dirs"
-            first, *further = _unclean_elections(state, keys)
+            elections = []
+            # An election cannot use a directory that is offline for want of its mount.
+            if not any(_lacks_mount(state, broker_id) for broker_id in broker_ids):
+                elections = _unclean_elections(state, keys)
+                elections[0] = elections[0].only_if("if the disk is lost for good")
             yield Problem.with_steps(
                 ProblemKind.DIRECTORY_MISSING,
                 f"{named('partition', sorted(names))} without a leader, because the log directory "
@@ -113,8 +117,7 @@ class LogEndReports:
                 manual_step(Action.STOP_NODE, "stop that broker", node_ids=broker_ids),
                 manual_step(Action.MOUNT_DISK, mount, node_ids=broker_ids),
                 manual_step(Action.START_NODE, "start it", node_ids=broker_ids),
-                first.only_if("if the disk is lost for good"),
-                *further,
+                *elections,
             )
 
     def _holds_back(self, partition: PartitionMetadata) -> bool:
@@ -175,6 +178,11 @@ class LogEndReports:
             await self._send(report)
         except ProtocolError:
             return  # the partitions stay in `_wanted` and are reported after a pause
+
+
+def _lacks_mount(state: ClusterState, broker_id: int) -> bool:
+    broker = state.brokers.get(broker_id)
+    return broker is not None and any(mount.is_missing for mount in broker.mounts)
 
 
 def _unclean_elections(state: ClusterState, keys: set[PartitionId]) -> list[Step]:

@@ -42,9 +42,7 @@ class TimeReceiver:
                 "after a stop, a sleep or a jump; retention and expiry ignore the difference for "
                 f"another {time_text(time.wait_ms / 1000)}",
                 manual_step(Action.REPAIR_HOST, "correct it").only_if("if the clock is wrong"),
-                command_step("wait or run {}", "clock", "confirm", loses_records=True).only_if(
-                    "if it is right"
-                ),
+                command_step("wait or run {}", "clock", "confirm").only_if("if it is right"),
             )
         offsets_ms = {**self._last.voter_offsets_ms, self._node_id: self.clock.offset_ms()}
         for node_id, offset_ms in sorted(offsets_ms.items()):

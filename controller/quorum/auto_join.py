@@ -218,11 +218,17 @@ class AutoJoin:
             return
         status.voter_directory_id = voter.directory_id or NIL_UUID
         status.missing_mount_point = self._mounts.missing(hello, voter.directory_id)
+        if not status.is_leader:
+            return
+        voters, since = engine.voter_set(), library.now() - REPLACE_SILENT_SECONDS
+        heard = {self._node_id}
+        for voter_id in voters.ids:
+            with contextlib.suppress(KeyError):  # this leader, or a voter that was just removed
+                if engine.heard_at(voter_id) > since:
+                    heard.add(voter_id)
         connected = engine.connected_directories().get(node_id, hello.directory_id)
-        if status.is_leader and connected != hello.directory_id:
-            with contextlib.suppress(KeyError):  # the quorum's thread has just removed the voter
-                silent_seconds = library.now() - engine.heard_at(node_id)
-                status.voter_responds = silent_seconds < REPLACE_SILENT_SECONDS
+        status.voter_responds = node_id in heard and connected != hello.directory_id
+        status.needs_voter = not voters.is_majority(heard - {node_id})
 
     def _status(self) -> raft_pb2.VoterStatus:
         engine = self._engine

@@ -142,11 +142,12 @@ def rejoin_steps(own: OwnController, others: Statuses) -> list[Step]:
 def replacement_steps(own: OwnController, others: Statuses, *, is_running: bool) -> list[Step]:
     """Return the steps for a controller whose files are damaged or lost.
 
-    `others` has an entry for each other controller. If the controller `is_running`, its own vote
-    may be what keeps a leader in place.
+    `others` has an entry for each other controller. A leader proves no majority by itself: it may
+    depend on this controller's vote, also for a moment after this controller has stopped.
     """
     rejoin = [stop_node(own.node_id)] * is_running + rejoin_steps(own, others)
-    if leader_among(others) is not None and not is_running:
+    leader = leader_among(others)
+    if leader is not None and not (leader.needs_voter or is_running):
         return rejoin
     return after_majority(others, rejoin)
 

@@ -54,6 +54,7 @@ def test_with_a_majority_a_damaged_voter_only_joins_again(own, others, ending):
         ({1: SILENT, 2: SILENT}, "start controller 1 and 2", "'ottla recover brokers'"),
         ({1: EMPTY, 2: INTACT}, "stop all nodes", "controller' on controller 2"),
         ({1: INTACT}, "stop all nodes", "controller' on controller 1"),
+        ({1: VoterStatus(is_leader=True, needs_voter=True)}, "stop all nodes", "on controller 1"),
         ({1: EMPTY, 2: EMPTY}, "stop all nodes", "'ottla recover brokers'"),
         ({}, "stop all nodes", "'ottla recover brokers'"),
     ],
