@@ -59,10 +59,11 @@ def watch_sighup() -> asyncio.Event:
     return received
 
 
-def reloaded(running: NodeSettings, read: Callable[[], NodeSettings]) -> NodeSettings:
+def reloaded(running: NodeSettings, read: Callable[[], NodeSettings]) -> NodeSettings | None:
     """Return the settings with which the node continues, and log the outcome. Blocks.
 
-    The log has only names, because values may be secret.
+    Returns None if the new settings cannot be used. The log has only names, because values may be
+    secret.
     """
     try:
         wanted = read()
@@ -70,7 +71,7 @@ def reloaded(running: NodeSettings, read: Callable[[], NodeSettings]) -> NodeSet
     except Exception as error:  # a bad settings file must not end a running node
         is_unforeseen = not isinstance(error, ConfigError)
         logger.error("reload failed, so the old settings stay: %s", error, exc_info=is_unforeseen)
-        return running
+        return None
     before, after = _all_values(running), _all_values(wanted)
     changed = {name for name in {*before, *after} if before.get(name) != after.get(name)}
     logging.getLogger().setLevel(wanted.process_log.level.upper())

@@ -242,7 +242,8 @@ class AssignedPartitions:
         if partition.machine.is_suspended and not must_wait:
             partition.resume()
         if resume_offset := self.replica_logs.resume_offsets.get((info.topic_id, info.index)):
-            skip_lost_offsets(partition, resume_offset)
+            is_automatic = self._metadata.state.unclean_election_allowed(partition.topic)
+            skip_lost_offsets(partition, resume_offset, is_automatic=is_automatic)
         missed = self._metadata.state.missed_markers.get(info.topic_id)
         if missed is not None and partition.is_leader:
             partition.missed_markers.waiting = tuple(missed.get(info.index, {}).values())

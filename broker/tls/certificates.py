@@ -8,12 +8,14 @@ import logging
 import os
 import ssl
 import time
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Final, Generic, TypeAlias, TypeVar
 
 from broker.tls.files import converted_certificates, load_authorities, load_identity
 from ottla.core.errors import ConfigError
+from ottla.core.health.problems import Problem, ProblemKind
+from ottla.core.health.steps import Action, manual_step
 
 logger = logging.getLogger(__name__)
 
@@ -96,6 +98,7 @@ class Renewed(Generic[T]):
         self._beside = beside
         self._find_faults = faults
         self._refused_looks: int | None = None
+        self._refusal: str | None = None
         self._in_use, self.expires_at = load()
         self.faults = faults()
         """Why peers would refuse the files that are in use."""
@@ -103,6 +106,14 @@ class Renewed(Generic[T]):
     def current(self) -> T:
         """Return the value for a new connection. Any thread may call this."""
         return self._in_use
+
+    def problems(self) -> Iterator[Problem]:
+        if (refusal := self._refusal) is not None:
+            yield Problem.with_steps(
+                ProblemKind.BACKGROUND_WORK_FAILS,
+                f"the {self._what} for {self.purpose} stays the old one: {refusal}",
+                manual_step(Action.REPAIR_HOST, "correct the files, which the node then reads"),
+            )
 
     def look(self) -> bool:
         """Read the files if they changed. Return whether the value is new. Blocks on the disk."""
@@ -124,7 +135,7 @@ class Renewed(Generic[T]):
                 self._refused_looks = None if fault is None else 0
         if self._marks() != found:
             return False  # a file changed while it was read: the next looks read it again
-        self._read = found
+        self._read, self._refusal = found, fault
         if fault is not None:
             if not is_retry:
                 logger.warning(

@@ -13,11 +13,14 @@ import logging
 import os
 import threading
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import closing, suppress
 
 from ottla.core.clock import Clock
 from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
+from ottla.core.health.problems import Problem, ProblemKind
+from ottla.core.health.remedies import restart_step
+from ottla.core.health.steps import Action, manual_step
 from ottla.core.identifiers import Uuid
 from storage import names
 from storage.ballast import fill_ballast
@@ -55,6 +58,7 @@ class Directories:
         self._store = store
         self._owner = owner  # cluster id, node id
         self._running_marks: dict[LogDirectory, bytes] = {}
+        self._checkpoints_error: str | None = None
         self.tracks_used_logs = False
         """Whether the cluster has finalized the level of `used-logs` and of resume offsets."""
         self.wants_manifests = self.wants_blocks = False
@@ -219,9 +223,20 @@ class Directories:
             if state is MarkState.RUNNING:
                 self._running_marks[directory] = mark
 
+    def problems(self) -> Iterator[Problem]:
+        if self._checkpoints_error is not None:
+            yield Problem.with_steps(
+                ProblemKind.BACKGROUND_WORK_FAILS,
+                f"the checkpoints cannot be written ({self._checkpoints_error}), so the next start "
+                "scans the logs",
+                manual_step(Action.REPAIR_DISK, "mend that"),
+                restart_step(self._owner[1]),
+            )
+
     def _disown_checkpoints(self, error: OSError) -> None:
         """Remove the failed environment from all marks, so that no later start uses it."""
         _log.error("the checkpoints cannot be written (%s): the next start scans the logs", error)
+        self._checkpoints_error = str(error)
         for directory in self.all:
             directory.checkpoints_id = ""
             if directory.running and not directory.offline:

@@ -16,6 +16,7 @@ from storage.directories.used_logs import UsedLogs
 from storage.directories.writer import DirectoryWriter
 from storage.errors import DiskFull
 from storage.failing_work import FailingWork
+from storage.losses import RecentLosses
 from storage.segments.open_segments import OpenSegments
 
 _log = logging.getLogger(__name__)
@@ -69,6 +70,7 @@ class LogDirectory:
         "is_unable",
         "is_unmounted",
         "last_broker_epoch",
+        "losses",
         "mount_point",
         "open_segments",
         "path",
@@ -120,6 +122,7 @@ class LogDirectory:
         self.failed_path = ""  # the file or folder that `failure` concerns, if the error names it
         self.failing_work = FailingWork()
         self.incoming = Incoming()
+        self.losses = RecentLosses()
         self.open_segments = OpenSegments()
         self.cut_paths: dict[str, None] = {}  # the `*.cut` files of logs; the scrubber prunes it
         self.damage_count = 0  # damaged ranges and files that this process has found here

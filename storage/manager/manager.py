@@ -235,6 +235,7 @@ class LogManager:
         """Yield the problems of the log directories."""
         yield from self.unused.problems()
         yield from self.diverged.problems()
+        yield from self._directories.problems()
         for directory in self.directories:
             yield from directory.failing_work.problems(self._clock.now_ms())
 

@@ -129,6 +129,8 @@ class Scrubber:
 
     def reset_count(self) -> None:
         self._change(lambda state: state.damage.clear())
+        for scrub in self.directories:
+            scrub.directory.losses.clear()
 
     async def until_saved(self) -> None:
         """Wait up to a second until a change survives a crash."""
@@ -143,6 +145,7 @@ class Scrubber:
 
     def problems(self, broker_id: int) -> Iterator[Problem]:
         for one in self.directories:
+            yield from one.directory.losses.problems(broker_id, self.clock.now_ms())
             if not one.directory.offline:
                 yield from one.problems(broker_id)
         if self._cut_files:

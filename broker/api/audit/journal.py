@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import Counter, deque
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import suppress
 from itertools import islice
 from typing import Final
@@ -14,6 +14,8 @@ from broker.api.audit.entry import Entry, is_change
 from broker.api.audit.series import Series
 from ottla.core.clock import Clock
 from ottla.core.errors import ProtocolError
+from ottla.core.health.problems import Problem, ProblemKind
+from ottla.core.health.steps import Action, manual_step
 
 logger = logging.getLogger(__name__)
 
@@ -72,6 +74,9 @@ LINES_MAX: Final = 1_000
 """How many lines are written at once."""
 CLOSE_SECONDS: Final = 2.0
 """How long a node that stops waits for the last lines."""
+FAILING_MS: Final = 60_000
+"""Writes that fail for this long are a problem of the node."""
+LOSS_REPORTED_MS: Final = 3_600_000
 _LOSS_PAUSE_MS: Final = 60_000
 """The shortest time between two log lines about lost entries."""
 
@@ -105,11 +110,30 @@ class Journal:
         self._is_written.set()
         self._is_closing = False
         self._is_failing = False
+        self._failure: tuple[int, str] | None = None
+        """When the writes began to fail, and the first error."""
+        self._seen_loss = 0, 0
+        """The value of `lost` that `problems` has seen, and until when it reports the loss."""
         self._reported_lost = 0
         self._reported_ms: int | None = None
         self.written = 0
         self.lost = 0
         """Lines that were not written, and refusals that were not counted."""
+
+    def problems(self) -> Iterator[Problem]:
+        """Warn while writes keep failing, and for an hour after entries were lost."""
+        now_ms = self._clock.now_ms()
+        if self.lost > self._seen_loss[0]:
+            self._seen_loss = self.lost, now_ms + LOSS_REPORTED_MS
+        if self._failure is not None and now_ms - self._failure[0] >= FAILING_MS:
+            cause = f"the audit log cannot be written to {self._name}: {self._failure[1]}"
+            step = manual_step(Action.INVESTIGATE, "mend that before further entries are lost")
+        elif now_ms < self._seen_loss[1]:
+            cause = f"the audit log in {self._name} has lost entries within the last hour"
+            step = manual_step(Action.INVESTIGATE, "look for the number in the broker's log")
+        else:
+            return
+        yield Problem.with_steps(ProblemKind.BACKGROUND_WORK_FAILS, cause, step)
 
     def note(self, entry: Entry) -> None:
         """Add an entry. This returns at once, whatever the state of the file is."""
@@ -186,6 +210,7 @@ class Journal:
                 if self._is_closing:
                     return
                 if not self._is_failing:
+                    self._failure = self._clock.now_ms(), str(error)
                     logger.warning(
                         "the audit log cannot be written to %s (%s); its entries wait, up to %d "
                         "MiB, and further ones are lost",
@@ -196,7 +221,7 @@ class Journal:
                 self._is_failing = True
                 await asyncio.sleep(RETRY_SECONDS)
             else:
-                self._is_failing = False
+                self._is_failing, self._failure = False, None
                 self.written += count
                 for _ in range(count):
                     self._waiting_bytes -= len(self._lines.popleft())

@@ -97,14 +97,13 @@ class RefillCopy:
         replica.truncated()
         async for extent, data in self._extents(log.log_end_offset):
             if data is None:
-                logger.error(
-                    "%s-%d continues without the offsets %d to %d: the archive has lost %s",
-                    log.topic,
-                    log.partition,
-                    log.log_end_offset,
-                    extent.end_offset - 1,
-                    extent.location.key,
+                loss = (
+                    f"{log.topic}-{log.partition} continues without the offsets "
+                    f"{log.log_end_offset} to {extent.end_offset - 1}: the archive has lost "
+                    f"{extent.location.key}"
                 )
+                logger.error("%s", loss)
+                log.directory.losses.note(loss, log.clock.now_ms())
                 data = b""
             if log.config.compacts and await Work(partial(_has_gap, extent, data, 0)):
                 log.deletions.note_removal(extent.end_offset)  # for replicas that return

@@ -84,12 +84,12 @@ async def abort_finished(
     )
     for producer_id in sorted(opened.keys() - await _ask_all(question, state, call)):
         producer = opened[producer_id]
-        logger.warning(
-            "%s-%d: aborting the transaction at offset %s, whose end is lost",
-            replica.topic,
-            replica.index,
-            producer.transaction_first_offset,
+        loss = (
+            f"{replica.topic}-{replica.index}: aborting the transaction at offset "
+            f"{producer.transaction_first_offset}, whose end is lost"
         )
+        logger.warning("%s", loss)
+        log.directory.losses.note(loss, log.clock.now_ms())
         marker = end_transaction_batch(
             producer_id,
             producer.producer_epoch,

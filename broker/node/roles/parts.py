@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from broker.http.metrics.route import MetricsRoute
@@ -14,6 +14,8 @@ from broker.node.ok_to_stop import OkToStop
 from broker.server.settings import NodeSettings
 from broker.tls.certificates import Renewed
 from ottla.core.clock import Clock, ClusterClock, SystemClock
+from ottla.core.health.problems import Problem, ProblemKind
+from ottla.core.health.steps import Action, manual_step
 from storage.process.measures import LoopLag
 from storage.process.memory import budget
 from storage.vfs import OsVfs
@@ -67,15 +69,31 @@ class NodeParts:
         self.has_controller: Callable[[], bool] = lambda: True
         """Returns False while a role that has started finds no active controller."""
         self.on_reload: Callable[[NodeSettings], None] = lambda settings: None
+        self._has_reload_failed = False
+        self.readiness.add_problems(self._problems)
         self._tasks: list[asyncio.Task[None]] = []
 
     def has_formed(self) -> bool:
         """Whether the node has started, and is part of a cluster with a quorum."""
         return self.readiness.stage is None and self.has_controller()
 
-    def reload(self, settings: NodeSettings) -> None:
-        self.settings = settings
-        self.on_reload(settings)
+    def reload(self, settings: NodeSettings | None) -> None:
+        """Apply reloaded settings. None means that the reload has failed."""
+        self._has_reload_failed = settings is None
+        if settings is not None:
+            self.settings = settings
+            self.on_reload(settings)
+
+    def _problems(self) -> Iterator[Problem]:
+        for certificate in self.certificates:
+            yield from certificate.problems()
+        if self._has_reload_failed:  # the error can quote a secret, so only the log has it
+            text = "correct the error that its log names, and send the node SIGHUP again"
+            yield Problem.with_steps(
+                ProblemKind.BACKGROUND_WORK_FAILS,
+                "the node could not reload its settings, so its next start may fail",
+                manual_step(Action.CHANGE_SETTINGS, text, node_ids=[self.settings.node_id]),
+            )
 
     def start(self, group: asyncio.TaskGroup, work: Coroutine[Any, Any, None]) -> None:
         """Run `work` until the node stops."""

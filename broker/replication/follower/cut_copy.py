@@ -73,7 +73,9 @@ async def _keep(log: Log, offset: int) -> None:
             raise OSError("the disk has no room for them")
         log.cut_files = await asyncio.to_thread(copy)
     except (OSError, DecodeError) as error:
-        logger.error("%s: the records from offset %d on are not kept: %s", name, offset, error)
+        loss = f"{name}: the records from offset {offset} on are not kept: {error}"
+        logger.error("%s", loss)
+        log.directory.losses.note(loss, log.clock.now_ms())
 
 
 def _pieces(log: Log, offset: int) -> Iterator[_Piece]:

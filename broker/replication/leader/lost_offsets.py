@@ -24,12 +24,17 @@ BATCH_OFFSETS_MAX: Final = 1 << 30
 """The most offsets in one empty batch. They must fit a signed 32-bit delta."""
 
 
-def skip_lost_offsets(partition: Partition, resume_offset: int) -> None:
+def skip_lost_offsets(
+    partition: Partition, resume_offset: int, *, is_automatic: bool = False
+) -> None:
     """Extend the log of a serving leader to `resume_offset`. Other replicas are left alone.
 
     Internal topics are also left alone, because no group reads them. So are mirrors, whose offsets
     are the source's. A leader that continues from the archive serves only after its download, so it
     skips only the remaining offsets.
+
+    `is_automatic` means that the topic allows unclean elections, so that no operator knows of the
+    loss.
     """
     log = partition.log
     if log is None or not partition.is_leader or partition.machine.is_suspended:
@@ -45,6 +50,7 @@ def skip_lost_offsets(partition: Partition, resume_offset: int) -> None:
     except ProtocolError as error:
         logger.error("%s cannot skip the offsets of its lost records: %s", log.name, error)
     else:
-        logger.warning(
-            "%s has lost its records, and continues at offset %d", log.name, resume_offset
-        )
+        loss = f"{log.name} has lost its records, and continues at offset {resume_offset}"
+        logger.warning("%s", loss)
+        if is_automatic:
+            log.directory.losses.note(loss, log.clock.now_ms())

@@ -182,7 +182,7 @@ def reset_count(
     bootstrap: BootstrapOption = None,
     json_output: JsonOption = False,
 ) -> None:
-    """Forget how often the disks have damaged data, after the cause is mended."""
+    """Forget how often the disks have damaged data, and end the warnings of lost records."""
     executed = is_executed(dry_run, execute, by_default=True)
     with common.admin(bootstrap) as admin:
         found = admin.reset_damage_count(broker_id, validate_only=not executed)

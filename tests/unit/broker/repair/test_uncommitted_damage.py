@@ -14,6 +14,7 @@ from ottla.core.clock import ManualClock
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.record.build import build_batch
 from storage.damage import log_damage
+from storage.losses import REPORTED_MS
 from storage.producers.replayer import Unreplayed
 from storage.producers.state import DERIVED_ID_MIN
 from storage.segments.cut_files import Keeper
@@ -145,6 +146,11 @@ async def test_a_copy_that_fails_does_not_keep_the_replica_from_following(
         await fail_over(brokers)
         assert not kept(brokers)
         assert "the records from offset 2 on are not kept" in caplog.text
+        log = brokers.log(1)
+        (problem,) = log.directory.losses.problems(1, log.clock.now_ms())
+        assert problem.is_warning
+        assert "the records from offset 2 on are not kept" in problem.cause
+        assert not [*log.directory.losses.problems(1, log.clock.now_ms() + REPORTED_MS)]
 
 
 @in_loop

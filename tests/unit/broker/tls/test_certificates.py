@@ -223,3 +223,15 @@ def test_without_tls_between_nodes_there_is_nothing_to_look_at() -> None:
     assert quorum_tls(renewed) is None
     assert renewed.expires_at is None
     asyncio.run(renewed.run())
+
+
+def test_refused_files_are_a_warning_until_they_fit() -> None:
+    files = Files()
+    files.write("certificate", "b")
+    files.renewed.look(), files.renewed.look()
+    (problem,) = files.renewed.problems()
+    assert problem.is_warning
+    assert problem.cause.endswith("certificate and key do not belong together")
+    files.write("key", "b")
+    files.renewed.look(), files.renewed.look()
+    assert not [*files.renewed.problems()]

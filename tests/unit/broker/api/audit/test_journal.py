@@ -188,3 +188,23 @@ async def test_a_series_has_a_few_lines_and_then_one_for_each_period(
             commit(offset)
         await async_wait_until(lambda: len(disk.lines) >= 6)
         assert written()[-2:] == [(4, 1), (6, 2)]
+
+
+@in_loop
+async def test_a_lasting_failure_and_a_recent_loss_are_warnings_that_end() -> None:
+    disk = Disk()
+    disk.error = OSError(errno.EIO, "broken")
+    async with running(disk) as journal:
+        clock = journal._clock
+        journal.note(CHANGE)
+        await turns()
+        assert not [*journal.problems()]
+        clock.advance(module.FAILING_MS)
+        (problem,) = journal.problems()
+        assert problem.is_warning
+        assert problem.cause == "the audit log cannot be written to audit.log: [Errno 5] broken"
+        disk.error, journal.lost = None, 1
+        await async_wait_until(lambda: disk.lines)
+        assert "has lost entries" in str(*journal.problems())
+        clock.advance(module.LOSS_REPORTED_MS)
+        assert not [*journal.problems()]

@@ -14,6 +14,8 @@ from ottla.core.health.steps import command_step
         (named("partition", ["open-1", "pay-2-0"]), "2 partitions (open-1, <hidden>-0)"),
         (named("topic", ["only.archived", "open"]), "2 topics (<hidden>, open)"),
         ("cannot read /node-1/pay-2-10/0.log", "cannot read /node-1/<hidden>-10/0.log"),
+        ("cancel --topic pay-2 --topic open", "cancel --topic <hidden> --topic open"),
+        ("replay --to pay-2-recovered", "replay --to <hidden>-recovered"),
     ],
 )
 def test_a_report_names_only_topics_that_the_user_may_see(sentence, shown):
