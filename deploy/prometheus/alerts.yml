@@ -3,7 +3,8 @@
 #
 # An ordinary rolling restart sets off none of them. What grew is counted as `x - min_over_time(x[…])`
 # since increase() extrapolates (4 events can be reported as 5) and counts a restart's first events.
-# No rule depends on the name of the scrape job.
+# No rule depends on the name of the scrape job. The labels job, namespace and cluster identify a
+# cluster, so every aggregation keeps them. Otherwise a healthy cluster would hide a broken one.
 # `procedure` is the section of the manual to follow, as a path in Ottla's repository.
 groups:
   - name: ottla
@@ -12,7 +13,7 @@ groups:
         # Targets of a job with this name in its own, and those of any job that were nodes within a day.
         expr: >-
           up == 0
-          and on (job, instance) (up{job=~".*ottla.*"} or last_over_time(ottla_node_ready[1d]))
+          and on (job, namespace, cluster, instance) (up{job=~".*ottla.*"} or last_over_time(ottla_node_ready[1d]))
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -23,7 +24,7 @@ groups:
       # A pod without an address is no target, so its `up` ends instead of becoming 0. These two
       # rules rest on what the surviving controllers report. They leave a pod time to be rescheduled.
       - alert: OttlaControllerAbsent
-        expr: max by (voter) (ottla_quorum_voter_absent) == 1
+        expr: max by (job, namespace, cluster, voter) (ottla_quorum_voter_absent) == 1
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -32,7 +33,7 @@ groups:
           procedure: "docs/operate/recovery.md#a-node-is-down"
 
       - alert: OttlaBrokerAbsent
-        expr: max by (broker) (ottla_controller_broker_absent) == 1
+        expr: max by (job, namespace, cluster, broker) (ottla_controller_broker_absent) == 1
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -41,7 +42,7 @@ groups:
           procedure: "docs/operate/recovery.md#a-node-is-down"
 
       - alert: OttlaPartitionOffline
-        expr: max(ottla_controller_partitions_offline) > 0
+        expr: max by (job, namespace, cluster) (ottla_controller_partitions_offline) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -50,7 +51,7 @@ groups:
           procedure: "docs/operate/recovery.md#a-partition-has-no-leader"
 
       - alert: OttlaPartitionUnderMinIsr
-        expr: sum by (instance) (ottla_partitions_under_min_isr) > 0
+        expr: sum by (job, namespace, cluster, instance) (ottla_partitions_under_min_isr) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -59,7 +60,7 @@ groups:
           procedure: "docs/operate/recovery.md#replicas-are-not-in-sync"
 
       - alert: OttlaPartitionUnderReplicated
-        expr: sum by (instance) (ottla_partitions_under_replicated) > 0
+        expr: sum by (job, namespace, cluster, instance) (ottla_partitions_under_replicated) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -68,8 +69,12 @@ groups:
           procedure: "docs/operate/recovery.md#replicas-are-not-in-sync"
 
       - alert: OttlaNoActiveController
-        # Before the first node of a new cluster answers there is nothing to report.
-        expr: (sum(ottla_controller_active) or 0 * count(last_over_time(ottla_node_ready[1d]))) < 1
+        # Before the first controller of a new cluster responds, there is nothing to report.
+        expr: >-
+          (
+            sum by (job, namespace, cluster) (ottla_controller_active)
+            or 0 * count by (job, namespace, cluster) (last_over_time(ottla_controller_active[1d]))
+          ) < 1
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -78,7 +83,7 @@ groups:
           procedure: "docs/operate/recovery.md#no-controller-is-active"
 
       - alert: OttlaBrokerFenced
-        expr: max(ottla_controller_brokers{state="fenced"}) > 0
+        expr: max by (job, namespace, cluster) (ottla_controller_brokers{state="fenced"}) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -89,10 +94,10 @@ groups:
       - alert: OttlaIsrFlapping
         # Shrinks for each replica: a restart of every broker is one.
         expr: >-
-          sum by (topic) (
+          sum by (job, namespace, cluster, topic) (
             ottla_topic_isr_shrinks_total - min_over_time(ottla_topic_isr_shrinks_total[15m])
           )
-          / count by (topic) (last_over_time(ottla_partition_log_end_offset[15m])) > 2
+          / count by (job, namespace, cluster, topic) (last_over_time(ottla_partition_log_end_offset[15m])) > 2
         labels: {severity: warning}
         annotations:
           summary: "Replicas of {{ $labels.topic }} leave the in-sync replicas and come back, again and again"
@@ -436,7 +441,7 @@ groups:
 
       # One broker reports for all links, and another one takes over when it stops.
       - alert: OttlaMirrorStopped
-        expr: max by (kind) (ottla_node_problem{kind="mirror_stopped"}) == 1
+        expr: max by (job, namespace, cluster, kind) (ottla_node_problem{kind="mirror_stopped"}) == 1
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -445,7 +450,7 @@ groups:
           procedure: "docs/operate/recovery.md#a-mirror-does-not-follow-its-source"
 
       - alert: OttlaMirrorBehind
-        expr: max by (kind) (ottla_node_problem{kind="mirror_behind"}) == 1
+        expr: max by (job, namespace, cluster, kind) (ottla_node_problem{kind="mirror_behind"}) == 1
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -454,7 +459,7 @@ groups:
           procedure: "docs/operate/recovery.md#a-mirror-does-not-follow-its-source"
 
       - alert: OttlaMirrorSourceWritten
-        expr: max by (kind) (ottla_node_problem{kind="mirror_source_written"}) == 1
+        expr: max by (job, namespace, cluster, kind) (ottla_node_problem{kind="mirror_source_written"}) == 1
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -464,8 +469,8 @@ groups:
 
       - alert: OttlaRestorePointOld
         expr: >-
-          time() - max(ottla_archive_restore_point_timestamp_seconds)
-          > max(ottla_archive_lag_max_seconds) + 900
+          time() - max by (job, namespace, cluster) (ottla_archive_restore_point_timestamp_seconds)
+          > max by (job, namespace, cluster) (ottla_archive_lag_max_seconds) + 900
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -529,7 +534,7 @@ groups:
           procedure: "docs/operate/recovery.md#a-disk-is-filling-up"
 
       - alert: OttlaFollowerLags
-        expr: max by (follower) (ottla_follower_lag_max_records) > 100000
+        expr: max by (job, namespace, cluster, follower) (ottla_follower_lag_max_records) > 100000
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -538,11 +543,12 @@ groups:
           procedure: "docs/operate/recovery.md#replicas-are-not-in-sync"
 
       - alert: OttlaGroupLags
+        # One step of the lag looks like growth for 10 minutes, so `for` must be longer.
         expr: >-
-          max by (group, topic) (ottla_group_lag_records) > 10000
-          and max by (group, topic) (ottla_group_lag_records)
-          > max by (group, topic) (ottla_group_lag_records offset 10m)
-        for: 10m
+          max by (job, namespace, cluster, group, topic) (ottla_group_lag_records) > 10000
+          and max by (job, namespace, cluster, group, topic) (ottla_group_lag_records)
+          > max by (job, namespace, cluster, group, topic) (ottla_group_lag_records offset 10m)
+        for: 15m
         labels: {severity: warning}
         annotations:
           summary: "Group {{ $labels.group }} is {{ $value }} records behind on {{ $labels.topic }}, and falls behind further"
@@ -552,10 +558,10 @@ groups:
       - alert: OttlaShareGroupLags
         # Each broker reports the lag in some of the partitions.
         expr: >-
-          sum by (group, topic) (ottla_share_lag_records) > 10000
-          and sum by (group, topic) (ottla_share_lag_records)
-          > sum by (group, topic) (ottla_share_lag_records offset 10m)
-        for: 10m
+          sum by (job, namespace, cluster, group, topic) (ottla_share_lag_records) > 10000
+          and sum by (job, namespace, cluster, group, topic) (ottla_share_lag_records)
+          > sum by (job, namespace, cluster, group, topic) (ottla_share_lag_records offset 10m)
+        for: 15m
         labels: {severity: warning}
         annotations:
           summary: "Share group {{ $labels.group }} has {{ $value }} unfinished records in {{ $labels.topic }}, and their number grows"
@@ -566,8 +572,8 @@ groups:
         # The counter is absent if no worker has fetched since the broker started, hence `unless`.
         # max_over_time bridges the moment in which a coordinator moves.
         expr: >-
-          sum by (group, topic) (max_over_time(ottla_share_lag_records[2m])) > 0
-          unless sum by (group, topic) (rate(ottla_share_acknowledged_records_total[5m])) > 0
+          sum by (job, namespace, cluster, group, topic) (max_over_time(ottla_share_lag_records[2m])) > 0
+          unless sum by (job, namespace, cluster, group, topic) (rate(ottla_share_acknowledged_records_total[5m])) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -577,7 +583,7 @@ groups:
 
       - alert: OttlaShareDeliveryLimitReached
         expr: >-
-          sum by (group, topic) (
+          sum by (job, namespace, cluster, group, topic) (
             ottla_share_delivery_limit_records_total
             - min_over_time(ottla_share_delivery_limit_records_total[10m])
           ) > 0
@@ -613,7 +619,7 @@ groups:
         # A node may stall while it starts: its first five minutes do not count.
         expr: >-
           ottla_event_loop_stalls_total - min_over_time(ottla_event_loop_stalls_total[5m]) > 0
-          unless on (job, instance) time() - process_start_time_seconds < 600
+          unless on (job, namespace, cluster, instance) time() - process_start_time_seconds < 600
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} stood still for half a second or longer"
@@ -633,8 +639,8 @@ groups:
         # Coordinators end a transaction after transaction.max.timeout.ms at the latest: 900 s, unless
         # it is set. The second metric also sees those that no coordinator knows of.
         expr: >-
-          max(ottla_transactions_oldest_open_seconds) > 960
-          or max(ottla_partitions_open_transaction_silent_seconds) > 960
+          max by (job, namespace, cluster) (ottla_transactions_oldest_open_seconds) > 960
+          or max by (job, namespace, cluster) (ottla_partitions_open_transaction_silent_seconds) > 960
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -663,7 +669,7 @@ groups:
       - alert: OttlaAuthenticationsFail
         # A program that keeps trying with a wrong password fails twice a second on each broker.
         expr: >-
-          sum by (instance) (rate(ottla_authentications_total{result="failure"}[5m])) > 20
+          sum by (job, namespace, cluster, instance) (rate(ottla_authentications_total{result="failure"}[5m])) > 20
         labels: {severity: warning}
         annotations:
           summary: "{{ $value | humanize }} clients per second fail to authenticate on {{ $labels.instance }}"

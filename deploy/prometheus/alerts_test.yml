@@ -91,6 +91,10 @@ tests:
     input_series:
       - {series: 'up{job="ottla",instance="a"}', values: "1x40"}
       - {series: 'ottla_node_ready{job="ottla",instance="a"}', values: "1x40"}
+      - {series: 'ottla_controller_active{job="ottla",instance="b"}', values: "1 stale"}
+      # These brokers are scraped by another job than their controllers.
+      - {series: 'ottla_node_ready{job="brokers",instance="c"}', values: "1x40"}
+      - {series: 'ottla_controller_active{job="controllers",instance="d"}', values: "1x40"}
     promql_expr_test:
       - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
         eval_time: 1m30s
@@ -179,13 +183,14 @@ tests:
       - {series: 'ottla_controller_active{instance="a"}', values: "1x100"}
       - {series: 'ottla_follower_lag_max_records{instance="a",follower="2"}', values: "0 200000x100"}
       - {series: 'ottla_group_lag_records{instance="a",group="g",topic="t"}', values: "9000+500x100"}
+      - {series: 'ottla_group_lag_records{instance="a",group="idle",topic="t"}', values: "0x28 11000x2 22000x70"}
     promql_expr_test:
       - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 5m, exp_samples: []}
       - expr: 'count by (alertname, follower) (ALERTS{alertstate="firing"})'
         eval_time: 6m
         exp_samples: [{labels: '{alertname="OttlaFollowerLags", follower="2"}', value: 1}]
       - expr: 'count by (group, topic) (ALERTS{alertstate="firing", alertname="OttlaGroupLags"})'
-        eval_time: 20m
+        eval_time: 25m
         exp_samples: [{labels: '{group="g", topic="t"}', value: 1}]
 
   - name: only a broker that stays busy and slow is saturated
@@ -395,7 +400,7 @@ tests:
     promql_expr_test:
       - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 19m, exp_samples: []}
       - expr: 'count by (alertname, group, topic) (ALERTS{alertstate="firing"})'
-        eval_time: 21m
+        eval_time: 26m
         exp_samples: [{labels: '{alertname="OttlaShareGroupLags", group="g", topic="t"}', value: 1}]
 
   # The workers die at 2m. The broker restarts at 10m, and has no counters afterwards.

@@ -10,6 +10,7 @@ import pytest
 import yaml
 
 from deploy.grafana.dashboards import DASHBOARDS
+from deploy.grafana.scope import CLUSTER_LABELS
 
 DEPLOY = Path(__file__).parents[3] / "deploy"
 
@@ -57,6 +58,13 @@ def test_nothing_is_counted_by_extrapolation() -> None:
 def test_a_job_name_is_never_the_only_way_to_a_node() -> None:
     for one in expressions():
         assert "job=" not in one or "ottla_node_ready" in one, one
+
+
+def test_each_aggregation_and_match_of_an_alert_keeps_the_labels_of_the_cluster() -> None:
+    for rule in document("prometheus/alerts.yml")["groups"][0]["rules"]:
+        assert not re.search(r"\b(sum|min|max|avg|count|group)\s*\(", rule["expr"]), rule["alert"]
+        for labels in re.findall(r"\b(?:by|on) ?\((.*?)\)", rule["expr"]):
+            assert {*CLUSTER_LABELS} <= {*labels.split(", ")}, rule["alert"]
 
 
 def test_the_manual_lists_no_recorded_name_as_missing() -> None:
