@@ -238,6 +238,8 @@ class ControllerRole:
             elif error.errno == errno.EIO and self._is_alone:
                 remedy = "name an empty folder on a working disk in metadata.log.dir, then "
                 remedy += self._advice.replacement()
+            else:  # an empty mount point often belongs to root
+                remedy = self._advice.missing_mount() or remedy
             raise ConfigError(
                 f"{folder} cannot be written to ({error.strerror or error}); {remedy}"
             ) from None

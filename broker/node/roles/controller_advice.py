@@ -110,9 +110,8 @@ class ControllerAdvice:
             "start it with --join, and run the commands that it prints",
             node_ids=node_ids,
         )
-        if mount_point := missing_mount_point(others):
-            _, *steps = remedies.mount_steps(own.node_id, mount_point)
-            return f"{cause}, because no disk is mounted at {mount_point}; {remedy_text(steps)}"
+        if mount := self._mount_advice(others):
+            return f"{cause}; {mount}"
         text = "mount its disk or correct metadata.log.dir"
         steps = [manual_step(Action.MOUNT_DISK, text, node_ids=node_ids, path=own.folder)]
         if all(status.is_empty for status in remedies.responding(others).values()):
@@ -122,6 +121,16 @@ class ControllerAdvice:
         lost = [join] if remedies.leader_among(others) else remedies.after_majority(others, [join])
         condition = "if it is new or has lost its disk" if others else "if the metadata is lost"
         return f"{cause}; {remedy_text([*steps, lost[0].only_if(condition), *lost[1:]])}"
+
+    def missing_mount(self) -> str:
+        """Return the cause and the remedy if the disk is not mounted, and else an empty string."""
+        return self._mount_advice(self._ask_others())
+
+    def _mount_advice(self, others: Statuses) -> str:
+        if not (mount_point := missing_mount_point(others)):
+            return ""
+        _, *steps = remedies.mount_steps(self._own.node_id, mount_point)  # the node is stopping
+        return f"no disk is mounted at {mount_point}; {remedy_text(steps)}"
 
     def _ask_others(self) -> Statuses:
         settings, own = self._parts.settings, self._own

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from controller.quorum.remedies import recovery_steps
+from controller.quorum.remedies import mount_steps, recovery_steps
 from ottla.core.health.steps import Action, manual_step
 from tests.advice.case import case
 from tests.support.machine.mounts import RemovableDisk
@@ -139,6 +139,17 @@ def a_controller_does_without_its_disk(site):
     site.stop(node_id)
     disk.unmount()
     site.start(node_id)
+
+
+@case("empty_folder", controllers=3, vary=["combined"], marks=[NEEDS_ROOT])
+def a_controller_without_auto_join_starts_before_its_disk_is_mounted(site):
+    node_id = last_controller(site)
+    disk = move_to_own_disk(site, node_id)
+    site.stop(node_id)
+    disk.unmount()
+    site.start(node_id)
+    site.expect_exit(node_id, "empty_folder", *mount_steps(node_id, str(disk.path))[1:])
+    site.on(Action.MOUNT_DISK, lambda _: disk.mount())
 
 
 @case("directory_missing", disks=2, vary=["unclean"], marks=[NEEDS_ROOT])

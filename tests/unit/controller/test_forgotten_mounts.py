@@ -47,3 +47,16 @@ def test_nothing_is_missing_if(starts):
 
 def test_below_level_30_nothing_is_stored():
     assert missing_after(ORIGINAL, UNMOUNTED, level=29) == []
+
+
+@pytest.mark.xfail(
+    strict=True,
+    raises=AssertionError,
+    reason=(
+        "After a start with an offline log directory, a missing mount of its disk is not noticed, "
+        "and replicas are copied to the root file system."
+    ),
+)
+def test_a_mount_point_is_remembered_while_its_directory_is_offline():
+    only_the_other_disk = (3, "/mnt/b/log", "/mnt/b")
+    assert missing_after(ORIGINAL, only_the_other_disk, UNMOUNTED, level=31) == ["/mnt/a"]
