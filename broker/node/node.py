@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from broker.http.readiness import ProblemLog, health_routes
 from broker.http.server import HttpServer
+from broker.node.replaced_files import ReplacedFiles
 from broker.node.roles.parts import STOPS, NodeParts
 from broker.node.systemd import ServiceState
 from broker.rpc.server import GrpcServer
@@ -18,6 +19,7 @@ from broker.rpc.tls import NodeTls, node_tls
 from broker.server.settings import NodeSettings
 from controller.channels import MESSAGE_BYTES_MAX
 from ottla.core.errors import ConfigError
+from ottla.core.system.installed_files import active_files
 from storage.process.memory import budget
 
 if TYPE_CHECKING:
@@ -124,6 +126,10 @@ class Node:
             await parts.memory.check()
             parts.start(group, parts.memory.run())
             parts.readiness.add_problems(parts.memory.problems)
+            if files := active_files():
+                replaced = ReplacedFiles(files, settings.node_id)
+                parts.start(group, replaced.run())
+                parts.readiness.add_problems(replaced.problems)
             parts.start(group, parts.lag.run())
             parts.start(
                 group, ProblemLog(parts.has_formed).run(parts.readiness.problems, parts.clock)

@@ -376,6 +376,15 @@ groups:
           remedy: "Raise the memory limit, or add brokers; 'ottla doctor' shows the use."
           procedure: "docs/operate/recovery.md#memory-is-short"
 
+      - alert: OttlaFilesReplaced
+        expr: ottla_node_problem{kind="files_replaced"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The program of {{ $labels.instance }} was replaced or removed while it runs"
+          remedy: "Let the installation finish, and restart the node."
+          procedure: "docs/operate/upgrading.md#the-files-of-a-running-node-were-replaced"
+
       - alert: OttlaTooManyProducers
         expr: ottla_node_problem{kind="too_many_producers"} == 1
         for: 5m

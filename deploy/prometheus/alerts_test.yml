@@ -501,6 +501,7 @@ tests:
       - {series: 'ottla_node_problem{instance="a",kind="unknown_logs"}', values: "0x8 1x30 0x8"}
       - {series: 'ottla_node_problem{instance="a",kind="undeleted_log_missing"}', values: "0x8 1x30 0x8"}
       - {series: 'ottla_node_problem{instance="a",kind="memory_short"}', values: "0x8 1x30 0x8"}
+      - {series: 'ottla_node_problem{instance="a",kind="files_replaced"}', values: "0x8 1x30 0x8"}
       - {series: 'ottla_node_problem{instance="a",kind="too_many_producers"}', values: "0x8 1x30 0x8"}
       - {series: 'ottla_node_problem{instance="a",kind="requests_refused"}', values: "0x8 1x30 0x8"}
       - {series: 'ottla_node_problem{instance="a",kind="internal_topic_missing"}', values: "0x8 1x30 0x8"}
@@ -542,6 +543,7 @@ tests:
           - {labels: '{alertname="OttlaUnknownLogs", kind="unknown_logs"}', value: 1}
           - {labels: '{alertname="OttlaUndeletedLogMissing", kind="undeleted_log_missing"}', value: 1}
           - {labels: '{alertname="OttlaMemoryShort", kind="memory_short"}', value: 1}
+          - {labels: '{alertname="OttlaFilesReplaced", kind="files_replaced"}', value: 1}
           - {labels: '{alertname="OttlaTooManyProducers", kind="too_many_producers"}', value: 1}
           - {labels: '{alertname="OttlaRequestsRefused", kind="requests_refused"}', value: 1}
           - {labels: '{alertname="OttlaInternalTopicMissing", kind="internal_topic_missing"}', value: 1}

@@ -37,10 +37,12 @@ class ProblemKind(Enum):
     """No scrub of a folder has finished for two intervals, or the last one left something out."""
     BYTES_SET_ASIDE = "bytes_set_aside"
     """A start has cut bytes off a log that were not an unfinished write."""
+    RECORDS_LOST = "records_lost"
+    """A replica has continued without some records, and no operator has accepted that loss."""
     COMPACTION_WAITS = "compaction_waits"
     """A leader has kept expired tombstones or markers for another replica for a long time."""
     BACKGROUND_WORK_FAILS = "background_work_fails"
-    """Compaction, retention, a scrub or an upload keeps failing for a partition."""
+    """Work that nobody waits for keeps failing, such as compaction or a certificate's renewal."""
     HEALING_BLOCKED = "healing_blocked"
     """The active controller cannot replace the replicas of a dead broker, or fill a new one."""
     MOVE_BLOCKED = "move_blocked"
@@ -76,6 +78,8 @@ class ProblemKind(Enum):
     OUT_OF_DESCRIPTORS = "out_of_descriptors"
     MEMORY_SHORT = "memory_short"
     """The node is near its memory limit, and slows or refuses clients."""
+    FILES_REPLACED = "files_replaced"
+    """The installed program differs from the one with which this node started."""
     BROKER_UNREACHABLE = "broker_unreachable"
     """This broker cannot replicate with a broker that the controller reports as alive."""
     BROKER_ISOLATED = "broker_isolated"
@@ -113,6 +117,7 @@ _WARNINGS: Final = frozenset(
         ProblemKind.DISK_DAMAGES_DATA,
         ProblemKind.SCRUB_OVERDUE,
         ProblemKind.BYTES_SET_ASIDE,
+        ProblemKind.RECORDS_LOST,
         ProblemKind.COMPACTION_WAITS,
         ProblemKind.BACKGROUND_WORK_FAILS,
         ProblemKind.HEALING_BLOCKED,
@@ -129,6 +134,7 @@ _WARNINGS: Final = frozenset(
         ProblemKind.DISK_LOW,
         ProblemKind.DISK_SLOW,
         ProblemKind.MEMORY_SHORT,
+        ProblemKind.FILES_REPLACED,
         ProblemKind.UNKNOWN_LOGS,
         ProblemKind.UNDELETED_LOG_MISSING,
         ProblemKind.LOG_SET_ASIDE,

@@ -1,0 +1,51 @@
+"""Reports that an installation has replaced the files of this running node."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import itertools
+from collections.abc import Iterator
+from typing import Final
+
+from ottla.core.health.problems import Problem, ProblemKind
+from ottla.core.health.steps import Action, manual_step
+from ottla.core.system.installed_files import InstalledFiles
+
+CHECK_SECONDS: Final = 5.0
+THOROUGH_EVERY: Final = 60
+"""Every sixtieth check covers all files, which takes about 6 ms of CPU. It notices `git pull`."""
+
+
+class ReplacedFiles:
+    """Compares the installed files with those of the start. The problem ends if they return."""
+
+    def __init__(self, files: InstalledFiles, node_id: int) -> None:
+        self._files = files
+        self._node_id = node_id
+        self._replaced: str | None = None
+
+    async def run(self) -> None:
+        for count in itertools.count(1):
+            await asyncio.sleep(CHECK_SECONDS)
+            await asyncio.to_thread(self.check, is_thorough=count % THOROUGH_EVERY == 0)
+
+    def check(self, *, is_thorough: bool) -> None:
+        """Update the problem. Blocks while it reads the disk."""
+        with contextlib.suppress(OSError):
+            self._replaced = self._files.first_replaced(
+                is_thorough=is_thorough or self._replaced is not None
+            )
+
+    def problems(self) -> Iterator[Problem]:
+        if self._replaced is not None:
+            yield Problem.with_steps(
+                ProblemKind.FILES_REPLACED,
+                f"{self._replaced} was replaced or removed, and node {self._node_id} still runs "
+                "the program with which it started",
+                manual_step(
+                    Action.RESTART_NODE,
+                    f"restart node {self._node_id} once the installation is complete",
+                    node_ids=[self._node_id],
+                ),
+            )
