@@ -287,12 +287,21 @@ groups:
           remedy: "Start the broker that 'ottla doctor' names, or move its replicas."
           procedure: "docs/operate/recovery.md#compaction-waits-for-a-replica"
 
+      - alert: OttlaRecordsLost
+        expr: ottla_node_problem{kind="records_lost"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A replica on {{ $labels.instance }} has continued without some records"
+          remedy: "'ottla doctor' names the partitions and the offsets; tell their consumers' owners."
+          procedure: "docs/operate/damage.md#a-broker-has-lost-records"
+
       - alert: OttlaBackgroundWorkFails
         expr: ottla_node_problem{kind="background_work_fails"} == 1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Compaction, retention, a scrub or an upload keeps failing on {{ $labels.instance }}"
+          summary: "Background work, such as compaction or the audit log, keeps failing on {{ $labels.instance }}"
           remedy: "Mend the cause before the disk fills; 'ottla doctor' names the work, the partitions and the error."
           procedure: "docs/operate/recovery.md#background-work-keeps-failing"
 

@@ -490,6 +490,7 @@ tests:
       - {series: 'ottla_node_problem{instance="a",kind="disk_damages_data"}', values: "0x8 1x30 0x8"}
       - {series: 'ottla_node_problem{instance="a",kind="scrub_overdue"}', values: "0x8 1x30 0x8"}
       - {series: 'ottla_node_problem{instance="a",kind="bytes_set_aside"}', values: "0x8 1x30 0x8"}
+      - {series: 'ottla_node_problem{instance="a",kind="records_lost"}', values: "0x8 1x30 0x8"}
       - {series: 'ottla_node_problem{instance="a",kind="compaction_waits"}', values: "0x8 1x30 0x8"}
       - {series: 'ottla_node_problem{instance="a",kind="background_work_fails"}', values: "0x8 1x30 0x8"}
       - {series: 'ottla_node_problem{instance="a",kind="clock_unconfirmed"}', values: "0x8 1x30 0x8"}
@@ -532,6 +533,7 @@ tests:
           - {labels: '{alertname="OttlaDiskDamagesData", kind="disk_damages_data"}', value: 1}
           - {labels: '{alertname="OttlaScrubOverdue", kind="scrub_overdue"}', value: 1}
           - {labels: '{alertname="OttlaBytesSetAside", kind="bytes_set_aside"}', value: 1}
+          - {labels: '{alertname="OttlaRecordsLost", kind="records_lost"}', value: 1}
           - {labels: '{alertname="OttlaCompactionWaits", kind="compaction_waits"}', value: 1}
           - {labels: '{alertname="OttlaBackgroundWorkFails", kind="background_work_fails"}', value: 1}
           - {labels: '{alertname="OttlaClockUnconfirmed", kind="clock_unconfirmed"}', value: 1}
