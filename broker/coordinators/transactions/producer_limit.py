@@ -71,6 +71,8 @@ class ProducerLimit:
         self._clock = clock
         self._search_due_ms = 0
         self._reached_ms: int | None = None
+        self._reached_expiration_ms = 0
+        """The value of `producer.id.expiration.ms` when the limit was last reached."""
         self._largest = ("", 0)
         """Topic and index of the partition with the most entries when the limit was reached."""
         self.entries_max = settings.producer_entries_max
@@ -110,6 +112,8 @@ class ProducerLimit:
     def problems(self) -> Iterator[Problem]:
         if self._reached_ms is None or self._clock.now_ms() - self._reached_ms >= REPORTED_MS:
             return
+        if self._ageing.producer_expiration_ms < self._reached_expiration_ms:
+            return  # The operator has followed the remedy. The limit may not be reached again.
         topic, index = self._largest
         effect = "refuses new producers" if self.is_full else "forgets idle producers early"
         yield Problem.with_steps(
@@ -155,6 +159,7 @@ class ProducerLimit:
             largest = max(sizes, key=sizes.__getitem__)
             self._largest = largest.topic, largest.index
             self._reached_ms = self._clock.now_ms()
+            self._reached_expiration_ms = self._ageing.producer_expiration_ms
             if self._reached_ms >= self._search_due_ms:
                 await self._forget_idle([*sizes])
 

@@ -86,13 +86,24 @@ def test_the_producers_that_were_idle_longest_are_forgotten_in_all_replicas() ->
     assert problem.kind is ProblemKind.TOO_MANY_PRODUCERS
     assert "forgets idle producers early; partition 1 of topic 'orders'" in problem.cause
     assert "'ottla config set producer.id.expiration.ms=3600000 --all-brokers'" in problem.remedy
-    broker.producer_expiration_ms = 600_000  # the command would now raise it
-    assert "producer.id.expiration.ms" not in str(*broker.limit.problems())
     metrics = values(producer_families(broker.limit))
     assert metrics["ottla_producer_state_entries",] == 90
     assert metrics["ottla_producer_state_forgotten_entries_total",] == 15
     broker.enforce(REPORTED_MS)
     assert not [*broker.limit.problems()]
+
+
+def test_an_earlier_expiry_ends_the_report_until_the_limit_is_reached_again() -> None:
+    broker = Broker()
+    broker.write(0, range(100))
+    broker.enforce(IDLE_MS)
+    assert [*broker.limit.problems()]
+    broker.producer_expiration_ms = 600_000  # the advised command would raise this value
+    assert not [*broker.limit.problems()]
+    broker.write(0, range(100, 200))
+    broker.enforce(IDLE_MS)
+    (problem,) = broker.limit.problems()
+    assert "producer.id.expiration.ms" not in problem.remedy
 
 
 def test_active_producers_and_open_transactions_stay_and_new_producers_wait() -> None:
