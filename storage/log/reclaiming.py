@@ -78,10 +78,7 @@ def plan_rewrite(
     if not segment.base_offset < start_offset < segment.next_offset:
         return None
     position, first = locate(segment, start_offset - 1)
-    kept_bytes = segment.size - position
-    if position < max(FREED_BYTES_MIN, kept_bytes // 4):
-        return None
-    if kept_bytes > (log.directory.free_space.free + spare_bytes) * 3 // 4:
+    if not is_worth_rewriting(position, segment.size, log.directory.free_space.free + spare_bytes):
         return None
     if segment.damage and segment.damage[-1].end_offset > first.base_offset:
         return None
@@ -92,6 +89,12 @@ def plan_rewrite(
         return None
     aborted = tuple(entry for entry in entries if entry.last_offset >= first.base_offset)
     return Rewrite(segment, position, start_offset, reason, aborted)
+
+
+def is_worth_rewriting(position: int, size: int, free_bytes: int) -> bool:
+    """Whether dropping the bytes before `position` frees enough, and a copy of the rest fits."""
+    kept_bytes = size - position
+    return position >= max(FREED_BYTES_MIN, kept_bytes // 4) and kept_bytes <= free_bytes * 3 // 4
 
 
 def _start_by_time(log: Log, segment: Segment, clock: Clock, retention_ms: int | None) -> int:

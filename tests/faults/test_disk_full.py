@@ -208,7 +208,9 @@ def fill_all(three: Disks) -> tuple[str, str]:
     for _ in range(200):
         filler.produce(large, bytes(100_000))
     for node in three.disks:
-        assert f"--topic {large}" in wait_reported(cluster, node, f"largest topics are {large}")
+        assert f"largest topics are {large}" in wait_reported(
+            cluster, node, f"'ottla topic delete-records {large} --partition 0 --before "
+        )
     filler.purge()
     filler.flush(10)
     assert not produce_all(cluster, small, 1, seconds_max=2)

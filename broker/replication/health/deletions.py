@@ -18,25 +18,31 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 from controller.decisions.deletion_commands import check_unprotected
 from controller.metadata.state import TOPIC
-from ottla.core.errors import ProtocolError
+from ottla.core.errors import DecodeError, ProtocolError
 from ottla.core.health.steps import Step, command_step
+from storage.log.reclaiming import is_worth_rewriting
+from storage.segments.locating import locate
+from storage.vfs import NotCached, from_cache
 
 if TYPE_CHECKING:
     from controller.metadata.state import ClusterState
     from storage.log.log import Log
     from storage.manager.manager import LogManager
+    from storage.segments.segment import Segment
 
 T = TypeVar("T")
 
 PARTITIONS_MAX: Final = 4
 TOPICS_MAX: Final = 8
 SMALL_SEGMENT_BYTES: Final = 1 << 20
+_INDEX_INODES: Final = 2
+_SEGMENT_INODES: Final = 1 + _INDEX_INODES
 _FOLDER_INODES: Final = 2  # the folder of a log, and its partition.metadata
 
 
 @dataclass(frozen=True, slots=True)
 class Amount:
-    """Bytes and inodes. A segment counts as one inode, since its other files may not exist."""
+    """Bytes and inodes."""
 
     size_bytes: int = 0
     inodes: int = 0
@@ -72,8 +78,17 @@ class Amount:
 
 def size_of(logs: Iterable[Log]) -> Amount:
     """Return what the removal of whole logs frees at least."""
-    amounts = (Amount(log.size_bytes, len(log.segment_list) + _FOLDER_INODES) for log in logs)
-    return sum(amounts, Amount())
+    total = Amount()
+    for log in logs:
+        sealed_inodes = (len(log.segment_list) - 1) * _SEGMENT_INODES
+        total += Amount(log.size_bytes, sealed_inodes + 1 + _FOLDER_INODES)
+    return total
+
+
+def unsaved_indexes(logs: Iterable[Log]) -> Amount:
+    """Return the inodes that the indexes of sealed segments will use as soon as any are free."""
+    count = sum(segment.dirty and segment.sealed for log in logs for segment in log.segments)
+    return Amount(inodes=count * _INDEX_INODES)
 
 
 def old_segments(logs: LogManager, log: Log) -> Iterator[tuple[int, Amount]]:
@@ -85,16 +100,26 @@ def old_segments(logs: LogManager, log: Log) -> Iterator[tuple[int, Amount]]:
     for segment in log.segments:
         if segment.next_offset <= end_offset:
             if segment.size:  # an empty segment replaces the active one
-                yield segment.next_offset, Amount(segment.size, segment is not log.active_segment)
+                inodes = 0 if segment is log.active_segment else _SEGMENT_INODES
+                yield segment.next_offset, Amount(segment.size, inodes)
             continue
-        if segment.base_offset < end_offset:
-            # A full disk rewrites the segment if the rest is small (storage/log/reclaiming.py).
-            # The estimate is doubled, because records differ in size.
-            share = (segment.next_offset - end_offset) / (segment.next_offset - segment.base_offset)
-            kept_bytes = int(2 * share * segment.size)
-            if kept_bytes <= min(segment.size // 2, log.directory.free_space.free * 3 // 4):
-                yield end_offset, Amount(segment.size - kept_bytes)
+        if segment.base_offset < end_offset and log.directory.free_space.full:
+            position = _position_before(segment, end_offset)
+            if is_worth_rewriting(position, segment.size, log.directory.free_space.free):
+                yield end_offset, Amount(position)
         return
+
+
+def _position_before(segment: Segment, offset: int) -> int:
+    """Return where the batch before `offset` begins. This does not wait for the disk.
+
+    If the batch is not cached, the result is a cautious estimate.
+    """
+    try:
+        return from_cache(lambda: locate(segment, offset - 1))[0]
+    except (NotCached, OSError, DecodeError):
+        share = (segment.next_offset - offset) / (segment.next_offset - segment.base_offset)
+        return int(segment.size * (1 - 2 * share))
 
 
 def deletion_steps(

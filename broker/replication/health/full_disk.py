@@ -10,7 +10,13 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, Final
 
-from broker.replication.health.deletions import Amount, deletion_steps, old_segments, size_of
+from broker.replication.health.deletions import (
+    Amount,
+    deletion_steps,
+    old_segments,
+    size_of,
+    unsaved_indexes,
+)
 from broker.replication.health.disk_headroom import headroom_of, incoming_bytes
 from controller.partitions.cordons import cordoned_brokers
 from controller.partitions.demotion import drained_brokers
@@ -89,20 +95,22 @@ class _Disk:
             return Problem.with_steps(
                 ProblemKind.DISK_FULL,
                 f"{cause}: it refused a write, although it has {bytes_text(space.free)} free",
+                manual_step(Action.WAIT, "wait a few seconds, until the broker tries again"),
                 manual_step(
                     Action.ENLARGE_DISK,
-                    "raise its quota if it has one, or else enlarge the disk (writes resume "
-                    "without a restart)",
+                    "raise the disk's quota, or enlarge the disk",
                     node_ids=[self._broker_id],
                     path=self._directory.path,
-                ),
+                ).only_if("if that recurs"),
             )
         if lacking_inodes:
             cause += " because its inodes are used up"
-        # Space that copies fill again at once does not end the outage.
+        # Space that copies or indexes fill again at once does not end the outage.
         lacking = Amount(space.lacking_bytes, lacking_inodes)
         if lacking.size_bytes:
             lacking += Amount(sum(self._incoming.values()))
+        if lacking.inodes:
+            lacking += unsaved_indexes([*self._replicas, *self._copies])
         return Problem.with_steps(
             ProblemKind.DISK_FULL,
             cause + self._users(lacking),

@@ -65,7 +65,6 @@ class Broker:
         self.space.capacity = Capacity(16 << 20, Inodes(100, free_inodes))
         (problem,) = self.problems()
         assert problem.kind is ProblemKind.DISK_FULL
-        assert problem.steps[0].action == "enlarge_disk"
         return problem
 
 
@@ -135,7 +134,7 @@ def test_an_active_segment_counts_only_if_its_uncommitted_rest_is_small() -> Non
     log = broker.store("events", 10, LogConfig())
     log.note_high_watermark(9)
     assert plans(broker.full(150_000)) == [["topic delete-records events --partition 0 --before 9"]]
-    log.note_high_watermark(3)
+    log.note_high_watermark(2)
     assert plans(broker.full(150_000)) == [["topic delete events"]]
 
 
@@ -214,8 +213,16 @@ def test_without_inodes_the_topic_with_the_most_segments_is_named_and_not_the_la
     assert plans(problem) == [
         [
             "config unset segment.ms --topic ticks",
-            "topic delete-records ticks --partition 0 --before 16",
+            "topic delete-records ticks --partition 0 --before 18",
         ]
+    ]
+
+
+def test_segments_whose_indexes_are_saved_need_no_further_inodes() -> None:
+    broker = Broker()
+    broker.store("ticks", 20).flush()
+    assert plans(broker.full(0, free_inodes=0)) == [
+        ["topic delete-records ticks --partition 0 --before 6"]
     ]
 
 
