@@ -74,7 +74,8 @@ class VoterScrub:
         self._state = await asyncio.to_thread(load_state, self._vfs, self._path, timestamp_ms)
 
     def problems(self) -> Iterator[Problem]:
-        yield from self._state.disk_problems(self._folder, f"delete {self._path}")
+        reset = manual_step(Action.DELETE_FILES, f"delete {self._path}", path=self._path)
+        yield from self._state.disk_problems(self._folder, reset)
         if self._error:
             yield Problem.with_steps(
                 ProblemKind.SCRUB_OVERDUE,

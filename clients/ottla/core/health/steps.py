@@ -31,8 +31,6 @@ class Action(StrEnum):
     """Start a node with the id of one that is gone for good, on an empty disk."""
     RECOVER_QUORUM = "recover_quorum"
     """Run `ottla recover` for stopped nodes: on the step's controller, or else from the brokers."""
-    RECOVER_QUORUM = "recover_quorum"
-    """Run `ottla recover` for stopped nodes: on the step's controller, or else from the brokers."""
     UPGRADE_NODE = "upgrade_node"
     CHANGE_SETTINGS = "change_settings"
     """Edit the settings file of a node or a client."""

@@ -23,6 +23,7 @@ CHECKLIST: Final = "docs/operate/troubleshooting.md#the-cluster-is-not-ready-for
 
 _BY_KIND: Final = {
     "disk_full": DISK_FULL,
+    "disk_low": "docs/operate/recovery.md#a-disk-is-filling-up",
     "no_quorum": NO_CONTROLLER,
     "memory_short": "docs/operate/recovery.md#memory-is-short",
     "out_of_descriptors": "docs/operate/recovery.md#too-many-open-files",
@@ -61,6 +62,7 @@ _BY_KIND: Final = {
     "scrub_overdue": "docs/operate/damage.md#a-scrub-is-overdue",
     "bytes_set_aside": "docs/operate/damage.md#a-start-has-set-bytes-aside",
     "healing_blocked": "docs/operate/healing.md#healing-is-blocked",
+    "move_paused": "docs/operate/moving.md#a-move-is-paused",
     "move_blocked": "docs/operate/moving.md#why-a-move-waits",
 }
 
