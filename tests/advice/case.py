@@ -39,6 +39,8 @@ class Setup:
     replication_factor: int = 3
     disks: int = 1
     """The number of log directories of each broker."""
+    local: bool = False
+    """Whether it is a cluster of `ottla up`. Only `brokers` and `settings` apply to that."""
     settings: Mapping[str, Any] = field(default_factory=dict)
     """Further settings of all nodes."""
 

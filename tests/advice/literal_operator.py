@@ -16,6 +16,7 @@ from tests.advice.site import Advice, Key, Site
 REPEATS_MAX = 2
 """Advice that returns after it was followed this often is a circle."""
 LOOK_SECONDS = 1.0
+_STARTS = (Action.START_NODE, Action.RESTART_NODE, Action.REPLACE_NODE)
 Plan = tuple[Step, ...]
 """One alternative of a remedy."""
 
@@ -35,8 +36,12 @@ class Operator:
     changing can outdate a finding before anybody has read it.
     """
 
-    def __init__(self, site: Site, kinds: Collection[str]) -> None:
+    def __init__(
+        self, site: Site, kinds: Collection[str], *, reads_backwards: bool = False
+    ) -> None:
+        """With `reads_backwards`, the operator begins with the last finding."""
         self._site = site
+        self._reads_backwards = reads_backwards
         self._kinds = {*kinds}
         self._followed_at: dict[Plan, float] = {}
         self._repeats: Counter[Plan] = Counter()
@@ -65,6 +70,8 @@ class Operator:
 
     def _look(self) -> list[Advice]:
         advice = self._site.read_advice(self._kinds)
+        if self._reads_backwards:
+            advice.reverse()
         self.diary += [f"  reads {entry}" for entry in advice if entry not in self._advice]
         self.seen_kinds |= {entry.kind for entry in advice}
         self._advice = advice
@@ -118,7 +125,9 @@ class Operator:
     def _follow(self, plan: Plan) -> None:
         self._repeats[plan] += 1
         assert self._repeats[plan] <= REPEATS_MAX, f"the advice is a circle: {remedy_text(plan)}"
-        for step in plan:
+        for earlier, step in zip((None, *plan), plan, strict=False):
+            if earlier is not None and earlier.action in _STARTS and step.command:
+                self._wait_for_brokers(earlier.node_ids)
             self.diary.append(f"does: {step.text}")
             self._check_step(step)
             before = self._members(only_healthy=True) if step.command else Members()
@@ -127,6 +136,12 @@ class Operator:
             if step.command:
                 self._check_members(step, before, self._members(only_healthy=False))
         self._followed_at[plan] = self._site.now()
+
+    def _wait_for_brokers(self, node_ids: Collection[int]) -> None:
+        """A started broker may need the next step before it serves, so a time-out is no failure."""
+        site = self._site
+        with contextlib.suppress(AssertionError):
+            site.wait_serving(*site.running().intersection(node_ids, site.broker_ids))
 
     def _check_step(self, step: Step) -> None:
         site = self._site

@@ -229,6 +229,10 @@ class Site(ABC):
         return step.action in _WITHOUT_MACHINE or self.gone.isdisjoint(step.node_ids)
 
     def execute(self, step: Step) -> None:
+        if step.command and step.action != Action.RUN:
+            # A command that only shows the problem may exit with 1.
+            ended = self.ottla(*step.command[1:], code=None)
+            assert ended.code in (0, 1), f"a step is refused: {step.text}\n{ended.error}"
         if step.action != Action.WAIT:
             self._actions[step.action](step)
 

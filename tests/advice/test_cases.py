@@ -6,6 +6,7 @@ import pytest
 
 from tests.advice.case import all_cases
 from tests.advice.literal_operator import Operator
+from tests.advice.local_site import LocalSite
 from tests.advice.real_site import RealSite
 
 SEED = int(os.environ.get("ADVICE_SEED") or 0)
@@ -15,7 +16,7 @@ SEED = int(os.environ.get("ADVICE_SEED") or 0)
     "case", [pytest.param(case, id=case.name, marks=case.marks) for case in all_cases()]
 )
 def test_the_advice_leads_to_a_healthy_cluster(case, tmp_path):
-    site = RealSite(case.draw_setup(SEED), tmp_path)
+    site = (LocalSite if case.setup.local else RealSite)(case.draw_setup(SEED), tmp_path)
     with site.started():
         case.cause(site)
         operator = Operator(site, case.kinds)

@@ -45,7 +45,7 @@ def the_archive_is_replaced_by_an_older_copy(site):
     older.rename(archive)
     site.start(1)
     site.wait_serving(1)
-    site.accept_loss(TOPIC)
+    site.may_risk_loss = True
     site.on(Action.INVESTIGATE, lambda step: site.ottla(*step.command[1:]))
 
 

@@ -1,6 +1,7 @@
 """Logs that are damaged, missing, unknown or set aside, and the limits of coordinators."""
 
 import shutil
+import signal
 from pathlib import Path
 
 import confluent_kafka
@@ -106,7 +107,7 @@ def a_log_of_another_cluster_is_copied_to_a_broker(site):
     topic_id = uuid_text(b"of another topic")
     (copy / "partition.metadata").write_text(f"version: 0\ntopic_id: {topic_id}\n", "utf-8")
     restart(site, 1)
-    site.accept_loss(TOPIC)  # The step is marked as a loss, but only of the foreign records.
+    site.may_risk_loss = True
     allow_deletions(site)
 
 
@@ -119,10 +120,15 @@ def the_offsets_topic_needs_another_broker(site):
     site.cleanup.callback(consumer.close)
 
 
-@case("broker_isolated")
-def the_controller_and_the_other_broker_have_crashed(site):
-    site.kill(1)
-    site.kill(2)
+@case("broker_isolated", settings={"broker.session.timeout.ms": 6_000})
+def the_controller_and_the_other_broker_are_silent(site):
+    def send(number):
+        for node_id in (1, 2):
+            site.signal(node_id, number)
+
+    send(signal.SIGSTOP)
+    site.doctor_options += ["--bootstrap", f"127.0.0.1:{site.ports[3].client_port}"]
+    site.on(Action.REPAIR_NETWORK, lambda _: send(signal.SIGCONT))
 
 
 @case("records_lost", **ALONE, unclean=True)

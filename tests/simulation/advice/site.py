@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import logging
+import os
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from typing import Any
@@ -201,7 +202,8 @@ class SimulatedSite(Site):
         return broker_id
 
     def ottla(self, *words: str | int, code: int | None = 0) -> Ended:
-        ended = self._terminal.ottla(*map(str, words), "--bootstrap", self._bootstrap)
+        with mock.patch.dict(os.environ, OTTLA_BOOTSTRAP=self._bootstrap):
+            ended = self._terminal.ottla(*map(str, words))
         assert code in (None, ended.code), f"{words}: {ended}"
         return ended
 

@@ -139,6 +139,7 @@ class Story:
     seed: int
     setup: Setup
     faults: Sequence[str]
+    reads_backwards: bool = False
     has_invariants: bool = True
     """Whether the simulation checks its own invariants, besides the checks of the operator."""
 
@@ -152,7 +153,7 @@ class Story:
             **{name: chance.choice(CHOICES[name]) for name in CHOICES},
         )
         second = chance.choices(FAULTS, k=chance.choice((0, 1, 1)))
-        return cls(seed, setup, [FAULTS[seed % len(FAULTS)], *second])
+        return cls(seed, setup, [FAULTS[seed % len(FAULTS)], *second], chance.random() < 0.5)
 
     def run(self) -> Operator:
         """Raises AssertionError if the advice is wrong, or Violation if an invariant is broken."""
@@ -163,6 +164,6 @@ class Story:
             for name in self.faults:
                 getattr(faults, name)()
                 site.sleep(SETTLE_SECONDS)
-            operator = Operator(site, faults.hint_kinds)
+            operator = Operator(site, faults.hint_kinds, reads_backwards=self.reads_backwards)
             operator.work()
         return operator
