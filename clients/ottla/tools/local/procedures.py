@@ -61,6 +61,8 @@ _BY_KIND: Final = {
     "disk_damages_data": "docs/operate/damage.md#a-disk-keeps-damaging-data",
     "scrub_overdue": "docs/operate/damage.md#a-scrub-is-overdue",
     "bytes_set_aside": "docs/operate/damage.md#a-start-has-set-bytes-aside",
+    "records_lost": "docs/operate/damage.md#a-broker-has-lost-records",
+    "files_replaced": "docs/operate/upgrading.md#the-files-of-a-running-node-were-replaced",
     "healing_blocked": "docs/operate/healing.md#healing-is-blocked",
     "move_paused": "docs/operate/moving.md#a-move-is-paused",
     "move_blocked": "docs/operate/moving.md#why-a-move-waits",
