@@ -152,7 +152,7 @@ def test_routine_work_fires_no_alert_but_real_faults_do(tmp_path: Path) -> None:
 def groups_are_idle(
     cluster: Cluster, prometheus: Prometheus, producer: confluent_kafka.Producer
 ) -> None:
-    """A consumer starts at the end of old records and commits nothing. A worker has no more jobs."""
+    """A consumer starts at the end of old records and commits nothing. A worker has no jobs."""
     settings = {**cluster.client_config, "group.id": "new", "log_level": 0}
     with (
         contextlib.closing(confluent_kafka.Consumer(settings)) as consumer,

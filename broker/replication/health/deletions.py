@@ -61,7 +61,8 @@ class Amount:
 
     def fewest(self, offers: Mapping[T, Amount], count_max: int) -> list[T]:
         """Return at most `count_max` offers that cover this amount together, or else []."""
-        lacking, left, chosen = self, dict(offers), []
+        lacking, left = self, dict(offers)
+        chosen: list[T] = []
         while left and len(chosen) < count_max:
             best = max(left, key=lambda key: lacking._share(left[key]))
             chosen.append(best)

@@ -1,7 +1,5 @@
 """`make simulate-files`: every fault of one or two files of a replica."""
 
-# ruff: noqa: T201
-
 from __future__ import annotations
 
 import argparse

@@ -52,7 +52,7 @@ def isolation_at(address: str, security: Security | None) -> Isolation | None:
         steps = steps_from_json(steps_as_json(standing.steps))  # this checks them
     except (OttlaError, ValueError, KeyError):
         return None
-    reported = Problem(ProblemKind.BROKER_ISOLATED, standing.cause, standing.remedy, standing.steps)
+    reported = Problem(ProblemKind.BROKER_ISOLATED, standing.cause, standing.remedy, steps)
     problem = ReportedProblem.from_json(f"node {standing.broker_id}", reported.as_json())
     others = [
         BrokerDescription(one.node_id, one.host, one.port, one.rack)

@@ -139,4 +139,5 @@ def test_a_leader_replaces_no_voter_whose_disk_is_not_mounted(
         hello.directory_id, hello.mount_point = NEW_DISK, mount_point
         status = leader.respond(hello, StatusRequest(join_at={"host": "two", "port": 2}))
     assert (bool(events), bool(status.missing_mount_point)) == (is_admitted, not is_admitted)
-    assert not (status.voter_responds or status.needs_voter)
+    assert not status.voter_responds
+    assert not status.needs_voter

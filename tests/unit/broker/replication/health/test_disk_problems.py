@@ -112,7 +112,7 @@ def test_no_deletion_is_advised_if_the_disk_refuses_writes_although_it_has_space
     broker.store("events", 2)
     problem = broker.full(0)
     assert "quota" in problem.remedy
-    assert plans(problem) == []
+    assert not any(step.command or step.loses_records for step in problem.steps)
 
 
 @pytest.mark.parametrize("why", ["internal", "protected", "restored", "unarchived", "tiered"])
