@@ -278,6 +278,9 @@ class ControllerClient:
                     )
                     for directory in identity.directories
                 ],
+                offline_paths=[
+                    path.encode(errors="replace").decode() for path in identity.offline_paths
+                ],
             )
         )
         controller_epoch, offset = self._cache.inherited_position

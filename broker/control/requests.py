@@ -42,6 +42,8 @@ class BrokerIdentity:
     directories: tuple[DirectoryReport, ...]
     topic_ids: tuple[Uuid, ...] = ()
     """Some of the topics whose logs are in these directories."""
+    offline_paths: tuple[str, ...] = ()
+    """The paths in log.dirs that the broker could not use at its start."""
 
 
 class IsrProposal(Protocol):

@@ -581,6 +581,7 @@ def _identity(settings: NodeSettings, logs: LogManager) -> BrokerIdentity:
             if not directory.offline
         ),
         topic_ids=logs.found_topic_ids,
+        offline_paths=tuple(directory.path for directory in logs.directories if directory.offline),
     )
 
 

@@ -43,6 +43,8 @@ def add_to_registration(command: pb.RegisterBroker, proposer: Proposer) -> None:
     """
     for directory in command.directories if proposer.level() < Level.DIRECTORIES else ():
         directory.path = directory.mount_point = ""
+    if proposer.level() < Level.OFFLINE_MOUNTS:
+        command.ClearField("offline_paths")
 
 
 def add_to_new_topics(command: pb.CreateTopics, proposer: Proposer) -> None:

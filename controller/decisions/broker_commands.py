@@ -45,6 +45,7 @@ from controller.partitions.missing_directories import (
     LOSSLESS_STOPS,
     marked_epoch,
     mounts_of,
+    offline_mounts_of,
     returns_whole,
     with_directories,
 )
@@ -162,6 +163,9 @@ def register_broker(
         set_aside=before.set_aside if before else (),
         mounts=mounts_of(before, command.directories)
         if rules_of(state) >= Level.DIRECTORIES
+        else (),
+        offline_mounts=offline_mounts_of(before, command.offline_paths)
+        if rules_of(state) >= Level.OFFLINE_MOUNTS
         else (),
     )
     lost_data = frozenset({broker.broker_id}) if _may_have_lost(before, command) else NOBODY

@@ -341,6 +341,7 @@ class BrokerRecord(_message.Message):
     AWAITS_FILL_FIELD_NUMBER: _builtins.int
     SET_ASIDE_FIELD_NUMBER: _builtins.int
     MOUNTS_FIELD_NUMBER: _builtins.int
+    OFFLINE_MOUNTS_FIELD_NUMBER: _builtins.int
     broker_id: _builtins.int
     broker_epoch: _builtins.int
     incarnation_id: _builtins.bytes
@@ -365,6 +366,10 @@ class BrokerRecord(_message.Message):
     def mounts(self) -> _containers.RepeatedCompositeFieldContainer[Global___DirectoryMount]:
         """From level 30 on."""
 
+    @_builtins.property
+    def offline_mounts(self) -> _containers.RepeatedCompositeFieldContainer[Global___DirectoryMount]:
+        """From level 31 on."""
+
     def __init__(
         self,
         *,
@@ -382,10 +387,11 @@ class BrokerRecord(_message.Message):
         awaits_fill: _builtins.bool = ...,
         set_aside: _abc.Iterable[Global___SetAsideFolder] | None = ...,
         mounts: _abc.Iterable[Global___DirectoryMount] | None = ...,
+        offline_mounts: _abc.Iterable[Global___DirectoryMount] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_rack", b"_rack", "rack", b"rack"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_rack", b"_rack", "awaits_fill", b"awaits_fill", "broker_epoch", b"broker_epoch", "broker_id", b"broker_id", "directory_ids", b"directory_ids", "endpoints", b"endpoints", "fenced", b"fenced", "in_controlled_shutdown", b"in_controlled_shutdown", "incarnation_id", b"incarnation_id", "internal_host", b"internal_host", "internal_port", b"internal_port", "marked_epoch", b"marked_epoch", "mounts", b"mounts", "rack", b"rack", "set_aside", b"set_aside"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_rack", b"_rack", "awaits_fill", b"awaits_fill", "broker_epoch", b"broker_epoch", "broker_id", b"broker_id", "directory_ids", b"directory_ids", "endpoints", b"endpoints", "fenced", b"fenced", "in_controlled_shutdown", b"in_controlled_shutdown", "incarnation_id", b"incarnation_id", "internal_host", b"internal_host", "internal_port", b"internal_port", "marked_epoch", b"marked_epoch", "mounts", b"mounts", "offline_mounts", b"offline_mounts", "rack", b"rack", "set_aside", b"set_aside"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__rack: _TypeAlias = _typing.Literal["rack"]  # noqa: Y015
     _WhichOneofArgType__rack: _TypeAlias = _typing.Literal["_rack", b"_rack"]  # noqa: Y015
@@ -1976,6 +1982,7 @@ class RegisterBroker(_message.Message):
     INTERNAL_PORT_FIELD_NUMBER: _builtins.int
     RACK_FIELD_NUMBER: _builtins.int
     DIRECTORIES_FIELD_NUMBER: _builtins.int
+    OFFLINE_PATHS_FIELD_NUMBER: _builtins.int
     broker_id: _builtins.int
     incarnation_id: _builtins.bytes
     cluster_id: _builtins.str
@@ -1986,6 +1993,10 @@ class RegisterBroker(_message.Message):
     def endpoints(self) -> _containers.RepeatedCompositeFieldContainer[Global___Endpoint]: ...
     @_builtins.property
     def directories(self) -> _containers.RepeatedCompositeFieldContainer[Global___DirectoryReport]: ...
+    @_builtins.property
+    def offline_paths(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The paths in log.dirs that the broker could not use at its start. From level 31 on."""
+
     def __init__(
         self,
         *,
@@ -1997,10 +2008,11 @@ class RegisterBroker(_message.Message):
         internal_port: _builtins.int = ...,
         rack: _builtins.str | None = ...,
         directories: _abc.Iterable[Global___DirectoryReport] | None = ...,
+        offline_paths: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_rack", b"_rack", "rack", b"rack"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_rack", b"_rack", "broker_id", b"broker_id", "cluster_id", b"cluster_id", "directories", b"directories", "endpoints", b"endpoints", "incarnation_id", b"incarnation_id", "internal_host", b"internal_host", "internal_port", b"internal_port", "rack", b"rack"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_rack", b"_rack", "broker_id", b"broker_id", "cluster_id", b"cluster_id", "directories", b"directories", "endpoints", b"endpoints", "incarnation_id", b"incarnation_id", "internal_host", b"internal_host", "internal_port", b"internal_port", "offline_paths", b"offline_paths", "rack", b"rack"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__rack: _TypeAlias = _typing.Literal["rack"]  # noqa: Y015
     _WhichOneofArgType__rack: _TypeAlias = _typing.Literal["_rack", b"_rack"]  # noqa: Y015

@@ -679,6 +679,16 @@ def folder_from_message(message: pb.SetAsideFolder) -> SetAsideFolder:
     )
 
 
+def _mount_message(mount: DirectoryMount) -> pb.DirectoryMount:
+    return pb.DirectoryMount(
+        path=mount.path, mount_point=mount.mount_point, is_missing=mount.is_missing
+    )
+
+
+def _mount_from_message(message: pb.DirectoryMount) -> DirectoryMount:
+    return DirectoryMount(message.path, message.mount_point, message.is_missing)
+
+
 def _broker_message(broker: BrokerRegistration) -> pb.BrokerRecord:
     return pb.BrokerRecord(
         broker_id=broker.broker_id,
@@ -694,10 +704,8 @@ def _broker_message(broker: BrokerRegistration) -> pb.BrokerRecord:
         marked_epoch=broker.marked_epoch,
         awaits_fill=broker.awaits_fill,
         set_aside=map(folder_message, broker.set_aside),
-        mounts=[
-            pb.DirectoryMount(path=one.path, mount_point=one.mount_point, is_missing=one.is_missing)
-            for one in broker.mounts
-        ],
+        mounts=map(_mount_message, broker.mounts),
+        offline_mounts=map(_mount_message, broker.offline_mounts),
     )
 
 
@@ -716,5 +724,6 @@ def _broker_from_message(message: pb.BrokerRecord) -> BrokerRegistration:
         message.marked_epoch,
         message.awaits_fill,
         tuple(map(folder_from_message, message.set_aside)),
-        tuple(DirectoryMount(one.path, one.mount_point, one.is_missing) for one in message.mounts),
+        tuple(map(_mount_from_message, message.mounts)),
+        tuple(map(_mount_from_message, message.offline_mounts)),
     )

@@ -145,6 +145,10 @@ class BrokerRegistration:
     """
     mounts: tuple[DirectoryMount, ...] = ()
     """The mount point of each log directory. Empty below level 30."""
+    offline_mounts: tuple[DirectoryMount, ...] = ()
+    """The last mount point of each log directory that was offline when the broker started. Empty
+    below level 31.
+    """
 
     @property
     def active(self) -> bool:

@@ -56,7 +56,7 @@ def mounts_of(
     A replaced disk and a forgotten mount both give a new directory. Only after a forgotten mount
     is that directory on a file system which is mounted further up than the path's earlier one.
     """
-    earlier = {} if before is None else {one.path: one for one in before.mounts}
+    earlier = _mounts_by_path(before)
     known_ids = () if before is None else before.directory_ids
 
     def mount_of(report: pb.DirectoryReport) -> DirectoryMount:
@@ -70,6 +70,17 @@ def mounts_of(
         return DirectoryMount(report.path, report.mount_point)
 
     return tuple(mount_of(report) for report in directories if report.mount_point)
+
+
+def offline_mounts_of(
+    before: BrokerRegistration | None, offline_paths: Sequence[str]
+) -> tuple[DirectoryMount, ...]:
+    """Return `BrokerRegistration.offline_mounts` for a broker that cannot use these paths.
+
+    A failed disk is often unmounted next, so its mount point must outlast the failure. A path that
+    has left log.dirs is forgotten.
+    """
+    return tuple(mount for path, mount in _mounts_by_path(before).items() if path in offline_paths)
 
 
 def with_directories(
@@ -132,6 +143,11 @@ def with_log_in(
         return partition
     others = tuple(one for one in partition.held_in if one.broker_id != broker_id)
     return replace(partition, held_in=others)
+
+
+def _mounts_by_path(broker: BrokerRegistration | None) -> dict[str, DirectoryMount]:
+    mounts = () if broker is None else (*broker.offline_mounts, *broker.mounts)
+    return {mount.path: mount for mount in mounts}
 
 
 def _compared(

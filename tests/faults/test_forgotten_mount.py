@@ -46,6 +46,24 @@ def test_a_forgotten_mount_is_reported_until_a_disk_is_mounted(tmp_path: Path) -
             cluster.stop(2)
 
 
+def test_a_missing_mount_is_noticed_after_a_start_with_the_failed_disk(tmp_path: Path) -> None:
+    disk = Tmpfs(tmp_path / "disk", 256)
+    settings: dict[str, str | int | bool] = {"log.dirs": f"{disk.path}/log,{tmp_path}/other"}
+    with contextlib.ExitStack() as mounts:
+        mounts.enter_context(disk.mounted())
+        with Cluster(brokers=1, settings=settings, directory=tmp_path / "cluster") as cluster:
+            cluster.stop(1)
+            (disk.path / "log").rename(disk.path / "lost")
+            (disk.path / "log").touch()  # the broker cannot open this as a directory
+            cluster.start(1)
+            reported(cluster, 1, "log_directory_offline")
+            cluster.stop(1)
+            mounts.close()
+            cluster.start(1)
+            finding = reported(cluster, 1, "directory_missing")
+            assert f"no disk is mounted at {disk.path}" in finding
+
+
 def test_a_broker_copies_no_records_to_the_file_system_below_its_mount(tmp_path: Path) -> None:
     with stopped_without_its_disk(tmp_path) as (cluster, topic, disk):
         cluster.start(2)

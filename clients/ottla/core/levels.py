@@ -123,6 +123,8 @@ class Level:
     """The setting cordoned.log.dirs (KIP-1066)."""
     PAUSING_THROTTLES: Final = 31
     """A throttle can be 0."""
+    OFFLINE_MOUNTS: Final = 31
+    """The controller remembers the mount point of a log directory while that is offline."""
 
     LATEST: Final = 31
     """The highest level that this release supports."""

@@ -221,6 +221,7 @@ SINCE = {
             ),
         }
     ),
+    31: frozenset({"BrokerRecord.offline_mounts", "RegisterBroker.offline_paths"}),
 }
 """Fields of later levels. Add a new field to its level here; it may not be set below that."""
 SINCE_26 = frozenset(
