@@ -113,12 +113,15 @@ def delete_old_segments(
     first_offset = log.segment_list.base_offsets[0]
     if count == len(log.segment_list):
         log.roll(timestamp_ms)
-    if not log.segment_list.all()[count].files.is_created:  # a log must never be without a file
+    if log.segment_list.all()[count].files.is_created:
+        _remove_oldest(log, count)
+    else:
+        # A log must never be without a file. On a disk without free inodes, the new file can be
+        # created only after the older ones are gone.
+        if count > 1:
+            _remove_oldest(log, count - 1)
         log.segment_list.create_active()
-    kept_offset = log.segment_list.base_offsets[count]
-    log.segment_list.remove_oldest(
-        count, log.unlink_ms, partial(log.recorder.remove_oldest, kept_offset)
-    )
+        _remove_oldest(log, 1)
     logger.info(
         "%s: deleted the segments with offsets %d to %d (%d bytes): %s",
         log.name,
@@ -138,3 +141,8 @@ def delete_old_segments(
     log.submit()
     log.damage.refresh()
     return count
+
+
+def _remove_oldest(log: Log, count: int) -> None:
+    record = partial(log.recorder.remove_oldest, log.segment_list.base_offsets[count])
+    log.segment_list.remove_oldest(count, log.unlink_ms, record)

@@ -230,6 +230,21 @@ def test_retention_moves_the_start_and_rolls_when_everything_is_old() -> None:
     assert offsets(log) == [12]
 
 
+def test_without_a_free_inode_the_deletion_of_all_segments_frees_the_older_ones_first() -> None:
+    disk = Disk(LogConfig(segment_bytes=1000, retention_ms=100, file_delete_delay_ms=0))
+    log = disk.open()
+    fill(log, 12)
+    log.flush()
+    disk.vfs.fail("open", errno.ENOSPC, path="12.log", times=100)
+    assert delete_old_segments(log, 10**9, high_watermark=12) == 3
+    log.checkpointer.unlink_removed(disk.clock.now_ms())
+    assert {name for name in disk.files() if ".log" in name} == {"10.log"}
+    disk.vfs.heal()
+    log.writes.run()
+    log.checkpointer.unlink_removed(disk.clock.now_ms())
+    assert {name for name in disk.files() if ".log" in name} == {"12.log"}
+
+
 def test_the_start_only_moves_forward_and_not_beyond_the_end() -> None:
     log = Disk().open()
     fill(log, 3, leader_epoch=1)
