@@ -23,6 +23,7 @@ from controller.partitions.demotion import drained_brokers
 from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.health.steps import Action, Step, command_step, manual_step
 from ottla.core.text.units import bytes_text
+from storage import ballast
 
 if TYPE_CHECKING:
     from controller.metadata.state import ClusterState
@@ -110,7 +111,9 @@ class _Disk:
         if lacking.size_bytes:
             lacking += Amount(sum(self._incoming.values()))
         if lacking.inodes:
-            lacking += unsaved_indexes([*self._replicas, *self._copies])
+            indexes = unsaved_indexes([*self._replicas, *self._copies])
+            lacking += indexes
+            below_limit += indexes + Amount(inodes=ballast.PIECES_MAX)
         return Problem.with_steps(
             ProblemKind.DISK_FULL,
             cause + self._users(lacking),

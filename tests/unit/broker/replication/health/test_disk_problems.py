@@ -213,7 +213,7 @@ def test_without_inodes_the_topic_with_the_most_segments_is_named_and_not_the_la
     assert plans(problem) == [
         [
             "config unset segment.ms --topic ticks",
-            "topic delete-records ticks --partition 0 --before 18",
+            "topic delete-records ticks --partition 0 --before 20",
         ]
     ]
 
@@ -222,7 +222,7 @@ def test_segments_whose_indexes_are_saved_need_no_further_inodes() -> None:
     broker = Broker()
     broker.store("ticks", 20).flush()
     assert plans(broker.full(0, free_inodes=0)) == [
-        ["topic delete-records ticks --partition 0 --before 6"]
+        ["topic delete-records ticks --partition 0 --before 9"]
     ]
 
 
