@@ -66,7 +66,7 @@ class Site(ABC):
             Action.REPLACE_NODE: self._replace_nodes,
             Action.ADD_BROKER: lambda _: self.wait_serving(self.add_broker()),
         }
-        self._impossible_commands: list[list[str]] = []
+        self._impossible_commands: dict[str, str | None] = {}
 
     # ---- what real and simulated nodes do differently
 
@@ -126,12 +126,15 @@ class Site(ABC):
         """Make a manual action possible. The operator calls `work` with the step."""
         self._actions[action] = work
 
-    def impossible(self, step: Action | str) -> None:
-        """Rule out a manual action, or the commands that begin with these words."""
+    def impossible(self, step: Action | str, *, until: str | None = None) -> None:
+        """Rule out a manual action, or the commands that begin with these words.
+
+        The commands become possible once the operator has run the command `until`.
+        """
         if isinstance(step, Action):
             self._actions.pop(step, None)
         else:
-            self._impossible_commands.append(step.split())
+            self._impossible_commands[step] = until
 
     def accept_loss(self, topic: str, *indexes: int) -> None:
         """Declare that the outage cannot end without a loss in these partitions, or in all."""
@@ -220,7 +223,7 @@ class Site(ABC):
     def is_possible(self, step: Step) -> bool:
         if step.action == Action.WAIT:
             return True
-        if any([*step.command[1 : 1 + len(w)]] == w for w in self._impossible_commands):
+        if any(_runs(step, words) for words in self._impossible_commands):
             return False
         if step.action not in self._actions:
             return False
@@ -235,6 +238,9 @@ class Site(ABC):
             assert ended.code in (0, 1), f"a step is refused: {step.text}\n{ended.error}"
         if step.action != Action.WAIT:
             self._actions[step.action](step)
+        for words, until in [*self._impossible_commands.items()]:
+            if until is not None and _runs(step, until):
+                del self._impossible_commands[words]
 
     def _run(self, step: Step) -> None:
         """A goal that is accepted and then blocked is no refusal, if the doctor continues it."""
@@ -266,3 +272,7 @@ class Site(ABC):
         assert step.node_ids, f"a step names no node: {step.text}"
         self._stop_nodes(step)
         self._start_nodes(step)
+
+
+def _runs(step: Step, words: str) -> bool:
+    return " ".join([*step.command[1:], ""]).startswith(f"{words} ")

@@ -8,7 +8,7 @@ from tests.advice.site import TOPIC
 @case("healing_blocked", brokers=4, healing=True, vary=["combined"])
 def healing_is_paused_while_a_broker_is_gone(site):
     site.ottla("healing", "pause")
-    site.impossible("broker remove")
+    site.impossible("broker remove", until="healing resume")
     site.impossible(Action.REPLACE_NODE)
     site.lose(4)
 
