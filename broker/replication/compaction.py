@@ -153,9 +153,11 @@ class CompactionContext:
         if down := {broker_id for broker_id in brokers if not state.is_active(broker_id)}:
             steps = start_or_remove(state, down)
         else:
+            # A replica that has just returned or was just added has not had a pass yet.
             text = f"look for failed compactions in the log of {brokers_text(brokers)}"
             steps = [
-                manual_step(Action.INVESTIGATE, text, node_ids=brokers),
+                manual_step(Action.WAIT, "wait for the next compaction", node_ids=brokers),
+                manual_step(Action.INVESTIGATE, text, node_ids=brokers).only_if("if this stays"),
                 *emptying_steps(state, brokers, "drain", "if they cannot be mended"),
             ]
         yield Problem.with_steps(
