@@ -1,10 +1,11 @@
 """Stopped nodes of a local cluster, and the problems that appear only after some time."""
 
+import contextlib
 import shutil
 
 import confluent_kafka
 
-from broker.node.recovery.metadata_copy import QUORUM_MARK_NAME
+from broker.node.recovery.metadata_copy import COPY_NAME
 from ottla.client.model import NewTopic
 from ottla.core.health.steps import Action
 from ottla.protocol.calls.backup import RestoreRequest
@@ -66,17 +67,24 @@ def tombstones_wait_for_a_broker_that_is_down(site):
     for value in (b"value", None, b"later"):
         send_with_new_producer(site, "table", b"key" if value != b"later" else b"other", value)
         site.cluster.advance(days=2)
+    # The tombstone must have been expired for half of ottla.compaction.replica.wait.max.ms.
+    site.cluster.advance(days=5)
     site.wait_for_finding("compaction_waits")
 
 
 @case("scrub_overdue", **ALONE)
 def a_scrub_cannot_read_a_file(site):
-    mark = site.log_directory(1) / QUORUM_MARK_NAME
-    site.wait_until(mark.exists, "the mark of the quorum")
-    kept = mark.rename(site.directory / "mark")
-    mark.mkdir()
+    copy = site.log_directory(1) / COPY_NAME
+
+    def replace_with_folder():
+        copy.unlink(missing_ok=True)
+        with contextlib.suppress(FileExistsError):  # the broker has just written the file again
+            copy.mkdir()
+        return copy.is_dir()
+
+    site.wait_until(replace_with_folder, "a folder in place of the file")
     site.ottla("scrub", code=1)
-    site.on(Action.REPAIR_DISK, lambda _: (mark.rmdir(), kept.rename(mark)))
+    site.on(Action.REPAIR_DISK, lambda _: copy.rmdir())
 
 
 @case("requests_refused", "under_min_isr")
