@@ -22,7 +22,13 @@ from controller.partitions.remedies import (
     leaderless_steps,
 )
 from ottla.core.health.problems import named
-from ottla.core.health.remedies import TOPICS_MAX, brokers_text, restart_step, start_step
+from ottla.core.health.remedies import (
+    PARTITIONS_MAX,
+    TOPICS_MAX,
+    brokers_text,
+    restart_step,
+    start_step,
+)
 from ottla.core.health.steps import Action, Step, command_step, manual_step, remedy_text
 from ottla.core.levels import Level
 from ottla.core.text.units import time_text
@@ -144,8 +150,11 @@ class Delays:
         """Return the obstacle with the names of its partitions in its cause and its commands."""
         partitions = self._partitions[delay]
         obstacle = delay.obstacle(self._round, partitions) if isinstance(delay, NoLeader) else delay
-        topics = sorted({self._round.name(partition)[0] for partition in partitions})
-        steps = (_for_topics(step, topics) for step in obstacle.steps)
+        steps = (
+            limited
+            for step in obstacle.steps
+            for limited in _limited(self._round, step, partitions)
+        )
         return Obstacle.with_steps(self._with_names(obstacle.cause, delay), *steps)
 
     def _with_names(self, text: str, delay: Delay) -> str:
@@ -153,12 +162,28 @@ class Delays:
         return text.format(named("partition", [f"{topic}-{index}" for topic, index in names]))
 
 
-def _for_topics(step: Step, topics: Sequence[str]) -> Step:
-    """Limit a step that runs `ottla reassign` to the first topics, so that other moves continue."""
+def _limited(current: Round, step: Step, partitions: Collection[PartitionMetadata]) -> list[Step]:
+    """Limit a step that runs `ottla reassign` to the first topics, so that other moves continue.
+
+    If these topics have other moves, each topic gets a cancellation that names its partitions.
+    """
     if step.command[1:2] != ("reassign",):
-        return step
-    options = (word for topic in topics[:TOPICS_MAX] for word in ("--topic", topic))
-    command = (*step.command, *options)
+        return [step]
+    names = {*map(current.name, partitions)}
+    topics = sorted({topic for topic, _ in names})[:TOPICS_MAX]
+    others = {*map(current.name, current.moving)} - names
+    if step.command != CANCEL.command or not any(topic in topics for topic, _ in others):
+        return [_with_option(step, "--topic", topics)]
+    steps: list[Step] = []
+    for topic in topics:
+        indexes = sorted(index for name, index in names if name == topic)
+        cancel = _with_option(CANCEL if steps else step, "--topic", [topic])
+        steps.append(_with_option(cancel, "--partition", indexes[:PARTITIONS_MAX]))
+    return steps
+
+
+def _with_option(step: Step, option: str, values: Sequence[str | int]) -> Step:
+    command = (*step.command, *(word for value in values for word in (option, str(value))))
     text = step.text.replace(shlex.join(step.command), shlex.join(command))
     return replace(step, command=command, text=text)
 

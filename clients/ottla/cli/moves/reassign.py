@@ -27,7 +27,7 @@ from ottla.core.text.units import bytes_text
 
 if TYPE_CHECKING:
     from ottla.client.admin import Admin
-    from ottla.protocol.calls.moves import MoveStatus
+    from ottla.protocol.calls.moves import Goal, MoveStatus
 
 app = typer.Typer(no_args_is_help=True)
 
@@ -328,6 +328,12 @@ def _show_goals(found: MoveStatus) -> None:
 @app.command()
 def cancel(
     topics: TopicsOption = None,
+    indexes: Annotated[
+        list[int] | None,
+        typer.Option(
+            "--partition", min=0, help="Only this partition. Requires one --topic. Repeatable."
+        ),
+    ] = None,
     dry_run: DryRunOption = False,
     execute: ExecuteOption = False,
     bootstrap: BootstrapOption = None,
@@ -336,24 +342,38 @@ def cancel(
     """Withdraw the goals, and cancel running reassignments.
 
     The partitions keep their previous replicas. With --topic, only the goals that move these topics
-    are withdrawn.
+    are withdrawn. With --partition, a goal is withdrawn only if it would undo the cancellation,
+    which --dry-run does not show.
 
     Examples:
 
       ottla reassign cancel
 
       ottla reassign cancel --topic orders
+
+      ottla reassign cancel --topic orders --partition 0
     """
     from ottla.cli.moves.move_throttle import MoveThrottle
 
+    if indexes and len(topics or ()) != 1:
+        raise typer.BadParameter("name the one topic with --topic", param_hint="--partition")
     execute = is_executed(dry_run, execute, by_default=True)
     with common.admin(bootstrap) as admin:
         has_goals = admin.has_goals()
         if idle := set(topics or ()) - {topic for topic, _ in _moving(admin, topics)}:
             admin.describe_topics(sorted(idle))  # fails for a mistyped name
-        goals = admin.withdraw_goals(topics or (), validate_only=not execute) if has_goals else []
-        ongoing = _moving(admin, topics)
+        if not has_goals:
+            goals = []
+        elif indexes:
+            goals = _active_goals(admin)
+        else:
+            goals = admin.withdraw_goals(topics or (), validate_only=not execute)
+        ongoing = [one for one in _moving(admin, topics) if not indexes or one[1] in indexes]
         refused = admin.cancel_reassignments(ongoing) if ongoing and execute else {}
+        if indexes and goals:
+            # The controller has withdrawn the goals that would undo the cancellation.
+            remaining = _active_goals(admin)
+            goals = [goal for goal in goals if goal not in remaining]
         cancelled = [one for one in ongoing if one not in refused]
         if cancelled and execute:
             _check_cancelled(admin, cancelled)
@@ -372,10 +392,16 @@ def cancel(
         what = "the move of 1 partition" if count == 1 else f"the moves of {count} partitions"
         say(f"{'Cancelled' if execute else 'Would cancel'} {what}.")
         _fail_if_refused(refused)
+    elif indexes:
+        say("None of these partitions is being reassigned.")
     elif topics:
         say(f"No partition of {visible(', '.join(topics))} is being reassigned.")
     else:
         say("No partition is being reassigned.")
+
+
+def _active_goals(admin: Admin) -> list[Goal]:
+    return admin.withdraw_goals((), validate_only=True)
 
 
 def _moving(admin: Admin, topics: Sequence[str] | None) -> list[tuple[str, int]]:

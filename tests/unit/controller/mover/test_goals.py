@@ -442,3 +442,17 @@ def test_a_users_move_to_a_dead_broker_is_cancelled_and_not_drained():
     (obstacle,) = cluster.decide().moves.obstacles
     assert commands(obstacle) == ["start_node", "reassign cancel --topic t"]
     assert obstacle.remedy.endswith("run 'ottla reassign cancel --topic t'")
+
+
+def test_the_advised_cancellation_spares_the_other_moves_of_the_topic():
+    cluster = HealingCluster(4, heals=False)
+    cluster.add("t", [1, 2], [1, 2])
+    cluster.add("u", [1, 2])
+    cluster.reassign(1, 4)
+    cluster.reassign(1, 3, index=1)
+    cluster.reassign(1, 4, name="u")
+    cluster.lose(4)
+    (obstacle,) = [one for one in cluster.decide().moves.obstacles if "broker 4" in one.cause]
+    cancels = [f"reassign cancel --topic {topic} --partition 0" for topic in "tu"]
+    assert commands(obstacle) == ["start_node", *cancels]
+    assert [bool(step.condition) for step in obstacle.steps] == [False, True, False]

@@ -176,6 +176,19 @@ def test_cancel_calls_off_and_takes_the_throttle_away(
     assert ottla("reassign", "cancel").lines == ["No partition is being reassigned."]
 
 
+def test_the_cancellation_of_a_partition_spares_the_other_moves(
+    ottla: CommandLine, cluster: MovingCluster
+) -> None:
+    balanced(cluster)
+    cluster.moving = False
+    cluster.alter_reassignments({("t", 0): (1, 2, 4), ("t", 1): (2, 3, 1)})
+    assert ottla("reassign", "cancel", "--partition", "0").code == 2
+    words = ("reassign", "cancel", "--topic", "t", "--partition", "0")
+    assert ottla(*words).lines == ["Cancelled the move of 1 partition."]
+    assert ottla(*words).lines == ["None of these partitions is being reassigned."]
+    assert [*cluster.ongoing] == [("t", 1)]
+
+
 @pytest.mark.parametrize("options", [(), ("--json",)])
 def test_a_refused_cancellation_does_not_hide_the_others(
     ottla: CommandLine, cluster: MovingCluster, options: tuple[str, ...]
