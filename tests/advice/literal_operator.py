@@ -50,10 +50,14 @@ class Operator:
         self.seen_kinds: set[str] = set()
         self.executed: list[Step] = []
 
-    def work(self) -> None:
-        """Raises AssertionError if the advice is wrong. Its text has all that has happened."""
+    def work(self, *, begins_at_once: bool = False) -> None:
+        """Raises AssertionError if the advice is wrong. Its text has all that has happened.
+
+        The operator first waits for one of the kinds, unless `begins_at_once` is set. All kinds
+        must have appeared by the end.
+        """
         try:
-            if self._kinds:
+            if self._kinds and not begins_at_once:
                 self._site.wait_until(self._sees_a_kind, f"a finding among {sorted(self._kinds)}")
             self._follow_until_healthy()
             missing = self._kinds - self.seen_kinds

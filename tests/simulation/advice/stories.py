@@ -165,5 +165,6 @@ class Story:
                 getattr(faults, name)()
                 site.sleep(SETTLE_SECONDS)
             operator = Operator(site, faults.hint_kinds, reads_backwards=self.reads_backwards)
-            operator.work()
+            # A throttle is left over only after the moves that use it have ended.
+            operator.work(begins_at_once=True)
         return operator
