@@ -6,7 +6,11 @@ import contextlib
 import os
 from collections.abc import Callable
 
-from ottla.core.system.operating_system import forbid_copy_on_write, start_btrfs_commit
+from ottla.core.system.operating_system import (
+    delayed_btrfs_bytes,
+    forbid_copy_on_write,
+    start_btrfs_commit,
+)
 
 
 def prefer_in_place(fileno: Callable[[], int]) -> None:
@@ -26,6 +30,21 @@ def count_freed_space(fileno: Callable[[], int]) -> None:
     """
     with contextlib.suppress(OSError):
         start_btrfs_commit(fileno())
+
+
+def uncounted_bytes(path: str) -> int:
+    """Return how many bytes of the file system of `path` are used, but still reported as free.
+
+    btrfs counts written data only after the kernel has written it back, by default within 30 s.
+    """
+    try:
+        descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+        try:
+            return delayed_btrfs_bytes(descriptor)
+        finally:
+            os.close(descriptor)
+    except OSError:
+        return 0
 
 
 def prefer_in_place_in(folder: str) -> None:

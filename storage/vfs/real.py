@@ -12,6 +12,7 @@ import uuid
 from pathlib import Path
 
 from ottla.core.system import operating_system
+from storage.vfs.btrfs import uncounted_bytes
 from storage.vfs.interface import Buffer, Capacity, Inodes, OpenMode
 from storage.vfs.page_cache import NotCached, read_if_cached, this_thread
 from storage.vfs.preallocation import preallocated_bytes, written_paths
@@ -202,7 +203,7 @@ class OsVfs:
         found = os.statvfs(path)
         written = written_paths(path, os.stat(path).st_dev)
         if not written:
-            return found.f_bavail * found.f_frsize
+            return max(0, found.f_bavail * found.f_frsize - uncounted_bytes(path))
         reserved_bytes = preallocated_bytes(written)
         # XFS may have reserved or released space meanwhile, which must not count twice.
         return min(found.f_bavail, os.statvfs(path).f_bavail) * found.f_frsize + reserved_bytes

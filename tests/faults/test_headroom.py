@@ -60,6 +60,8 @@ def test_growing_partitions_use_most_of_a_disk_and_the_doctor_warns_first(
                 cluster.start(1)
             if not warned_bytes and "disk_low" in reported(cluster):
                 warned_bytes = accepted_bytes
+            # btrfs frees a little space after a write, which can end a warning just at its limit.
+            elif warned_bytes and accepted_bytes == warned_bytes + PARTITIONS * RECORD_BYTES:
                 (finding,) = ottla(cluster, "ottla doctor --json", code=1).json["findings"]
                 assert f"{disk}/log has only" in finding["problem"]
                 assert "delete" not in finding["remedy"]

@@ -310,6 +310,7 @@ _FS_IOC_GETFLAGS: Final = 0x80086601
 _FS_IOC_SETFLAGS: Final = 0x40086602
 _FS_NOCOW_FL: Final = 0x00800000
 _BTRFS_IOC_START_SYNC: Final = 0x80089418
+_BTRFS_IOC_FS_INFO: Final = 0x8400941F
 _FILE_FLAGS: Final = struct.Struct("=I4x")
 
 
@@ -325,6 +326,20 @@ def start_btrfs_commit(descriptor: int) -> None:
     """Begin a commit of the file's btrfs. Raises OSError on another file system of Linux."""
     if PLATFORM == "linux":
         _fcntl.ioctl(descriptor, _BTRFS_IOC_START_SYNC, bytes(8))
+
+
+def delayed_btrfs_bytes(descriptor: int) -> int:
+    """Return how many written bytes the file's btrfs has not stored on the disk yet.
+
+    Raises OSError on another file system of Linux.
+    """
+    if PLATFORM != "linux":
+        return 0
+    digits = _fcntl.ioctl(descriptor, _BTRFS_IOC_FS_INFO, bytes(1024))[16:32].hex()
+    name = "-".join((digits[:8], digits[8:12], digits[12:16], digits[16:20], digits[20:]))
+    folder = Path("/sys/fs/btrfs", name, "allocation/data")
+    # Bytes move from the second counter to the first. In this order, none are counted twice.
+    return sum(int((folder / file).read_text()) for file in ("bytes_reserved", "bytes_may_use"))
 
 
 def terminal_to_read(descriptor: int) -> str | None:
