@@ -270,5 +270,7 @@ class QuorumAdmin(Protocol):
         """Remove a voter. Returns once the new set is committed. Raises VOTER_NOT_FOUND,
         INVALID_REQUEST or REQUEST_TIMED_OUT. A leader that is asked to remove itself hands
         leadership over and raises NotLeader.
+
+        INVALID_REQUEST means that it is the last voter, or that no majority of the others responds.
         """
         ...

@@ -3,14 +3,18 @@
     add     send the log to the node as a learner → within one election time, the node has all
             entries that existed when the round began → append the set with the node → a majority
             of the new set commits it
-    remove  append the set without the node → a majority of the new set commits it
+    remove  a majority of the other voters responds → append the set without the node → a majority
+            of the new set commits it
 
 The leader appends a new set only after it has applied its own no-op, which settles everything
 before its term, and after the previous set is committed (Raft thesis, 4.1, and its erratum). The
-sets of two leaders therefore never differ by more than one voter. The leader also waits until a
-majority of the new set responds. Otherwise neither the new set nor anything after it could be
-committed. A leader does not remove itself. It hands leadership over, and its successor can remove
-it.
+sets of two leaders therefore never differ by more than one voter. A majority of the new set
+must also respond. Otherwise neither the new set nor anything after it could be committed.
+
+A removal does not wait for a silent voter to return: the leader refuses it. The request is probably
+a mistake, and its sender may be gone by then. The error is INVALID_REQUEST, because clients retry
+after REQUEST_TIMED_OUT. A leader does not remove itself. It hands leadership over, and its
+successor can remove it.
 
 Formatting names the founders by node id alone. When a founder connects, the leader adds its
 directory id to the set. The first directory id stays (SAFETY.md, rule 3).
@@ -26,12 +30,16 @@ from typing import Protocol
 from controller.quorum.outcomes import Declined, Outcome, Refused
 from controller.quorum.voter_set import VOTERS_MAX, VoterNode, VoterSet
 from ottla.core.errors import ErrorCode
+from ottla.core.health.ok_to_stop import VOTER_SILENT_MS_MAX
+from ottla.core.health.voter_removal import removal_refusal
 from ottla.core.identifiers import Uuid, uuid_text
 
 logger = logging.getLogger(__name__)
 
 REPLACE_SILENT_SECONDS = 3.0
 """How long a voter must be silent before another disk with its node id replaces it."""
+REMOVE_WAIT_SECONDS_MAX = 2.0
+"""How long a removal waits for voters that are not known to be silent, as after an election."""
 ADMIT_SECONDS_MAX = 30.0
 """The time limit for one step of `admit`. The node then asks again, and keeps what it has received.
 """
@@ -59,7 +67,7 @@ class Leader(Protocol):
 @dataclass(slots=True)
 class _Change:
     """A change that is under way but not in the log yet. `node` describes the voter to add; it is
-    None when the voter is removed."""
+    None when the voter is removed. A removal has one round, which begins with the request."""
 
     node_id: int
     node: VoterNode | None
@@ -139,6 +147,8 @@ class VoterChanges:
                     f"node {node_id} is the last voter: add another one first",
                 )
             )
+        elif refusal := removal_refusal(node_id, voters.ids, self._silent(now)):
+            done(Declined(ErrorCode.INVALID_REQUEST, refusal))
         elif node_id == self._own_id:
             done(Declined(ErrorCode.NOT_CONTROLLER, "a leader does not remove itself"))
         else:
@@ -176,6 +186,10 @@ class VoterChanges:
         change = self._change
         if change is None:
             return
+        if change.node is None and (refusal := self._why_refused(change, now)):
+            self._end(change)
+            change.done(Declined(ErrorCode.INVALID_REQUEST, refusal))
+            return
         if change.node is not None and not self._has_caught_up(change, change.node, now):
             fault = self._why_late(change.node_id, change.node)
         else:
@@ -209,6 +223,40 @@ class VoterChanges:
         change.target, change.round_began = leader.own_end(), now
         return False
 
+    def _silent(self, now: float) -> set[int]:
+        """Return the voters that have had enough time to respond to this leader, and have not."""
+        leader = self._leader
+        return {
+            voter_id
+            for voter_id in set(leader.voter_set().ids) - leader.responding()
+            if now - leader.heard_at(voter_id) > VOTER_SILENT_MS_MAX / 1000
+        }
+
+    def _responding(self, change: _Change) -> set[int]:
+        """Return the nodes that count for the majority of the new set.
+
+        If a responding voter is removed, the others must respond after the request. A voter that
+        died just before would otherwise count, and the new set would stop the quorum.
+        """
+        leader = self._leader
+        responding = leader.responding()
+        if change.node is not None or change.node_id not in responding:
+            return responding
+        return {
+            voter_id
+            for voter_id in responding
+            if voter_id == self._own_id or leader.heard_at(voter_id) >= change.round_began
+        }
+
+    def _why_refused(self, removal: _Change, now: float) -> str | None:
+        """Return why a removal is refused, or None if it may proceed or wait."""
+        voter_ids = self._leader.voter_set().ids
+        if now - removal.round_began > REMOVE_WAIT_SECONDS_MAX:
+            silent = set(voter_ids) - self._responding(removal)
+        else:
+            silent = self._silent(now)
+        return removal_refusal(removal.node_id, voter_ids, silent)
+
     def _maybe_append(self, change: _Change) -> str:
         """Append the new set if a majority of it responds.
 
@@ -220,7 +268,7 @@ class VoterChanges:
             voters = voters.without(change.node_id)
         else:
             voters = voters.with_voter(change.node_id, change.node)
-        responding = leader.responding()
+        responding = self._responding(change)
         if not voters.is_majority(responding):
             silent = ", ".join(str(one) for one in voters.ids if one not in responding)
             return (

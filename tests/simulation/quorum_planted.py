@@ -122,9 +122,9 @@ PLANTED = (
     PlantedFault(
         "two changes of the voters at once",
         ((GuardedSyncObj, "has_uncommitted_voters", lambda _: False),),
-        6,
+        12,
         "changes",
-        known_seed=2,
+        known_seed=11,
     ),
     PlantedFault(
         "a voter with an empty disk votes",

@@ -696,7 +696,8 @@ class Admin(ClientContext):
         """Remove a voter from the quorum, whether it runs or not.
 
         If `directory_id` is given, the voter must have that directory id. Raises ProtocolError
-        VOTER_NOT_FOUND if there is no such voter.
+        VOTER_NOT_FOUND if there is no such voter, and INVALID_REQUEST if no majority of the
+        remaining voters responds.
         """
         quorum.remove_voter(self._cluster, node_id, directory_id)
 

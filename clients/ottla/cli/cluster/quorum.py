@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
@@ -18,7 +20,7 @@ from ottla.cli.options.safeguards import (
 )
 from ottla.cli.options.units import seconds
 from ottla.cli.terminal.output import note, print_json, print_table, say
-from ottla.core.errors import OttlaError
+from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
 
 if TYPE_CHECKING:
     from ottla.client.model import QuorumDescription, QuorumReplica
@@ -120,7 +122,8 @@ def add_voter(
     with common.admin(bootstrap, timeout) as admin:
         voters = "" if execute else _check_addition(admin.describe_quorum(), node_id)
         if execute:
-            admin.add_voter(node_id, directory, raft_address, internal_address)
+            with _warn_if_unfinished(f"the addition of voter {node_id}"):
+                admin.add_voter(node_id, directory, raft_address, internal_address)
     if json_output:
         print_json({"node": node_id, "directory_id": directory_id, "added": execute})
     elif execute:
@@ -147,6 +150,8 @@ def remove_voter(
 ) -> None:
     """Remove a voter from the quorum. The voter may be dead.
 
+    The removal is refused unless a majority of the remaining voters responds.
+
     On a terminal, the command asks before it removes a healthy voter. In a script, it warns, and
     prints the command that adds the voter again. --directory-id protects a voter whose disk was
     replaced meanwhile.
@@ -163,8 +168,11 @@ def remove_voter(
             found = None if yes else admin.describe_quorum()
             warning = [] if found is None else _removal_warning(found, node_id, directory)
             if must_ask(yes):
+                if found is not None and warning:
+                    _check_majority(found, node_id)
                 confirm(warning, f"Remove voter {node_id}")
-            admin.remove_voter(node_id, directory)
+            with _warn_if_unfinished(f"the removal of voter {node_id}"):
+                admin.remove_voter(node_id, directory)
             if warning and not must_ask(yes):
                 note(f"warning: {' '.join(warning)}")
     if json_output:
@@ -173,6 +181,21 @@ def remove_voter(
         say(f"Node {node_id} is no longer a voter.")
     else:
         say(f"Node {node_id} would be removed from the voters {voters}.")
+
+
+@contextmanager
+def _warn_if_unfinished(change: str) -> Iterator[None]:
+    """Warn if the command stops waiting for a change. A request cannot be withdrawn."""
+    from ottla.client.errors import DeadlineError
+
+    try:
+        yield
+    except (KeyboardInterrupt, DeadlineError):
+        note(
+            f"warning: {change} may still take effect. Check the voters with 'ottla quorum "
+            "describe', and again after a minute or after --timeout, whichever is longer."
+        )
+        raise
 
 
 def _removal_warning(
@@ -227,7 +250,23 @@ def _check_removal(found: QuorumDescription, node_id: int, directory_id: bytes |
         raise OttlaError(f"voter {node_id} has another directory id; see 'ottla quorum describe'")
     if len(found.voters) == 1:
         raise OttlaError(f"node {node_id} is the last voter: add another one first")
+    _check_majority(found, node_id)
     return _voters(found)
+
+
+def _check_majority(found: QuorumDescription, node_id: int) -> None:
+    """Raise the leader's error if no majority of the other voters responds."""
+    from ottla.client.inspection.stopping import voter_states
+    from ottla.core.health.ok_to_stop import VOTER_SILENT_MS_MAX
+    from ottla.core.health.voter_removal import removal_refusal
+
+    silent = {
+        state.node_id
+        for state in voter_states(found)
+        if state.node_id != found.leader_id and state.silent_ms > VOTER_SILENT_MS_MAX
+    }
+    if refusal := removal_refusal(node_id, [voter.node_id for voter in found.voters], silent):
+        raise ProtocolError(ErrorCode.INVALID_REQUEST, refusal)
 
 
 def _voters(found: QuorumDescription) -> str:

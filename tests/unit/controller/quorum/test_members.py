@@ -52,9 +52,8 @@ def test_a_set_holds_from_its_append_and_goes_with_it(clock: Clock, which: int) 
     simulation.isolate(leader.voter_id)
     told: list[Outcome] = []
     victim = _others(simulation, leader)[which].voter_id
-    leader.running.changes.remove(
-        victim, None, now=clock.seconds, deadline=clock.seconds + 5, done=told.append
-    )
+    # The leader is cut off between the check of the majority and the append.
+    leader.running.append_voters(leader.running.voter_set().without(victim), told.append)
     leader.running.turn()
     assert victim not in leader.running.voter_set()
     assert leader.running.has_uncommitted_voters()

@@ -31,6 +31,7 @@ class Facts:
     end: int = 100
     has: dict[int, int] = field(default_factory=dict)
     learner: int | None = None
+    heard: dict[int, float] = field(default_factory=dict)
 
     def is_ready_leader(self) -> bool:
         return self.ready
@@ -51,7 +52,7 @@ class Facts:
         return self.answering
 
     def heard_at(self, node_id: int) -> float:
-        return 0.0
+        return self.heard.get(node_id, 0.0)
 
     def own_end(self) -> int:
         return self.end
@@ -168,12 +169,66 @@ def test_only_the_voter_that_is_meant_goes() -> None:
 def test_no_set_without_a_majority_that_answers() -> None:
     asked = Asked(answering={1, 2})
     asked.remove(2)  # would leave 1 and 3, of which 3 is dead
-    asked.changes.step(9.0)
+    asked.changes.step(0.9)
     assert asked.told == []
-    asked.changes.step(11.0)
-    assert asked.code == ErrorCode.REQUEST_TIMED_OUT
-    assert "do not respond: 3" in str(asked.told[0])
+    asked.changes.step(1.1)
+    assert asked.code == ErrorCode.INVALID_REQUEST
+    assert "voter 3 does not respond" in str(asked.told[0])
     assert asked.facts.voters.ids == (1, 2, 3)
+
+
+@pytest.mark.parametrize("node_id", [pytest.param(1, id="leader"), pytest.param(2, id="follower")])
+def test_a_removal_that_needs_a_silent_voter_is_refused_at_once_and_for_good(node_id: int) -> None:
+    asked = Asked(answering={1, 2}, heard={3: -5.0})
+    asked.remove(node_id)
+    assert asked.code == ErrorCode.INVALID_REQUEST
+    assert "'ottla quorum remove-voter 3'" in str(asked.told[0])
+    asked.facts.answering, asked.facts.heard = {1, 2, 3}, {3: 0.5}
+    asked.changes.step(0.5)
+    assert asked.facts.voters.ids == (1, 2, 3)
+
+
+@pytest.mark.parametrize(
+    ("count", "silent", "node_id", "is_removed"),
+    [
+        (3, {3}, 3, True),
+        (4, {4}, 2, True),
+        (5, {5}, 2, True),
+        (5, {4, 5}, 4, True),
+        (5, {4, 5}, 2, False),
+    ],
+)
+def test_a_removal_needs_only_a_majority_of_the_rest(count, silent, node_id, is_removed) -> None:
+    ids = set(range(1, count + 1))
+    asked = Asked(voters=_set(*ids), answering=ids - silent, heard=dict.fromkeys(silent, -5.0))
+    asked.remove(node_id)
+    asked.changes.step(0.0)
+    assert isinstance(asked.told[0], Applied if is_removed else Declined)
+
+
+def test_a_new_leader_waits_for_the_first_responses() -> None:
+    asked = Asked(answering={1, 2})
+    asked.remove(2)
+    asked.changes.step(0.1)
+    asked.facts.answering = {1, 2, 3}
+    asked.changes.step(0.2)
+    assert asked.facts.voters.ids == (1, 3)
+
+
+def test_a_voter_that_died_just_before_a_removal_does_not_count() -> None:
+    asked = Asked(heard={3: -0.1})
+    asked.remove(2)
+    asked.changes.step(0.0)
+    asked.facts.answering = {1, 2}
+    asked.changes.step(1.0)
+    assert (asked.code, asked.facts.voters.ids) == (ErrorCode.INVALID_REQUEST, (1, 2, 3))
+
+
+def test_a_removal_does_not_wait_long_for_a_voter_that_confirms_no_entry() -> None:
+    asked = Asked(answering={1, 2}, heard={3: 2.0})
+    asked.remove(2)
+    asked.changes.step(2.1)
+    assert asked.code == ErrorCode.INVALID_REQUEST
 
 
 def test_a_repeated_request_learns_why_the_first_waits() -> None:

@@ -7,6 +7,7 @@ import pytest
 
 from ottla.cli.cluster import quorum
 from ottla.client.admin import Admin
+from ottla.client.errors import DeadlineError
 from ottla.client.model import QuorumDescription, QuorumReplica
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import uuid_from_text
@@ -129,3 +130,40 @@ def test_a_healthy_voter_is_not_removed_silently(
     assert (bool(calls), done.code == 0) == (is_removed, is_removed)
     addition = f"ottla quorum add-voter 1 --directory-id {DIRECTORY} --raft one:1"
     assert (addition in done.errors) == is_warned
+
+
+@pytest.mark.parametrize(
+    ("words", "is_refused"), [("2 --dry-run", True), ("2", True), ("3 --dry-run", False)]
+)
+def test_a_dry_run_and_a_terminal_report_a_removal_that_leaves_no_majority(
+    ottla, calls, monkeypatch, words, is_refused
+):
+    voters = tuple(
+        QuorumReplica(node_id, None, 90, 0, heard_ms, heard_ms)
+        for node_id, heard_ms in ((1, 9000), (2, 9000), (3, 4000))
+    )
+    monkeypatch.setattr(Admin, "describe_quorum", lambda _: replace(FOUND, voters=voters))
+    monkeypatch.setattr(quorum, "must_ask", lambda yes: True)
+    done = ottla("quorum", "remove-voter", *words.split(), stdin=b"y\n")
+    assert (done.code, calls) == (int(is_refused), [])
+    assert ("'ottla quorum remove-voter 3' (INVALID_REQUEST)" in done.errors) == is_refused
+
+
+@pytest.mark.parametrize(
+    ("error", "code"), [(KeyboardInterrupt(), 130), (DeadlineError("late"), 1)]
+)
+@pytest.mark.parametrize(
+    "command", ["remove-voter 4", f"add-voter 4 --directory-id {DIRECTORY} --raft h:1"]
+)
+def test_an_unfinished_change_may_still_take_effect(
+    ottla, calls, monkeypatch, command, error, code
+):
+    def stop(*_: object) -> None:
+        raise error
+
+    monkeypatch.setattr(Admin, "add_voter", stop)
+    monkeypatch.setattr(Admin, "remove_voter", stop)
+    done = ottla("quorum", *command.split())
+    assert done.code == code
+    assert "of voter 4 may still take effect" in done.errors
+    assert "'ottla quorum describe'" in done.errors

@@ -1,0 +1,26 @@
+"""Whether the quorum can work without a voter. The leader and the dry run share this rule. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+
+def removal_refusal(node_id: int, voters: Collection[int], silent: Collection[int]) -> str | None:
+    """Return why the voter `node_id` must stay, or None if a majority of the others responds.
+
+    `silent` contains the voters that do not respond to the leader.
+    """
+    remaining = sorted(voter for voter in voters if voter != node_id)
+    missing = [voter for voter in remaining if voter in silent]
+    if not missing or 2 * len(missing) < len(remaining):
+        return None
+    if len(missing) == 1:
+        subject, advice = f"voter {missing[0]} does", "Start it first. If you meant to remove it"
+    else:
+        subject = f"voters {', '.join(map(str, missing))} do"
+        advice = "Start them first. If you meant to remove them"
+    commands = " and ".join(f"'ottla quorum remove-voter {voter}'" for voter in missing)
+    return (
+        f"voter {node_id} cannot be removed: {subject} not respond, so the remaining voters "
+        f"{', '.join(map(str, remaining))} would have no majority. {advice}, run {commands}"
+    )
