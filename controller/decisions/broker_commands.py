@@ -49,9 +49,11 @@ from controller.partitions.missing_directories import (
     returns_whole,
     with_directories,
 )
+from controller.partitions.remedies import start_or_remove
 from ottla.core.configs.broker_configs import DRAINED
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.problems import named
+from ottla.core.health.steps import Action, Step, manual_step, remedy_text
 from ottla.core.levels import Level
 from ottla.core.security.scram import ScramMechanism
 
@@ -317,10 +319,27 @@ def check_unregistration(state: ClusterState, broker_id: int) -> None:
         raise ProtocolError(
             ErrorCode.INVALID_REQUEST,
             f"broker {broker_id} may have the only copy of records of {names}: keep its disks, "
-            f"and run 'ottla broker remove {broker_id}', which reports what they need",
+            f"and {remedy_text(_ways_out(state, broker_id))}",
         )
     if (obstacle := folder_obstacle(state, broker_id)) is not None:
         raise ProtocolError(ErrorCode.INVALID_REQUEST, str(obstacle))
+
+
+def _ways_out(state: ClusterState, broker_id: int) -> list[Step]:
+    """Return the remedy for a stopped broker that may have the only copy of some records."""
+    return [
+        *start_or_remove(state, [broker_id]),
+        replacement_step(state, broker_id).only_if("if a new node is to take its place"),
+    ]
+
+
+def replacement_step(state: ClusterState, broker_id: int) -> Step:
+    """Return the step that replaces a stopped broker, which needs no other broker."""
+    text = f"start a node with node.id={broker_id} on an empty disk"
+    is_needed = any(may_have_only_copy(state, one, broker_id) for one in state.partitions())
+    if is_needed:
+        text += ", which lacks the records that only the old disks have"
+    return manual_step(Action.REPLACE_NODE, text, node_ids=[broker_id], loses_records=is_needed)
 
 
 def _out(state: ClusterState, broker: BrokerRegistration) -> Decision:

@@ -11,6 +11,7 @@ from collections.abc import Sequence, Set
 from dataclasses import dataclass, field, replace
 from typing import Final
 
+from controller.decisions.broker_commands import replacement_step
 from controller.decisions.goal_commands import unfinished_partitions
 from controller.decisions.removal_commands import leaving_replicas
 from controller.decisions.set_aside_commands import folder_obstacle
@@ -20,7 +21,7 @@ from controller.mover.delays import Delays, NoLeader, absence_text, escaped, rep
 from controller.mover.planning import MOVES_MAX, Planned, Round, is_exact_move
 from controller.mover.space import most_of_free_space
 from controller.partitions.cordons import uncordon_step
-from ottla.core.health.remedies import brokers_text
+from ottla.core.health.remedies import brokers_text, start_step
 from ottla.core.health.steps import Action, command_step, manual_step
 from ottla.core.reassignment.planner import Broker, Change, PlacementError, Wishes
 from ottla.protocol.calls.healing import Obstacle
@@ -152,7 +153,7 @@ class OperatorGoals:
             own = misplaced.get(pursuit.goal, ())
             if not all(_fulfils(pursuit.goal, targets.get(p, p.target_replicas)) for p in own):
                 obstacle = obstacle or self._lack_of_brokers(wanted, brokers, wishes)
-                pursuit.refuse(obstacle)
+                pursuit.refuse(self._with_ways_out(obstacle, pursuit.goal))
                 pursuit.delays.note_rejections()
         self._begin(pursuits, planned)
 
@@ -199,6 +200,26 @@ class OperatorGoals:
             condition = "if a cordoned broker may receive replicas"
             steps.append(uncordon_step(min(cordoned)).only_if(condition))
         return Obstacle.with_steps(cause, *steps)
+
+    def _with_ways_out(self, obstacle: Obstacle, goal: Goal) -> Obstacle:
+        """Add the alternatives to a new drain or removal of a broker that is down.
+
+        They do not apply to an active goal, which still lacks a receiver after the broker's return.
+        """
+        state, broker_id = self._round.state, goal.broker_id
+        is_active = any(one.key == goal.key for one in state.active_goals())
+        if broker_id is None or broker_id in self._round.live or is_active:
+            return obstacle
+        first, *others = obstacle.steps
+        if first.action == Action.ADD_BROKER:
+            first = manual_step(Action.ADD_BROKER, "add a broker first")
+        return Obstacle.with_steps(
+            obstacle.cause,
+            first,
+            *others,
+            start_step([broker_id]).only_if(f"if broker {broker_id} can return"),
+            replacement_step(state, broker_id).only_if("if a new node is to take its place"),
+        )
 
     def _finish(self, pursuit: Pursuit) -> None:
         goal = pursuit.goal

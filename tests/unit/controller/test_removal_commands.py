@@ -114,4 +114,7 @@ def test_the_last_broker_with_all_records_is_not_unregistered():
     assert not cluster.do(unregister_broker=pb.UnregisterBroker(broker_id=1)).error_code
     refusal = cluster.do(unregister_broker=pb.UnregisterBroker(broker_id=2))
     assert "the only copy of records of 1 partition (t-0)" in refusal.message
+    assert "keep its disks, and start broker 2; " in refusal.message
+    assert "run 'ottla broker remove 2'" in refusal.message
+    assert "node.id=2 on an empty disk, which lacks the records" in refusal.message
     assert 2 in cluster.state.brokers

@@ -456,3 +456,14 @@ def test_the_advised_cancellation_spares_the_other_moves_of_the_topic():
     cancels = [f"reassign cancel --topic {topic} --partition 0" for topic in "tu"]
     assert commands(obstacle) == ["start_node", *cancels]
     assert [bool(step.condition) for step in obstacle.steps] == [False, True, False]
+
+
+def test_the_refused_removal_of_a_dead_broker_names_the_ways_out():
+    cluster = cluster_of(3)
+    cluster.fence(3)
+    with pytest.raises(ProtocolError, match="needs 3 replicas") as refused:
+        cluster.ask(REMOVE)
+    assert refused.value.message.endswith(
+        "; add a broker first; if broker 3 can return, start broker 3; if a new node is to take "
+        "its place, start a node with node.id=3 on an empty disk"
+    )
