@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from ottla.client.connections.cluster import Cluster
 from ottla.client.connections.leaders import TopicPartition, partition_subject
@@ -71,6 +71,8 @@ class LogDirectoryDescription:
     usable_bytes: int
     is_cordoned: bool = False
     """Whether `cordoned.log.dirs` keeps new replicas out of the directory."""
+    future_sizes: Mapping[TopicPartition, int] = field(default_factory=dict)
+    """Bytes copied so far of each log that is moving here from another directory."""
 
 
 def alter_reassignments(
@@ -161,7 +163,7 @@ def _directories_of(
 ) -> list[LogDirectoryDescription]:
     def attempt() -> list[LogDirectoryDescription]:
         cluster.metadata([])
-        response = cluster.connection(broker_id).request(
+        response = cluster.connection(broker_id, timeout_ms).request(
             ApiKey.DESCRIBE_LOG_DIRS,
             DescribeLogDirsRequest(topics=None),
             DescribeLogDirsResponse,
@@ -181,6 +183,12 @@ def _directories_of(
                 one.total_bytes,
                 one.usable_bytes,
                 one.is_cordoned,
+                {
+                    (topic.name, partition.partition_index): partition.partition_size
+                    for topic in one.topics
+                    for partition in topic.partitions
+                    if partition.is_future_key
+                },
             )
             for one in response.results
         ]

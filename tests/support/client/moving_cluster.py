@@ -36,6 +36,8 @@ class MovingCluster:
         self.replicas: dict[Key, tuple[int, ...]] = {}
         self.ongoing: dict[Key, OngoingReassignment] = {}
         self.sizes: dict[int, dict[Key, int]] = {broker: {} for broker in brokers}
+        self.future_sizes: dict[int, dict[Key, int]] = {}
+        """The bytes that each broker has copied to its second disk."""
         self.configs: dict[tuple[ResourceKind, str], dict[str, str]] = {}
         self.calls: list[tuple[str, object]] = []
         self.uncancellable: dict[Key, ProtocolError] = {}
@@ -102,6 +104,9 @@ class MovingCluster:
             assert broker not in self.dead, "it is asked though it is known to be dead"
             sizes = dict(self.sizes[broker])
             found[broker] = [LogDirectoryDescription("/logs", None, sizes, 10_000, 5_000)]
+            if future := self.future_sizes.get(broker):
+                second = LogDirectoryDescription("/b", None, {}, 10_000, 5_000, future_sizes=future)
+                found[broker].append(second)
         self._step()
         return found
 

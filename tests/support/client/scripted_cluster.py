@@ -26,7 +26,7 @@ class ScriptedCluster:
     def metadata(self, topics):
         pass
 
-    def connection(self, node_id):
+    def connection(self, node_id, timeout_ms=None):
         self.brokers_asked.append(node_id)
         return self
 

@@ -27,6 +27,7 @@ from ottla.core.text.units import bytes_text
 
 if TYPE_CHECKING:
     from ottla.client.admin import Admin
+    from ottla.client.reassignments import OngoingReassignment
     from ottla.protocol.calls.moves import Goal, MoveStatus
 
 app = typer.Typer(no_args_is_help=True)
@@ -257,18 +258,17 @@ def status(bootstrap: BootstrapOption = None, json_output: JsonOption = False) -
 
       ottla reassign status
     """
-    from ottla.cli.moves.cluster_layout import sizes_of
+    from ottla.cli.moves.disk_moves import note_disk_moves, read_broker_logs, show_disk_moves
     from ottla.core.reassignment.progress import Copying, copied
 
     with common.admin(bootstrap) as admin:
         ongoing = admin.list_reassignments()
-        live = [b.broker_id for b in admin.describe_cluster().brokers if not b.fenced]
-        sizes = sizes_of(admin, live) if ongoing else {}
+        logs = read_broker_logs(admin)
         pursued = admin.move_status() if not json_output and admin.has_goals() else None
     found = []
     for one in ongoing:
         others = tuple(broker for broker in one.replicas if broker not in one.adding)
-        found.append((one, *copied(sizes, Copying(one.topic, one.index, one.adding, others))))
+        found.append((one, *copied(logs.sizes, Copying(one.topic, one.index, one.adding, others))))
     if json_output:
         print_json(
             [
@@ -284,12 +284,20 @@ def status(bootstrap: BootstrapOption = None, json_output: JsonOption = False) -
                 for one, there, whole in found
             ]
         )
+        note_disk_moves(logs.moves)
         return
     if pursued is not None:
         _show_goals(pursued)
-    if not found:
+    if found:
+        _show_reassignments(found)
+    if logs.moves:
+        show_disk_moves(logs.moves)
+    if not found and not logs.moves:
         say("No partition is being reassigned.")
-        return
+
+
+def _show_reassignments(found: Sequence[tuple[OngoingReassignment, int, int]]) -> None:
+    """Print each reassignment with the bytes that it has copied, and that it copies in all."""
     print_table(
         ["Topic", "#Partition", "Replicas then", "Adding", "Removing", "#Copied", "#Of"],
         [
@@ -353,6 +361,7 @@ def cancel(
 
       ottla reassign cancel --topic orders --partition 0
     """
+    from ottla.cli.moves.disk_moves import note_disk_moves, read_broker_logs
     from ottla.cli.moves.move_throttle import MoveThrottle
 
     if indexes and len(topics or ()) != 1:
@@ -379,6 +388,8 @@ def cancel(
             _check_cancelled(admin, cancelled)
             if not has_goals:
                 MoveThrottle(admin, cancelled).end()
+        disk_moves = read_broker_logs(admin).moves_of(topics or (), indexes or ())
+    note_disk_moves(disk_moves)
     if json_output:
         print_json([{"topic": topic, "partition": index} for topic, index in cancelled])
         _fail_if_refused(refused)
@@ -392,6 +403,8 @@ def cancel(
         what = "the move of 1 partition" if count == 1 else f"the moves of {count} partitions"
         say(f"{'Cancelled' if execute else 'Would cancel'} {what}.")
         _fail_if_refused(refused)
+    elif disk_moves:
+        say("No move was cancelled: this command cancels only moves between brokers.")
     elif indexes:
         say("None of these partitions is being reassigned.")
     elif topics:

@@ -193,8 +193,11 @@ class Cluster(ClientContext):
         """Send a request to any broker, without retries."""
         return self.control().request(key, message, response_type)
 
-    def connection(self, node_id: int) -> Connection:
-        """Return the connection for records to one broker, or raise ConnectionLostError."""
+    def connection(self, node_id: int, timeout_ms: int | None = None) -> Connection:
+        """Return the connection for records to one broker, or raise ConnectionLostError.
+
+        `timeout_ms` shortens the time that the broker has to accept a new connection.
+        """
         found = self._connections.get(node_id)
         if found is not None and not found.closed:
             return found
@@ -202,7 +205,7 @@ class Cluster(ClientContext):
         if address is None:
             self.stale = True
             raise ConnectionLostError(f"broker {node_id} is not in the cluster at the moment")
-        opened = self.open(address)
+        opened = self.open(address, timeout_ms)
         self._connections[node_id] = opened
         return opened
 
@@ -227,11 +230,12 @@ class Cluster(ClientContext):
         """
         return leader_epoch if self._has_current_epochs else -1
 
-    def open(self, address: Address) -> Connection:
+    def open(self, address: Address, timeout_ms: int | None = None) -> Connection:
         """Open a new connection, which the caller has to close. The message of a
         ConnectionLostError is a whole sentence."""
+        full_ms = self.options.connect_timeout_ms
         try:
-            return self._connect(address, self.options.connect_timeout_ms)
+            return self._connect(address, min(timeout_ms or full_ms, full_ms))
         except ConnectionLostError as error:
             self._witnesses.note_failure(address)
             self.stale = True

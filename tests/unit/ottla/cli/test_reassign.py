@@ -243,3 +243,48 @@ def test_a_plan_that_was_edited_carelessly_is_noticed(ottla, cluster, tmp_path):
     assert "has 'replicas' twice" in ottla("reassign", "apply", str(file)).errors
     file.write_text(f'{{"partitions": [{{{entry}}}]}}')
     assert "lowers the replication factor" in ottla("reassign", "apply", str(file)).errors
+
+
+def test_status_lists_the_moves_between_disks(ottla, cluster):
+    balanced(cluster)
+    cluster.future_sizes[2] = {("t", 0): 250}
+    done = ottla("reassign", "status")
+    assert ["t", "0", "2", "/b", "250", "B", "1.0", "kB"] in [line.split() for line in done.lines]
+    assert "kafka-reassign-partitions --cancel" in done.text
+    assert "No partition" not in done.text
+    done = ottla("reassign", "status", "--json")
+    assert (done.code, done.json, "(t-0)" in done.errors) == (0, [], True)
+
+
+def test_cancel_names_the_selected_moves_between_disks(ottla, cluster):
+    balanced(cluster)
+    cluster.future_sizes[2] = {("t", 0): 250}
+    done = ottla("reassign", "cancel")
+    assert (done.code, "No partition" in done.text) == (0, False)
+    assert "disks of broker 2: 1 partition (t-0)" in done.errors
+    assert "kafka-reassign-partitions --cancel" in done.errors
+    assert not ottla("reassign", "cancel", "--topic", "t", "--partition", "1").errors
+
+
+@pytest.mark.parametrize("command", ["status", "cancel"])
+def test_silent_brokers_are_left_out_and_only_two_are_awaited(ottla, cluster, command):
+    balanced(cluster)
+    cluster.moving = False
+    cluster.alter_reassignments({("t", 1): (2, 3, 1)})
+    cluster.future_sizes[1] = {("t", 0): 250}
+    cluster.silent = {2, 3}
+    done = ottla("reassign", command)
+    assert done.code == 0, done
+    assert "kafka-reassign-partitions" in done.text + done.errors
+    assert "4 could not be described" in done.errors
+
+
+@pytest.mark.parametrize("command", ["status", "cancel"])
+def test_a_user_who_may_not_describe_log_directories_gets_a_warning(ottla, cluster, command):
+    def refuse(broker_ids, *, timeout_ms):
+        raise ProtocolError(ErrorCode.CLUSTER_AUTHORIZATION_FAILED)
+
+    cluster.describe_log_directories = refuse
+    done = ottla("reassign", command)
+    assert (done.code, done.lines) == (0, ["No partition is being reassigned."])
+    assert "could not be described" in done.errors

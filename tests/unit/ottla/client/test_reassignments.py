@@ -127,6 +127,7 @@ def test_log_directories_are_asked_of_each_broker() -> None:
     assert cluster.timeouts == [900, 900]
     a, b = found[2]
     assert (a.path, a.error, a.sizes) == ("/a", None, {("t", 0): 70, ("t", 1): 5})
+    assert a.future_sizes == {("t", 2): 9}
     assert (a.total_bytes, a.usable_bytes) == (1_000, 400)
     assert (b.error, b.total_bytes) == ("KAFKA_STORAGE_ERROR", -1)
     assert found[5] == []

@@ -1,0 +1,122 @@
+"""Reports the moves between the disks of a broker (AlterReplicaLogDirs).
+
+The controller does not know these moves. Each broker reports its own as future logs in
+DescribeLogDirs, so a command has to ask every live broker.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Final
+
+from ottla.cli.moves.cluster_layout import ANSWER_MS_MAX
+from ottla.cli.terminal.output import note, print_table, say, suggest
+from ottla.core.errors import OttlaError, ProtocolError
+from ottla.core.health.problems import named
+from ottla.core.health.remedies import brokers_text
+from ottla.core.text.units import bytes_text
+
+if TYPE_CHECKING:
+    from ottla.client.admin import Admin
+    from ottla.client.reassignments import LogDirectoryDescription
+
+SILENT_BROKERS_MAX: Final = 2
+"""After this many brokers have not responded, the remaining ones are not asked."""
+_HOW_TO_CANCEL: Final = (
+    "To cancel a move between disks, run Kafka's 'kafka-reassign-partitions --cancel' with the "
+    "file that started it."
+)
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class DiskMove:
+    """A replica that its broker copies to the log directory `target`."""
+
+    topic: str
+    index: int
+    broker_id: int
+    target: str
+    copied_bytes: int
+    total_bytes: int
+
+
+@dataclass(slots=True)
+class BrokerLogs:
+    """What the live brokers report about their log directories."""
+
+    sizes: dict[int, dict[tuple[str, int], int]] = field(default_factory=dict)
+    """The size of each log in bytes, by broker."""
+    moves: list[DiskMove] = field(default_factory=list)
+    unknown_ids: list[int] = field(default_factory=list)
+    """The brokers that refused the request, did not respond, or were not asked."""
+
+    def add(self, broker_id: int, directories: Sequence[LogDirectoryDescription]) -> None:
+        sizes = {key: size for one in directories for key, size in one.sizes.items()}
+        self.sizes[broker_id] = sizes
+        for directory in directories:
+            for key, copied_bytes in directory.future_sizes.items():
+                move = DiskMove(*key, broker_id, directory.path, copied_bytes, sizes.get(key, 0))
+                self.moves.append(move)
+
+    def moves_of(self, topics: Collection[str], indexes: Collection[int]) -> list[DiskMove]:
+        """Return the moves of these topics and partitions. An empty collection selects all."""
+        return [
+            move
+            for move in self.moves
+            if (not topics or move.topic in topics) and (not indexes or move.index in indexes)
+        ]
+
+
+def read_broker_logs(admin: Admin) -> BrokerLogs:
+    """Ask each live broker for its logs, and warn of the brokers whose logs stay unknown."""
+    logs, silent_count = BrokerLogs(), 0
+    for broker_id in [b.broker_id for b in admin.describe_cluster().brokers if not b.fenced]:
+        if silent_count >= SILENT_BROKERS_MAX:
+            logs.unknown_ids.append(broker_id)
+            continue
+        try:
+            found = admin.describe_log_directories([broker_id], timeout_ms=ANSWER_MS_MAX)
+        except OttlaError as error:
+            logs.unknown_ids.append(broker_id)
+            if not isinstance(error, ProtocolError):
+                silent_count += 1
+        else:
+            logs.add(broker_id, found[broker_id])
+    if logs.unknown_ids:
+        note(
+            f"warning: the log directories of {brokers_text(logs.unknown_ids)} could not be "
+            "described, so their sizes and their moves between disks are left out."
+        )
+    return logs
+
+
+def show_disk_moves(moves: Sequence[DiskMove]) -> None:
+    """Print a table of the moves, and how to cancel them."""
+    say("These replicas are moving between the disks of their broker:")
+    print_table(
+        ["Topic", "#Partition", "#Broker", "To", "#Copied", "#Of"],
+        [
+            [
+                move.topic,
+                str(move.index),
+                str(move.broker_id),
+                move.target,
+                bytes_text(move.copied_bytes),
+                bytes_text(move.total_bytes),
+            ]
+            for move in sorted(moves)
+        ],
+    )
+    suggest(f"If a move is paused, 'ottla doctor' names the cause. {_HOW_TO_CANCEL}")
+
+
+def note_disk_moves(moves: Sequence[DiskMove]) -> None:
+    """Name the moves on standard error, for a command whose result does not cover them."""
+    if moves:
+        names = [*dict.fromkeys(f"{move.topic}-{move.index}" for move in sorted(moves))]
+        brokers = brokers_text({move.broker_id for move in moves})
+        note(
+            f"Still moving between the disks of {brokers}: {named('partition', names)}. "
+            f"{_HOW_TO_CANCEL}"
+        )
