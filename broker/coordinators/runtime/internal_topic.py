@@ -15,9 +15,11 @@ from broker.control.requests import NewTopic, TopicResult
 from broker.control.topic_creation import CreationWarning, not_created, too_few_brokers
 from broker.coordinators.runtime.topic_settings import MIN_ISR, OFFSETS, MetadataSource, settings_of
 from controller.metadata.state import TopicMetadata
+from controller.partitions.cordons import cordoned_brokers, uncordon_step
+from ottla.core.configs.broker_configs import CORDONED_LOG_DIRS
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.problems import Problem, ProblemKind
-from ottla.core.health.remedies import inspection_step
+from ottla.core.health.remedies import brokers_text, inspection_step
 from ottla.core.health.steps import Action, manual_step
 
 logger = logging.getLogger(__name__)
@@ -126,13 +128,39 @@ class InternalTopic:
             )
         elif self._failure is not None:
             cause, failed_s = self._failure
-            if (asyncio.get_running_loop().time() - failed_s) * 1000 < FAILURE_REPORTED_MS:
+            if (asyncio.get_running_loop().time() - failed_s) * 1000 >= FAILURE_REPORTED_MS:
+                return
+            if CORDONED_LOG_DIRS.name in cause:
+                yield from self._cordon_problems()
+            else:
                 yield Problem.with_steps(
                     ProblemKind.INTERNAL_TOPIC_MISSING,
                     f"clients wait for {self.name}, which could not be created: {cause}",
                     inspection_step("check the controllers with {}", "quorum", "describe"),
                     manual_step(Action.WAIT, "the broker retries at the next request of a client"),
                 )
+
+    def _cordon_problems(self) -> Iterator[Problem]:
+        """Report the cordons that prevent the creation according to the current metadata.
+
+        The controller's refusal may be minutes old, because only a client causes another attempt.
+        """
+        state = self._metadata.state
+        cordoned = cordoned_brokers(state)
+        others = state.brokers.keys() - cordoned
+        lacking = self._replication_factor - len(others)
+        if not any(map(state.is_active, others)):
+            lacking = max(lacking, 1)
+        if not cordoned or lacking <= 0:
+            return
+        live_first = sorted(cordoned, key=lambda one: (not state.is_active(one), one))
+        yield Problem.with_steps(
+            ProblemKind.INTERNAL_TOPIC_MISSING,
+            f"clients wait for {self.name}, which could not be created: too few brokers remain, "
+            f"because {CORDONED_LOG_DIRS.name} names all directories of {brokers_text(cordoned)}",
+            *map(uncordon_step, live_first[:lacking]),
+            manual_step(Action.ADD_BROKER, "start more brokers").only_if("if the cordon must stay"),
+        )
 
     async def ensure(self) -> TopicMetadata:
         """Return the topic, and create it if it does not exist.

@@ -11,9 +11,10 @@ import pytest
 from broker.control.errors import ClientLeft
 from broker.control.requests import NewTopic, TopicResult
 from broker.coordinators.runtime.internal_topic import InternalTopic
-from controller.metadata.state import TopicMetadata
+from controller.metadata.state import BROKER, TopicMetadata
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.problems import ProblemKind
+from tests.support.controller.healing_cluster import HealingCluster
 from tests.support.in_loop import in_loop
 
 NAME = "__consumer_offsets"
@@ -198,4 +199,21 @@ async def test_a_client_that_has_left_causes_no_warning_and_no_problem(caplog) -
     with pytest.raises(ProtocolError, match="COORDINATOR_NOT_AVAILABLE"):
         await topic.ensure()
     assert not caplog.text
+    assert not [*topic.problems()]
+
+
+@in_loop
+async def test_a_cordon_is_a_problem_only_while_it_lasts() -> None:
+    cluster = HealingCluster(3, heals=False)
+    cluster.state.configs[BROKER, "3"] = {"cordoned.log.dirs": "*"}
+    code = ErrorCode.INVALID_REPLICATION_FACTOR
+    refusal = TopicResult(NAME, code, "cordoned.log.dirs names all", bytes(16), 50, 3, {})
+    controller = AsyncMock(create_topics=AsyncMock(return_value=[refusal]))
+    topic = InternalTopic(NAME, 50, 3, cluster, controller)
+    with pytest.raises(ProtocolError):
+        await topic.ensure()
+    [problem] = topic.problems()
+    assert "'ottla config unset cordoned.log.dirs --broker 3'" in problem.remedy
+    assert "quorum" not in problem.remedy
+    del cluster.state.configs[BROKER, "3"]
     assert not [*topic.problems()]
