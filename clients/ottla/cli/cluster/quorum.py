@@ -263,7 +263,8 @@ def _check_majority(found: QuorumDescription, node_id: int) -> None:
     silent = {
         state.node_id
         for state in voter_states(found)
-        if state.node_id != found.leader_id and state.silent_ms > VOTER_SILENT_MS_MAX
+        if state.node_id != found.leader_id
+        and (state.silent_ms is None or state.silent_ms > VOTER_SILENT_MS_MAX)
     }
     if refusal := removal_refusal(node_id, [voter.node_id for voter in found.voters], silent):
         raise ProtocolError(ErrorCode.INVALID_REQUEST, refusal)
