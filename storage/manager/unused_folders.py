@@ -36,7 +36,7 @@ from storage.directories.folders import Folders
 from storage.errors import DISK_FULL, NO_DESCRIPTOR, NewerFormat
 from storage.log.log import Log
 from storage.manager.open_logs import OpenLogs, PartitionKey, RetiredFolders
-from storage.vfs import Vfs
+from storage.vfs import Vfs, read_file
 
 logger = logging.getLogger(__name__)
 
@@ -56,6 +56,8 @@ class UnusedFolder:
     topic: str
     partition: int
     topic_id: Uuid
+    read_error: str = ""
+    """Why the broker may not read the folder. Its topic id is then nil, and it is never changed."""
 
     @property
     def key(self) -> PartitionKey:
@@ -108,7 +110,9 @@ class UnusedFolders:
             self._guarded(directory, self._index_kept, directory)
 
     def problems(self) -> Iterator[Problem]:
-        if unknown := self.unknown:
+        if unreadable := [folder for folder in self.unknown if folder.read_error]:
+            yield _unreadable_problem(unreadable)
+        elif unknown := self.unknown:
             paths = ", ".join(folder.path for folder in unknown[:SHOWN_MAX])
             more = f" and {len(unknown) - SHOWN_MAX} more" if len(unknown) > SHOWN_MAX else ""
             yield Problem.with_steps(
@@ -206,15 +210,24 @@ class UnusedFolders:
         opened = {log.folder for log in (*self._logs.all(), *self._deleted.copy())}
         for topic, partition in self._folders.all_in(directory):
             path = self._folders.path(directory, topic, partition)
-            if path not in opened:
-                yield UnusedFolder(directory, path, topic, partition, self._topic_id(path))
+            if path in opened:
+                continue
+            try:
+                topic_id, read_error = self._topic_id(path), ""
+            except PermissionError as error:
+                topic_id, read_error = NIL_UUID, str(error)
+            yield UnusedFolder(directory, path, topic, partition, topic_id, read_error)
         yield from (
             one for one in [*self._by_key.values()] if one.is_kept and one.directory is directory
         )
 
     def _topic_id(self, path: str) -> Uuid:
+        """Return a folder's topic id, or nil. Raises PermissionError if it may not be read."""
         try:
-            return marks.read_partition_metadata(self._vfs, path) or NIL_UUID
+            if (topic_id := marks.read_partition_metadata(self._vfs, path)) is None:
+                # In a folder that may not be entered, every file seems to be missing.
+                read_file(self._vfs, os.path.join(path, names.PARTITION_METADATA))
+            return topic_id or NIL_UUID
         except (FileNotFoundError, NotADirectoryError, NewerFormat):
             return NIL_UUID
 
@@ -254,7 +267,7 @@ class UnusedFolders:
                 self._by_key.pop(key, None)
         except OSError as error:
             logger.warning("cannot look for the folder of %s-%d: %s", topic, partition, error)
-            return True
+            return not isinstance(error, PermissionError)
         for directory in self._directories:  # old checkpoints would make a new log look damaged
             self._checkpoints.forget(LogKey(directory.directory_id, *key))
             directory.forget_used(key)
@@ -338,6 +351,8 @@ class UnusedFolders:
 
     def _change(self, folder: UnusedFolder, change: Callable[[UnusedFolder], None]) -> None:
         def checked(folder: UnusedFolder) -> None:
+            if folder.read_error:
+                return
             if self._logs.is_in_use(folder.key) or folder.key in self._released:
                 return
             if any(log.folder == folder.path for log in self._deleted.copy()):
@@ -376,6 +391,21 @@ class UnusedFolders:
                 logger.warning("unused folders in %s stay for now: %s", directory.path, error)
             else:
                 directory.fail(error)
+
+
+def _unreadable_problem(folders: Sequence[UnusedFolder]) -> Problem:
+    first = folders[0]
+    more = f" and {len(folders) - 1} more" if len(folders) > 1 else ""
+    return Problem.with_steps(
+        ProblemKind.UNKNOWN_LOGS,
+        f"the broker cannot read the logs in {first.path}{more}: {first.read_error}",
+        steps.manual_step(
+            steps.Action.REPAIR_DISK,
+            f"let the broker read and write {first.path} and its files (see 'ls -l')",
+            path=first.path,
+        ),
+        steps.manual_step(steps.Action.RESTART_NODE, "restart the broker"),
+    )
 
 
 def close_log(log: Log) -> bool:
