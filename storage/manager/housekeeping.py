@@ -1,6 +1,7 @@
 """Periodic work on a broker's logs. Each second, a round does what is due:
 
-1. Fill the ballast, measure the free space, and notice files that somebody has removed.
+1. Fill the ballast, measure the free space, and notice files that somebody has removed. If
+   space is short, measure what the directory contains besides its logs (leftovers.py).
 2. Sync rolled segments, and whole logs if `flush.messages` or `flush.ms` requires it.
 3. Delete segments that retention does not keep. Expire producers that are inactive. Roll active
    segments that are old (ageing.py). Take the recovery snapshots that replay_limit.py asks for.
@@ -47,6 +48,7 @@ from storage.log.replay_limit import WORK_MAX, choose_due
 from storage.manager.ageing import Ageing
 from storage.manager.checkpoint_writer import CheckpointWriter, has_sealed_dirt
 from storage.manager.directory_threads import DirectoryThreads
+from storage.manager.leftovers import Leftovers
 from storage.manager.open_logs import OpenLogs, RetiredFolders
 from storage.manager.reclaimer import Reclaimer
 from storage.process.slicing import for_each
@@ -85,6 +87,7 @@ class Housekeeping:
         self._clock = clock
         self._vfs = vfs
         self._threads = DirectoryThreads(directories.all)
+        self.leftovers = Leftovers(logs, retired, self._threads, vfs)
         self.checkpoint_writer = CheckpointWriter(logs, directories.checkpoints)
         self.ageing = Ageing(
             logs,
@@ -146,6 +149,7 @@ class Housekeeping:
         now_ms = self._clock.now_ms()
         is_cold_due = now_ms >= self._cold_due_ms[directory]
         await self._check_files(directory, of_all_logs=is_cold_due)
+        await self.leftovers.survey(directory)
         wanted = directory, self._directories.wants_blocks
         if self._directories.wants_manifests and wanted not in self._imported:
             await self._import(directory)

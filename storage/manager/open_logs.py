@@ -171,6 +171,10 @@ class RetiredFolders:
         with self._lock:
             self._folders.append((due_ms, path))
 
+    def paths(self) -> set[str]:
+        with self._lock:
+            return {path for _, path in self._folders}
+
     def take_due(self, now_ms: int, directory_path: str | None = None) -> list[str]:
         """Return the folders that are due, in one directory or in all, and forget them. The caller
         removes them."""

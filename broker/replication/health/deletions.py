@@ -20,6 +20,7 @@ from controller.decisions.deletion_commands import check_unprotected
 from controller.metadata.state import TOPIC
 from ottla.core.errors import DecodeError, ProtocolError
 from ottla.core.health.steps import Step, command_step
+from ottla.core.text.units import bytes_text
 from storage.log.reclaiming import is_worth_rewriting
 from storage.segments.locating import locate
 from storage.vfs import NotCached, from_cache
@@ -146,9 +147,7 @@ def deletion_steps(
         lacking += margin
         for log in chosen:
             end_offset, lacking = _cut(logs, log, lacking)
-            steps.append(
-                _delete_records(log.topic, "--partition", log.partition, before=end_offset)
-            )
+            steps.append(_delete_oldest(logs, log, end_offset))
         return steps
     archived = {
         topic: own
@@ -163,13 +162,13 @@ def deletion_steps(
     if names := lacking.fewest(records, TOPICS_MAX):
         emptied = [log for topic in names for log in archived[topic]]
         steps = _larger_segments(emptied, state) if lacking.inodes else []
-        return steps + [_delete_records(topic, before="end") for topic in names]
+        return steps + [_empty(archived[topic], state) for topic in names]
     whole = {topic: size_of(own) for topic, own in archived.items()}
     return [
-        _delete_records(topic, before="end")
+        _empty(archived[topic], state)
         # A topic stays if emptying it frees as much. It then keeps the inodes of its folders.
         if not lacking.inodes and records.get(topic, Amount()).size_bytes == whole[topic].size_bytes
-        else _delete(topic, lacking)
+        else _delete(archived[topic], state, lacking)
         for topic in lacking.fewest(whole, TOPICS_MAX)
     ]
 
@@ -212,17 +211,48 @@ def _larger_segments(chosen: Sequence[Log], state: ClusterState) -> list[Step]:
     return [*steps.values()]
 
 
-def _delete_records(topic: str, *options: str | int, before: int | str) -> Step:
+def _delete_oldest(logs: LogManager, log: Log, end_offset: int) -> Step:
+    size_bytes = sum(
+        amount.size_bytes for offset, amount in old_segments(logs, log) if offset <= end_offset
+    )
+    count, total = end_offset - log.log_start_offset, log.log_end_offset - log.log_start_offset
+    if count < total:
+        loss = f"the oldest {count:,} of about {total:,} records of the partition"
+        loss += f" ({bytes_text(size_bytes)})"
+    else:
+        loss = f"all records of the partition (about {total:,}, {bytes_text(size_bytes)})"
     return command_step(
-        "give up records on all replicas with {}",
-        *("topic", "delete-records", topic, *options, "--before", before),
+        f"give up {loss} on all replicas with {{}}",
+        *("topic", "delete-records", log.topic, "--partition", log.partition),
+        *("--before", end_offset),
         loses_records=True,
     )
 
 
-def _delete(topic: str, lacking: Amount) -> Step:
+def _empty(own: Sequence[Log], state: ClusterState) -> Step:
+    return command_step(
+        f"give up all records of the topic ({_topic_size(own, state)}) on all replicas with {{}}",
+        *("topic", "delete-records", own[0].topic, "--before", "end"),
+        loses_records=True,
+    )
+
+
+def _delete(own: Sequence[Log], state: ClusterState, lacking: Amount) -> Step:
     # A broker erases the logs of deleted topics early only if it lacks bytes.
     options = ["--purge"] if lacking.inodes else []
     return command_step(
-        "give up a whole topic with {}", "topic", "delete", topic, *options, loses_records=True
+        f"give up a whole topic with all its records ({_topic_size(own, state)}) with {{}}",
+        *("topic", "delete", own[0].topic, *options),
+        loses_records=True,
     )
+
+
+def _topic_size(own: Sequence[Log], state: ClusterState) -> str:
+    """Describe the size of a topic. Only its logs on this disk, `own`, are known."""
+    text = bytes_text(size_of(own).size_bytes)
+    if not own[0].config.compacts:  # compaction leaves gaps between the offsets
+        text = f"about {sum(log.log_end_offset - log.log_start_offset for log in own):,}, {text}"
+    total = len(state.topics[own[0].topic_id].partitions)
+    if len(own) < total:
+        text += f" on this disk, which has only {len(own)} of its {total} partitions"
+    return text

@@ -2,6 +2,7 @@
 
 Each alternative is offered only if it frees enough bytes and inodes by itself. Those that lose
 nothing come first. A deletion (deletions.py) is the last one, and only for a disk that is full.
+A folder that was set aside is offered for removal only if an open log has all its records.
 """
 
 from __future__ import annotations
@@ -21,6 +22,7 @@ from broker.replication.health.disk_headroom import headroom_of, incoming_bytes
 from controller.partitions.cordons import cordoned_brokers
 from controller.partitions.demotion import drained_brokers
 from ottla.core.health.problems import Problem, ProblemKind
+from ottla.core.health.remedies import PARTITIONS_MAX
 from ottla.core.health.steps import Action, Step, command_step, manual_step
 from ottla.core.text.units import bytes_text
 from storage import ballast
@@ -29,11 +31,13 @@ if TYPE_CHECKING:
     from controller.metadata.state import ClusterState
     from storage.directories.directory import LogDirectory
     from storage.log.log import Log
+    from storage.manager.leftovers import SetAsideFolder
     from storage.manager.manager import LogManager
 
 TOPICS_SHOWN_MAX: Final = 3
 TOPICS_NAMED_MAX: Final = 8
 """The most topics in the steps of one alternative."""
+FOLDERS_NAMED_MAX: Final = 8
 RESUME_INODES: Final = 16
 """A disk with fewer free inodes may refuse a new segment or log, since each has several files."""
 SHORT_RETENTION_MS: Final = 1_000
@@ -77,13 +81,23 @@ class _Disk:
                 self._copies.append(log)
             elif broker_id in partition.replicas:
                 self._replicas.append(log)
+        leftovers = logs.housekeeping.leftovers
+        neighbours = [one for one in logs.directories if one.mount_point == directory.mount_point]
+        self._deleted = Amount(sum(map(leftovers.deleted_bytes, neighbours)))
+        """The deleted records whose files the broker has yet to remove."""
+        self._redundant: list[SetAsideFolder] = []
+        self._doubtful: list[SetAsideFolder] = []
+        """The folders that were set aside, and may be the only copy of their records."""
+        folders = [folder for one in neighbours for folder in leftovers.set_aside(one)]
+        for folder in sorted(folders, key=lambda folder: -folder.size_bytes):
+            (self._redundant if leftovers.is_redundant(folder) else self._doubtful).append(folder)
 
     def low(self, what_is_left: str, lacking: Amount) -> Problem:
         return Problem.with_steps(
             ProblemKind.DISK_LOW,
             f"the disk of log directory {self._directory.path} {what_is_left}"
             f"{self._users(lacking)}",
-            self._enlarge(lacking, "before writes are refused"),
+            *self._first_steps(lacking, "before writes are refused"),
             *self._without_loss(lacking),
         )
 
@@ -117,7 +131,7 @@ class _Disk:
         return Problem.with_steps(
             ProblemKind.DISK_FULL,
             cause + self._users(lacking),
-            self._enlarge(lacking, "(writes resume without a restart)"),
+            *self._first_steps(lacking, "(writes resume without a restart)"),
             *self._without_loss(lacking),
             *self._with_loss(lacking, below_limit - lacking),
         )
@@ -139,7 +153,20 @@ class _Disk:
         stored_bytes = sum(
             log.size_bytes for log in self._logs.logs() if log.directory.mount_point == mount_point
         )
-        other_bytes = space.capacity.size_bytes - space.free - stored_bytes
+        own_bytes = stored_bytes + self._deleted.size_bytes
+        if self._deleted.size_bytes:
+            text += f"; {bytes_text(self._deleted.size_bytes)} are deleted, and not yet freed"
+        for folders, remark in (
+            (self._redundant, "whose records its logs have too"),
+            (self._doubtful, "which may be the only copy of their records"),
+        ):
+            if size_bytes := _size_of_folders(folders).size_bytes:
+                own_bytes += size_bytes
+                text += (
+                    f"; {bytes_text(size_bytes)} are folders that the broker has set aside, "
+                    f"such as {folders[0].path}, {remark}"
+                )
+        other_bytes = space.capacity.size_bytes - space.free - own_bytes
         if other_bytes > stored_bytes:
             text += f"; {bytes_text(other_bytes)} are not records of this broker"
         if any(map(self._is_held, self._replicas)):
@@ -157,6 +184,15 @@ class _Disk:
 
     # The steps
 
+    def _first_steps(self, lacking: Amount, ending: str) -> list[Step]:
+        enlarge = self._enlarge(lacking, ending)
+        if not self._deleted.covers(lacking):
+            return [enlarge]
+        text = "wait until the broker has freed the deleted records"
+        if not self._directory.free_space.full:
+            text += ", which it does at the latest when the disk is full"
+        return [manual_step(Action.WAIT, text), enlarge.only_if("if the problem stays")]
+
     def _enlarge(self, lacking: Amount, ending: str) -> Step:
         files = "many other files" if lacking.inodes else "other files"
         return manual_step(
@@ -167,37 +203,72 @@ class _Disk:
         )
 
     def _without_loss(self, lacking: Amount) -> Iterator[Step]:
-        if self._copies and self._moved.covers(lacking):
-            yield self._cancel().only_if("otherwise")
+        if (self._deleted + _size_of_folders(self._redundant)).covers(lacking):
+            yield from _alternative("otherwise", self._remove_redundant())
+        if self._moved.covers(lacking):
+            yield from _alternative("otherwise", self._cancel())
         yield from _alternative("otherwise", self._leave_to_archive(lacking))
         if self._can_drain() and (self._moved + size_of(self._replicas)).covers(lacking):
             yield command_step(
                 "move the replicas there with {}", "broker", "drain", self._broker_id
             ).only_if("if other brokers have space")
+        if self._doubtful and _size_of_folders(self._doubtful + self._redundant).covers(lacking):
+            yield manual_step(
+                Action.INVESTIGATE,
+                "copy the folders that were set aside to another disk, or examine them as 'Folders "
+                "that were set aside' in docs/operate/recovery.md describes",
+                node_ids=[self._broker_id],
+                path=self._doubtful[0].path,
+            ).only_if("otherwise")
 
     def _with_loss(self, lacking: Amount, margin: Amount) -> Iterator[Step]:
-        lacking -= self._moved + size_of(self._abandoned)
-        if not (lacking.size_bytes or lacking.inodes):
+        lacking -= self._moved + size_of(self._abandoned) + self._deleted
+        redundant = _size_of_folders(self._redundant)
+        if lacking == Amount() or redundant.covers(lacking):
             return
+        lacking -= redundant
         if steps := deletion_steps(self._logs, self._replicas, self._state, lacking, margin):
-            cancel = [self._cancel()] if self._copies else []
-            yield from _alternative("as a last resort", [*cancel, *steps])
+            harmless = [*self._remove_redundant(), *self._cancel()]
+            yield from _alternative("as a last resort", [*harmless, *steps])
+
+    def _remove_redundant(self) -> list[Step]:
+        """Return steps that delete the largest redundant folders. The next report names others."""
+        return [
+            manual_step(
+                Action.DELETE_FILES,
+                f"delete the old copy {folder.path} ({bytes_text(folder.size_bytes)})",
+                node_ids=[self._broker_id],
+                path=folder.path,
+            )
+            for folder in self._redundant[:FOLDERS_NAMED_MAX]
+        ]
 
     @property
     def _moved(self) -> Amount:
         """What a cancellation of the moves to this disk frees, or keeps from arriving."""
-        keys = ((log.topic_id, log.partition) for log in self._copies)
-        return size_of(self._copies) + Amount(sum(self._incoming.get(key, 0) for key in keys))
+        return self._size_of_copies(self._copies)
 
-    def _cancel(self) -> Step:
-        topics = sorted({log.topic for log in self._copies})
-        options = [word for topic in topics for word in ("--topic", topic)]
-        return command_step(
-            f"free {bytes_text(self._moved.size_bytes)} of unfinished moves with {{}}",
-            "reassign",
-            "cancel",
-            *(options if len(topics) <= TOPICS_NAMED_MAX else ()),
-        )
+    def _size_of_copies(self, copies: Sequence[Log]) -> Amount:
+        keys = ((log.topic_id, log.partition) for log in copies)
+        return size_of(copies) + Amount(sum(self._incoming.get(key, 0) for key in keys))
+
+    def _cancel(self) -> list[Step]:
+        """Return steps that cancel the largest moves to this disk. The next report names others.
+
+        Each step names its partitions, so that the topic's moves to other disks continue.
+        """
+        topics: dict[str, list[Log]] = {}
+        for log in sorted(self._copies, key=lambda log: -self._size_of_copies([log]).size_bytes):
+            topics.setdefault(log.topic, []).append(log)
+        steps = []
+        for topic in [*topics][:TOPICS_NAMED_MAX]:
+            copies = topics[topic][:PARTITIONS_MAX]
+            size = bytes_text(self._size_of_copies(copies).size_bytes)
+            indexes = sorted(log.partition for log in copies)
+            options = [word for index in indexes for word in ("--partition", str(index))]
+            text = f"free {size} of unfinished moves with {{}}"
+            steps.append(command_step(text, "reassign", "cancel", "--topic", topic, *options))
+        return steps
 
     def _leave_to_archive(self, lacking: Amount) -> list[Step]:
         """Return steps that remove the archived segments of tiered topics, if that is enough."""
@@ -231,6 +302,10 @@ class _Disk:
             for partition in partitions
             if self._broker_id in partition.replicas
         )
+
+
+def _size_of_folders(folders: Sequence[SetAsideFolder]) -> Amount:
+    return sum((Amount(one.size_bytes, one.file_count + 1) for one in folders), Amount())
 
 
 def _alternative(condition: str, steps: Sequence[Step]) -> list[Step]:

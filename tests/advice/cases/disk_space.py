@@ -109,3 +109,17 @@ def tiny_segments_use_up_the_inodes(site):
     site.create_topic("ticks", [1], settings={"segment.ms": "1"})
     write_until_refused(site, "ticks", 20)
     site.accept_loss("ticks")
+
+
+@case("disk_full", brokers=1, settings=RESERVE, marks=NEEDS_ROOT)
+def an_old_copy_fills_a_disk(site):
+    small_disk(site, 1)
+    site.create_topic("events", [1])
+    site.write("events", 0, 25, RECORD_BYTES)
+    site.stop(1)
+    folder = site.log_directory(1) / "events-0"
+    shutil.copytree(folder, folder.with_name(f"events-0.{'0' * 32}-stray"))
+    site.start(1)
+    site.wait_serving(1)
+    write_until_refused(site, "events", RECORD_BYTES)
+    site.on(Action.DELETE_FILES, lambda step: shutil.rmtree(step.path))

@@ -1,5 +1,6 @@
 from __future__ import annotations
 
+import asyncio
 import errno
 from dataclasses import replace
 
@@ -10,7 +11,7 @@ from broker.replication.health.replica_health import disk_problems
 from controller.metadata.state import TOPIC, ClusterState
 from ottla.core.configs.topic_configs import DELETION_PROTECTION
 from ottla.core.health.problems import Problem, ProblemKind
-from ottla.core.health.steps import alternatives
+from ottla.core.health.steps import Action, alternatives
 from storage.config import LogConfig
 from storage.directories.headroom import Headroom
 from storage.log.log import Log
@@ -59,10 +60,22 @@ class Broker:
     def problems(self) -> list[Problem]:
         return [*disk_problems(self.logs, {}, self.cluster.state, 1)]
 
+    def survey(self) -> None:
+        asyncio.run(self.logs.housekeeping.leftovers.survey(self.directory))
+
+    def set_aside(self, name: str, batches: int, ending: str = "-stray") -> str:
+        """Create a topic, and set its log aside. Returns the folder."""
+        log = self.store(name, batches)
+        log.flush()
+        path = self.logs.put_aside(name, 0, log.topic_id, ending)
+        assert path is not None
+        return path
+
     def full(self, lacking_bytes: int, free_inodes: int = 1_000) -> Problem:
         self.space.refused()
         self.space.free = (10 << 20) - lacking_bytes
         self.space.capacity = Capacity(16 << 20, Inodes(100, free_inodes))
+        self.survey()
         (problem,) = self.problems()
         assert problem.kind is ProblemKind.DISK_FULL
         return problem
@@ -142,7 +155,7 @@ def test_an_unfinished_copy_is_cancelled_and_never_deleted() -> None:
     broker = Broker(2)
     broker.store("moving", 5, on=2)
     broker.store("events", 2)
-    assert plans(broker.full(100_000)) == [["reassign cancel --topic moving"]]
+    assert plans(broker.full(100_000)) == [["reassign cancel --topic moving --partition 0"]]
 
 
 def test_a_deletion_cancels_the_moves_that_would_fill_the_disk_again() -> None:
@@ -150,7 +163,10 @@ def test_a_deletion_cancels_the_moves_that_would_fill_the_disk_again() -> None:
     broker.expect(broker.store("moving", 1, on=2), 50_000_000)
     broker.store("events", 5)
     assert plans(broker.full(250_000)) == [
-        ["reassign cancel --topic moving", "topic delete-records events --partition 0 --before 2"]
+        [
+            "reassign cancel --topic moving --partition 0",
+            "topic delete-records events --partition 0 --before 2",
+        ]
     ]
 
 
@@ -248,7 +264,7 @@ def test_a_move_counts_against_the_headroom_until_it_ends() -> None:
     assert (headroom.left_bytes, headroom.accepted_bytes) == (100_000, 4_900_000)
     (problem,) = broker.problems()
     assert "after 4.9 MB that it still has to copy" in problem.cause
-    assert plans(problem) == [["reassign cancel --topic moving"]]
+    assert plans(problem) == [["reassign cancel --topic moving --partition 0"]]
     broker.cluster.reassign(name="moving")
     assert broker.headroom().left_bytes == 5_000_000
 
@@ -259,3 +275,93 @@ def test_a_failed_directory_names_its_error() -> None:
     (problem,) = disk_problems(disk.manager, {}, ClusterState(), 1)
     assert problem.kind is ProblemKind.LOG_DIRECTORY_OFFLINE
     assert problem.cause == "log directory /data is offline: [Errno 5] Input/output error"
+
+
+def removals(problem: Problem) -> list[str]:
+    return [step.path for step in problem.steps if step.action == Action.DELETE_FILES]
+
+
+def test_a_redundant_stray_folder_is_deleted_instead_of_live_records() -> None:
+    broker = Broker()
+    stray = broker.set_aside("events", 40)
+    broker.open("events", 0, 41)
+    problem = broker.full(1_000_000)
+    assert f"4.0 MB are folders that the broker has set aside, such as {stray}" in problem.cause
+    assert removals(problem) == [stray]
+    assert not any(step.loses_records for step in problem.steps)
+    broker.disk.vfs.rmtree(stray)
+    assert "set aside" not in broker.full(1_000_000).cause
+
+
+def test_a_redundant_folder_that_is_too_small_shortens_the_deletion() -> None:
+    broker = Broker()
+    stray = broker.set_aside("events", 2)
+    broker.open("events", 0, 9)
+    problem = broker.full(450_000)
+    assert removals(problem) == [stray]
+    assert plans(problem) == [["", "topic delete-records events --partition 0 --before 3"]]
+
+
+@pytest.mark.parametrize(
+    "why", ["no log", "shorter", "other records", "later start", "uncommitted", "diverged"]
+)
+def test_a_folder_that_may_be_the_only_copy_is_named_and_never_deleted(why: str) -> None:
+    broker = Broker()
+    folder = broker.set_aside("events", 3, "-diverged" if why == "diverged" else "-stray")
+    if why != "no log":
+        log = broker.open("events", 0, 2)
+        if why != "shorter":
+            fill(log, 2, 100_000, leader_epoch=int(why == "other records"))
+            log.note_high_watermark(2 if why == "uncommitted" else 4)
+        if why == "later start":
+            log.advance_log_start(1)
+    problem = broker.full(100_000)
+    assert f"{folder}, which may be the only copy" in problem.cause
+    assert removals(problem) == []
+
+
+def test_each_deletion_says_how_much_it_gives_up() -> None:
+    broker = Broker()
+    broker.store("events", 5)
+    part, whole = broker.full(150_000).remedy, broker.full(450_000).remedy
+    assert "the oldest 2 of about 5 records of the partition (200.1 kB)" in part
+    assert "all records of the partition (about 5, 500.4 kB)" in whole
+    broker.store("state", 9, COMPACTED)
+    assert "a whole topic with all its records (900.7 kB)" in broker.full(800_000).remedy
+
+
+def test_emptying_a_topic_says_that_other_disks_lose_records_too() -> None:
+    broker = Broker()
+    broker.cluster.add("events", *[[1]] * 9)
+    for index in range(8):
+        broker.open("events", index, 1)
+    assert (
+        "all records of the topic (about 8, 800.6 kB on this disk, which has only 8 of its 9 "
+        in broker.full(650_000).remedy
+    )
+
+
+@pytest.mark.parametrize("is_surveyed", [False, True])
+def test_space_that_is_about_to_be_freed_is_not_blamed_on_other_files(is_surveyed: bool) -> None:
+    broker = Broker()
+    log = broker.store("events", 60)
+    broker.full(1_000_000)
+    log.advance_log_start(40)
+    broker.logs.housekeeping.ageing.delete_old(log, 0)
+    if is_surveyed:
+        broker.survey()
+    (problem,) = broker.problems()
+    assert "4.0 MB are deleted, and not yet freed" in problem.cause
+    assert "not records of this broker" not in problem.cause
+    assert (problem.steps[0].action, plans(problem)) == (Action.WAIT, [[""]])
+
+
+def test_only_the_moves_to_this_disk_are_cancelled() -> None:
+    broker = Broker(3)
+    broker.cluster.add("moving", [2], [2], [2])
+    for index, target in enumerate([1, 3, 1]):
+        broker.cluster.reassign(target, name="moving", index=index)
+    for index in 0, 2:
+        broker.open("moving", index, 1)
+    cancel, _drain = plans(broker.full(150_000))
+    assert cancel == ["reassign cancel --topic moving --partition 0 --partition 2"]
