@@ -190,10 +190,10 @@ class InstalledFiles:
     def _read(self, position: int, size: int) -> bytes:
         if isinstance(self._copy, bytes):
             return self._copy[position : position + size]
-        if sys.platform == "win32":
+        if not hasattr(os, "pread"):
             raise OSError("Windows runs no node")
-        else:  # noqa: RET506  (for the type checker)
-            return os.pread(self._copy, size, position)
+        data: bytes = os.pread(self._copy, size, position)
+        return data
 
 
 class _Loader(SourceFileLoader):
