@@ -52,7 +52,9 @@ def test_the_operator_asks_the_port_that_has_the_metrics(kind: str) -> None:
 
 
 def test_nothing_is_counted_by_extrapolation() -> None:
-    assert not [one for one in expressions() if re.search(r"\b(increase|delta)\(", one)]
+    """Only the trends of disks use these functions. They are estimates, and count no events."""
+    extrapolation = r"\b(increase|delta)\((?!ottla_disk_(headroom|accepted)_)"
+    assert not [one for one in expressions() if re.search(extrapolation, one)]
 
 
 def test_a_job_name_is_never_the_only_way_to_a_node() -> None:
