@@ -130,7 +130,7 @@ class Acceptor:
         has_failed = False
         while True:
             try:
-                client, peer = await backlog.accept()
+                client, (host, port, *_) = await backlog.accept()
             except Exception as error:
                 if not has_failed:
                     logger.error(
@@ -140,7 +140,7 @@ class Acceptor:
                 await asyncio.sleep(_PAUSE_SECONDS)
                 continue
             has_failed = False
-            where = Address(str(peer[0]), int(peer[1]))
+            where = Address(str(host), int(port))
             refusal = self._descriptors.descriptor_refusal(len(self._handshakes))
             if refusal is not None and not self._descriptors.evict_for(where.host):
                 client.close()

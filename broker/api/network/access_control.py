@@ -80,7 +80,8 @@ class AccessControl:
                 self._audit.note_refused(self._services, context, spec, part, code)
             refusals.append(error_response(spec, part, version, code, None))
         if request is None:
-            return with_refusals(refusals[0], refusals[1:])
+            first, *others = refusals
+            return with_refusals(first, others)
         return with_refusals(reply, refusals)
 
     def _topic_name(self, topic_id: Uuid) -> str | None:

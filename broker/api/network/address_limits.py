@@ -86,7 +86,7 @@ class AddressLimits:
                 )
         else:
             if name in self._by_name:
-                hosts = [str(socket_address[0]) for *_, socket_address in found]
+                hosts = [str(host) for *_, (host, *_) in found]
                 self._addresses[name] = [_canonical(host) or "" for host in hosts]
 
 
@@ -95,8 +95,9 @@ def _canonical(host: str) -> str | None:
 
     An IPv4 client of an IPv6 socket gets its IPv4 address.
     """
+    without_zone, _, _ = host.partition("%")
     try:
-        address = ipaddress.ip_address(host.partition("%")[0])
+        address = ipaddress.ip_address(without_zone)
     except ValueError:
         return None
     return str(getattr(address, "ipv4_mapped", None) or address)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from typing import Final
+from typing import Final, NamedTuple
 
 from ottla.core.clock import Clock
 
@@ -13,6 +13,18 @@ PAUSE_MS: Final = 60_000
 CAUSES_MAX: Final = 1_000
 """How many pairs of address and cause are remembered. Above this limit, the pair whose line was
 logged longest ago is forgotten."""
+
+
+class _Failure(NamedTuple):
+    host: str
+    cause: str
+
+
+class _LastLine(NamedTuple):
+    """When a failure was last logged, and how many of its lines were suppressed since then."""
+
+    logged_ms: int
+    suppressed: int
 
 
 class ClientLog:
@@ -26,8 +38,7 @@ class ClientLog:
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
-        self._logged: dict[tuple[str, str], tuple[int, int]] = {}
-        """When a line was last logged, and how many lines were left out since."""
+        self._logged: dict[_Failure, _LastLine] = {}
 
     def warning(self, host: str, client: object, what: str) -> None:
         """Log a line about `client`, which has the address `host`.
@@ -35,14 +46,14 @@ class ClientLog:
         `what` is the event and its cause, such as "closed: the reason".
         """
         now_ms = self._clock.now_ms()
-        key = host, what
-        logged_ms, left_out = self._logged.get(key, (None, 0))
+        key = _Failure(host, what)
+        logged_ms, suppressed = self._logged.get(key, (None, 0))
         if logged_ms is not None and now_ms - logged_ms < PAUSE_MS:
-            self._logged[key] = logged_ms, left_out + 1
+            self._logged[key] = _LastLine(logged_ms, suppressed + 1)
             return
-        more = f" (and {left_out} times more since the last such line)" if left_out else ""
+        more = f" (and {suppressed} times more since the last such line)" if suppressed else ""
         logger.warning("%s %s%s", client, what, more)
         self._logged.pop(key, None)
         if len(self._logged) >= CAUSES_MAX:
             del self._logged[next(iter(self._logged))]
-        self._logged[key] = now_ms, 0
+        self._logged[key] = _LastLine(now_ms, suppressed=0)

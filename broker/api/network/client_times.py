@@ -4,13 +4,16 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, TypeAlias
 
 if TYPE_CHECKING:
     from broker.api.security.session import Session
 
 CLIENTS_MAX: Final = 1_024
 NAME_CHARACTERS_MAX: Final = 100
+
+ClientKey: TypeAlias = tuple[str, str]
+"""The principal and the client id of a client."""
 
 
 class ClientTimes:
@@ -24,7 +27,7 @@ class ClientTimes:
     __slots__ = ("_used_ns", "open_sessions")
 
     def __init__(self) -> None:
-        self._used_ns: dict[tuple[str, str], int] = {}
+        self._used_ns: dict[ClientKey, int] = {}
         self.open_sessions: Callable[[], Iterable[Session]] = tuple
 
     def collect(self, session: Session) -> None:
@@ -38,7 +41,7 @@ class ClientTimes:
             self._used_ns = dict(Counter(self._used_ns).most_common(CLIENTS_MAX // 2))
         self._used_ns[client] = self._used_ns.get(client, 0) + round(seconds * 1e9)
 
-    def busiest(self, count: int) -> dict[tuple[str, str], int]:
+    def busiest(self, count: int) -> dict[ClientKey, int]:
         for session in self.open_sessions():
             if session.used_ns:
                 self.collect(session)

@@ -156,7 +156,8 @@ class Connection(asyncio.BufferedProtocol):
         if self._peer is not None:
             self._session.host, self._session.port = self._peer.host, self._peer.port
         elif peer_name := transport.get_extra_info("peername"):
-            self._session.host, self._session.port = str(peer_name[0]), int(peer_name[1])
+            host, port, *_ = peer_name
+            self._session.host, self._session.port = str(host), int(port)
         refusal = self._host.admit(self, self._session.host)
         if refusal is not None:
             self._log(f"refused: {refusal}")

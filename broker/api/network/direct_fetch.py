@@ -41,8 +41,11 @@ _RECORD_BYTES_MAX: Final = 256 * 1024
 """The most bytes of records in one direct response. Larger responses are cheaper with sendfile."""
 _TURN_NS: Final = TURN_MS * 1_000_000
 
-_News: TypeAlias = dict[FetchedPartition, tuple["Partition", "Offsets", bytes]]
-"""The offsets, and perhaps batches, that the client does not know yet, by partition."""
+_Update: TypeAlias = tuple["Partition", "Offsets", bytes]
+"""A replica, its offsets, and the batches that the client lacks, which may be empty. It is a plain
+tuple, because each fetch creates one for each partition.
+"""
+_Updates: TypeAlias = dict[FetchedPartition, _Update]
 
 
 class DirectRequests:
@@ -97,17 +100,18 @@ class DirectFetch(Exchange):
         request = codec.decode(body.tobytes())
         if request is None:
             return False
+        options, _, _, _ = request
         reader, now_ms = self.route.reader, services.clock.now_ms()
-        if reader is None or reader.options is not request[0]:
-            reader = self.route.reader = Reader(services, self.route.context(0), request[0])
+        if reader is None or reader.options is not options:
+            reader = self.route.reader = Reader(services, self.route.context(0), options)
         elif checked.is_on:
-            computed = Reader(services, self.route.context(0), request[0])
+            computed = Reader(services, self.route.context(0), options)
             checked.compare(self.route.session, reader.limits(), computed.limits())
         self._shared, self._codec, self._reader = shared, codec, reader
         if (fetched := self._apply(request, len(body), now_ms)) is None:
             return False
         self._fetched = fetched
-        self._wait_ms = reader.wait_ms(now_ms) if reader.expires else request[0].max_wait_ms
+        self._wait_ms = reader.wait_ms(now_ms) if reader.expires else options.max_wait_ms
         fetched.waiters[self] = None
         self._is_due = self._wait_ms <= 0 or reader.min_bytes <= 0
         is_idle = not fetched.changed and fetched.reader == reader.key and not self._is_due
@@ -180,14 +184,14 @@ class DirectFetch(Exchange):
         """
         if self._reader.min_bytes > 1 and not self._is_due and self._lacks_bytes():
             return False
-        news, size = self._read([*self._fetched.changed])
-        if news is None:
+        updates, size = self._read([*self._fetched.changed])
+        if updates is None:
             self._pass_to_handler()
             return True
-        self._fetched.keep_changed(news)
+        self._fetched.keep_changed(updates)
         if not size and not self._is_due:
             return False
-        response = self._response(news, size)
+        response = self._response(updates, size)
         self._leave()
         self.complete(response)
         return True
@@ -202,14 +206,15 @@ class DirectFetch(Exchange):
         if len(self._fetched.changed) > _CHANGED_MAX:
             return False
         unread = self._fetched.changed.keys() - sizes.keys()
-        news, _ = self._read(unread)
-        if news is None:
+        updates, _ = self._read(unread)
+        if updates is None:
             return False
-        for one in unread:
-            sizes[one] = len(news[one][2]) if one in news else 0
+        sizes.update(dict.fromkeys(unread, 0))
+        for partition, (_, _, records) in updates.items():
+            sizes[partition] = len(records)
         return sum(sizes.values()) < self._reader.min_bytes
 
-    def _read(self, partitions: Iterable[FetchedPartition]) -> tuple[_News | None, int]:
+    def _read(self, partitions: Iterable[FetchedPartition]) -> tuple[_Updates | None, int]:
         """Return what is new in these partitions, and the size of their records.
 
         The first value is None if the handler has to serve the fetch.
@@ -219,40 +224,45 @@ class DirectFetch(Exchange):
         if not is_current or len(fetched.changed) > _CHANGED_MAX:
             return None, 0
         bytes_max = min(reader.bytes_max, _RECORD_BYTES_MAX, budget.response_bytes_max)
-        news: _News = {}
+        updates: _Updates = {}
         size = 0
-        for one in partitions:
-            is_resolved = one.reader == reader.key and not reader.rack
-            if (replica := one.replica if is_resolved else _resolve_replica(reader, one)) is None:
+        for partition in partitions:
+            is_resolved = partition.reader == reader.key and not reader.rack
+            if (
+                replica := partition.replica if is_resolved else _resolve_replica(reader, partition)
+            ) is None:
                 return None, 0
             if checked.is_on:
-                checked.compare(one.key, kept=True, computed=reader.may_read(replica.topic))
+                checked.compare(partition.key, kept=True, computed=reader.may_read(replica.topic))
             found = replica.consumer_view.read_recent(
-                one, reader, min(one.bytes_max, bytes_max - size)
+                partition, reader, min(partition.bytes_max, bytes_max - size)
             )
             if found is None:
                 return None, 0
             offsets, records = found
-            if records or not (fetched.lists_all or offsets == one.known):
-                news[one] = replica, offsets, records
+            if records or not (fetched.lists_all or offsets == partition.known):
+                updates[partition] = replica, offsets, records
                 size += len(records)
             elif fetched.lists_all:
-                fetched.note_idle(one, offsets)
-        return news, size
+                fetched.note_idle(partition, offsets)
+        return updates, size
 
-    def _response(self, news: _News, size: int) -> bytes | FetchResponse:
+    def _response(self, updates: _Updates, size: int) -> bytes | FetchResponse:
         fetched, committed_only = self._fetched, self._reader.committed_only
         if self._reader.quota_client is not None and (throttle_ms := self._reader.charge(size)):
             return FetchResponse(throttle_time_ms=throttle_ms, session_id=fetched.session_id)
         encoded = {}
-        for one, (replica, offsets, records) in news.items():
-            one.known = offsets
-            encoded[one] = self._codec.encode_partition(one.index, offsets, records, committed_only)
+        for partition, (replica, offsets, records) in updates.items():
+            partition.known = offsets
+            encoded[partition] = self._codec.encode_partition(
+                partition.index, offsets, records, committed_only
+            )
             if records:
-                fetched.note_records_sent(one)
-                one.idle_offset = offsets[committed_only]
+                fetched.note_records_sent(partition)
+                high_watermark, last_stable_offset, _ = offsets
+                partition.idle_offset = last_stable_offset if committed_only else high_watermark
                 replica.traffic.bytes_out += len(records)
-                replica.traffic.records_out += offsets[committed_only] - one.fetch_offset
+                replica.traffic.records_out += partition.idle_offset - partition.fetch_offset
         return fetched.response(self._codec, encoded)
 
     def throttled_body(self) -> bytes:
@@ -276,17 +286,17 @@ class DirectFetch(Exchange):
             self.complete(reply)
 
 
-def _resolve_replica(reader: Reader, one: FetchedPartition) -> Partition | None:
+def _resolve_replica(reader: Reader, partition: FetchedPartition) -> Partition | None:
     """Return the replica that may serve the partition to this reader, or None if the handler has to
     decide.
     """
-    if one.reader != reader.key:
-        if one.last_fetched_epoch >= 0:
+    if partition.reader != reader.key:
+        if partition.last_fetched_epoch >= 0:
             return None
         try:
-            one.subscribe(reader.replica_of(one))
+            partition.subscribe(reader.replica_of(partition))
         except ProtocolError:
             return None
-        one.reader = reader.key
-    replica = cast("Partition", one.replica)
-    return replica if reader.preferred_replica(replica, one.fetch_offset) is None else None
+        partition.reader = reader.key
+    replica = cast("Partition", partition.replica)
+    return replica if reader.preferred_replica(replica, partition.fetch_offset) is None else None

@@ -155,7 +155,8 @@ def _decode_batches(body: memoryview, at: int, version: int) -> tuple[list[Batch
             gaps.append(body[end : at + _INDEX.size].tobytes())
             size, start = fields.read_count(body, at + _INDEX.size)
             end = start + size
-            batches.append(Batch(topic, _INDEX.unpack_from(body, at)[0], body[start:end]))
+            (index,) = _INDEX.unpack_from(body, at)
+            batches.append(Batch(topic, index, body[start:end]))
             at = _skip(body, end, fields.no_tags)
         at = _skip(body, at, fields.no_tags)
     if not batches or _skip(body, at, fields.no_tags) != len(body):

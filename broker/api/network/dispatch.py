@@ -78,7 +78,7 @@ too long, and get INVALID_CONFIG up to this size.
 _SMALL_ELEMENTS_MAX: Final = 256
 """A response with more elements is encoded in slices."""
 _COPIED_BYTES_MAX: Final = 1 << 20
-"""A larger encoded response is sent from its own buffer."""
+"""A larger encoded response is sent from its handler_busy buffer."""
 
 
 class Dispatcher:
@@ -230,7 +230,7 @@ class Dispatcher:
             self._audit.note_fetch(self._services, context, exchange.route.row.spec, response)
         if sum(len(topic.partitions) for topic in response.responses) <= _SMALL_ELEMENTS_MAX:
             return response
-        return _SlicedRequest(self, exchange, context, 0)._encode([response])
+        return _SlicedRequest(self, exchange, context, 0)._encode(_ReplyHolder(response))
 
     def _charge(self, exchange: Exchange, body_bytes: int, used_s: float) -> None:
         """Charge a request, and note how long its client has to pause."""
@@ -334,6 +334,23 @@ class Dispatcher:
         return [out, *rest] if rest else None
 
 
+class _ReplyHolder:
+    """The only reference to a handler's reply, which passes from stage to stage.
+
+    The last stage removes the reply, so that a large response can be freed in slices.
+    """
+
+    __slots__ = ("reply",)
+
+    def __init__(self, reply: Reply[Response]) -> None:
+        self.reply: Any = reply
+        """An awaitable, its result or its exception. It is None after `pop`."""
+
+    def pop(self) -> Any:
+        reply, self.reply = self.reply, None
+        return reply
+
+
 class _SlicedRequest:
     """A request that is decoded, authorized, handled, encoded and freed in slices.
 
@@ -359,8 +376,8 @@ class _SlicedRequest:
             exchange.reply = self._respond(self._handled(work, work.result()))
         else:
             busy = asyncio.get_running_loop().create_future()
-            own, exchange.route.session.busy = exchange.route.session.busy, busy
-            exchange.reply = self._continue(work, busy, own)
+            handler_busy, exchange.route.session.busy = exchange.route.session.busy, busy
+            exchange.reply = self._continue(work, busy, handler_busy)
 
     def _decode_and_handle(self, body: memoryview) -> Reply[Response]:
         exchange = self._exchange
@@ -368,84 +385,82 @@ class _SlicedRequest:
         exchange.request = self._codec.decode(kind, body, 0, exchange.route.version)
         return self._dispatcher._handle_when_confirmed(exchange, self._context)
 
-    def _handled(self, work: Work[Any], reply: Reply[Response]) -> list[Any]:
-        """Charge the request. Return its reply in a list, from which the last user removes it."""
+    def _handled(self, work: Work[Reply[Response]], reply: Reply[Response]) -> _ReplyHolder:
+        """Charge the request to its quotas, and return a holder with its reply."""
         self._dispatcher._charge(self._exchange, self._size, work.used_seconds)
-        return [reply]
+        return _ReplyHolder(reply)
 
     async def _continue(
         self,
         work: Work[Reply[Response]],
         busy: asyncio.Future[None],
-        own: asyncio.Future[None] | None,
+        handler_busy: asyncio.Future[None] | None,
     ) -> Response:
         """Finish the paused work, and return the response.
 
-        `own` is the future with which the handler has made the session busy. After an error in
-        decoding, the session stays busy until the error closes its connection.
+        `handler_busy` is the future with which the handler has made the session busy. After an
+        error in decoding, the session stays busy until the error closes its connection.
         """
         counted_seconds = work.used_seconds  # the connection has counted the first slice
-        held = self._handled(work, await work)
+        holder = self._handled(work, await work)
         client_times.add(self._exchange.route.session, work.used_seconds - counted_seconds)
         session = self._exchange.route.session
         if session.busy is not busy:
-            own, session.busy = session.busy, busy
-        if own is None:
+            handler_busy, session.busy = session.busy, busy
+        if handler_busy is None:
             busy.set_result(None)
         else:
-            own.add_done_callback(lambda _: busy.set_result(None))
-        if isinstance(held[0], asyncio.Future):
-            session.cancel_on_close(held[0])
-        return await self._finish(held)
+            handler_busy.add_done_callback(lambda _: busy.set_result(None))
+        if isinstance(holder.reply, asyncio.Future):
+            session.cancel_on_close(holder.reply)
+        return await self._finish(holder)
 
-    def _respond(self, held: list[Any]) -> Reply[Response]:
+    def _respond(self, holder: _ReplyHolder) -> Reply[Response]:
         spec = self._exchange.route.row.spec
         if self._codec.elements <= _SMALL_ELEMENTS_MAX and not (spec.sliced or spec.sliced_if):
-            return cast(Reply[Response], held.pop())  # many bytes of records, for example
-        if isinstance(held[0], asyncio.Future):
+            return cast(Reply[Response], holder.pop())  # many bytes of records, for example
+        if isinstance(holder.reply, asyncio.Future):
             # A lost connection cancels this future, and with it that of the handler.
-            response: asyncio.Future[Response] = held[0].get_loop().create_future()
+            response: asyncio.Future[Response] = holder.reply.get_loop().create_future()
 
             def pass_cancellation_on(_: object) -> None:
-                if held and response.cancelled():
-                    held[0].cancel()
+                if holder.reply is not None and response.cancelled():
+                    holder.reply.cancel()
 
             response.add_done_callback(pass_cancellation_on)
-            held[0].add_done_callback(lambda _: self._on_done(held, response))
+            holder.reply.add_done_callback(lambda _: self._on_done(holder, response))
             return response
-        if isinstance(held[0], Awaitable):
-            return self._finish(held)
-        work = Work(partial(self._encode, held))
+        if isinstance(holder.reply, Awaitable):
+            return self._finish(holder)
+        work = Work(partial(self._encode, holder))
         return work.result() if work.advance() else _result(work)
 
-    def _on_done(self, held: list[Any], response: asyncio.Future[Response]) -> None:
-        if held[0].cancelled() or response.done():
+    def _on_done(self, holder: _ReplyHolder, response: asyncio.Future[Response]) -> None:
+        if holder.reply.cancelled() or response.done():
             response.cancel()
             return
-        held[0] = held[0].exception() or held[0].result()
-        work = Work(partial(self._encode, held))
+        holder.reply = holder.reply.exception() or holder.reply.result()
+        work = Work(partial(self._encode, holder))
         if work.advance():
             _settle(response, work.result)
         else:
             self._task = asyncio.ensure_future(_result(work))
             self._task.add_done_callback(lambda task: _settle(response, task.result))
 
-    async def _finish(self, held: list[Any]) -> Response:
+    async def _finish(self, holder: _ReplyHolder) -> Response:
         try:
-            if isinstance(held[0], Coroutine):
-                held[0] = await run_coroutine(held[0])
-            elif isinstance(held[0], Awaitable):
-                held[0] = await held[0]
+            if isinstance(holder.reply, Coroutine):
+                holder.reply = await run_coroutine(holder.reply)
+            elif isinstance(holder.reply, Awaitable):
+                holder.reply = await holder.reply
         except Exception as error:
-            held[0] = error
-        return await Work(partial(self._encode, held))
+            holder.reply = error
+        return await Work(partial(self._encode, holder))
 
-    def _encode(self, held: list[Any]) -> Response:
-        """Return the response in `held`, or the response to the error in `held`. A large response
-        is encoded.
-        """
+    def _encode(self, holder: _ReplyHolder) -> Response:
+        """Return the held response, or the response to the held error. Encode it if it is large."""
         exchange, codec = self._exchange, self._codec
-        response = held.pop()
+        response = holder.pop()
         if isinstance(response, Exception):
             response = self._dispatcher.failure(exchange, response)
         if isinstance(response, Message):
@@ -513,7 +528,7 @@ def _append_parts(out: bytearray, parts: Iterable[Any]) -> tuple[list[Part], int
     return rest, size
 
 
-def _report_throttle(response: Any, throttle_ms: int) -> None:
+def _report_throttle(response: Message, throttle_ms: int) -> None:
     if hasattr(response, "throttle_time_ms"):
         response.throttle_time_ms = max(response.throttle_time_ms, throttle_ms)
 

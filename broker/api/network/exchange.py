@@ -7,11 +7,12 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from struct import Struct
 from time import perf_counter_ns
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from broker.api import resolved
 from broker.api.handlers.spec import CloseConnection, EncodedResponse, HandlerSpec, RequestContext
 from broker.api.network.accounts import OwnerAccount
+from broker.api.network.needs import AnyRequest
 from broker.api.network.pending import Failed
 from broker.api.security.permissions import AccessCheck
 from broker.api.security.session import Session
@@ -22,10 +23,20 @@ from storage.process.measures import Durations
 
 if TYPE_CHECKING:
     from broker.api.handlers.fetch_reader import Reader
+    from broker.api.network.direct_fetch import DirectFetch
+    from broker.api.network.direct_produce import DirectProduce
 
 CLIENT_ID_LENGTH_AT: Final = 8
 _CLASSIC_HEAD: Final = Struct(">ii")
 _FLEXIBLE_HEAD: Final = Struct(">iix")
+
+
+MessageType: TypeAlias = Any
+"""The generated class of a request or a response. Its fields differ from API to API."""
+ExchangeReply: TypeAlias = Any
+"""A message, an EncodedResponse or its bytes, None for no response, an awaitable, or an exception.
+The hot path compares `__class__`, by which a type checker could not narrow a union.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,8 +44,8 @@ class Row:
     """An API that was requested, with the properties of its versions that dispatch needs."""
 
     spec: HandlerSpec
-    request_type: Any
-    response_type: Any
+    request_type: MessageType
+    response_type: MessageType
     flexible_request: tuple[bool, ...]
     """Whether the request header ends with tagged fields, by version."""
     flexible_response: tuple[bool, ...]
@@ -85,7 +96,7 @@ class Route:
         is_flexible = 0 <= version < len(row.flexible_response) and row.flexible_response[version]
         self.response_head = _FLEXIBLE_HEAD if is_flexible else _CLASSIC_HEAD
         """Packs the size and the correlation id. It is classic for an unsupported version."""
-        self.direct: Callable[[Route, int], Any] | None = None
+        self.direct: type[DirectProduce | DirectFetch] | None = None
         """The kind of exchange that serves the usual request without the generated codec."""
         self.has_quota = False
         """Whether the size or the time of a request counts against a quota."""
@@ -108,9 +119,8 @@ class Route:
 class Exchange:
     """One request, and what its response needs. Most requests keep most of these defaults."""
 
-    request: Any = None
-    reply: Any = None
-    """A message, an EncodedResponse or its bytes, None for no response, or an awaitable."""
+    request: AnyRequest = None
+    reply: ExchangeReply = None
     is_done = False
     """Whether `reply` is final. After a wait it can also be an exception."""
     on_done: Callable[[Exchange], object] | None = None
@@ -124,7 +134,7 @@ class Exchange:
     account: OwnerAccount | None = None
     request_bytes = 0
     """The connection may set `account` and `request_bytes` if the response has to wait."""
-    _future: asyncio.Future[Any] | None = None
+    _future: asyncio.Future[ExchangeReply] | None = None
 
     def __init__(self, route: Route, correlation_id: int) -> None:
         self.route = route
@@ -145,12 +155,12 @@ class Exchange:
         kind = self.reply.__class__
         return kind is self.route.row.response_type or kind is EncodedResponse or self.reply is None
 
-    def complete(self, reply: Any) -> None:
+    def complete(self, reply: ExchangeReply) -> None:
         self.reply, self.is_done = reply, True
         if self.on_done is not None:
             self.on_done(self)
 
-    def wait_for(self, future: asyncio.Future[Any]) -> None:
+    def wait_for(self, future: asyncio.Future[ExchangeReply]) -> None:
         """Complete this exchange with the outcome of `future`, but never before this method
         returns.
         """
@@ -160,7 +170,7 @@ class Exchange:
         else:
             future.add_done_callback(self._on_future_done)
 
-    def _on_future_done(self, future: asyncio.Future[Any]) -> None:
+    def _on_future_done(self, future: asyncio.Future[ExchangeReply]) -> None:
         self._future = None
         if future.cancelled():
             # Only a node that shuts down cancels requests. The peer sees a closed connection.

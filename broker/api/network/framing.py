@@ -16,7 +16,7 @@ calls `next_frame()` until that returns None, and `settle()` at the end.
 from __future__ import annotations
 
 from struct import Struct
-from typing import Final
+from typing import Final, TypeAlias
 
 from broker.api.network.buffer_pool import BufferPool
 from broker.api.network.proxy_protocol import UNEXPECTED_HEADER, is_header
@@ -35,6 +35,9 @@ towards TURN_BYTES, since they are only copied.
 """
 REQUEST_BYTES_MIN: Final = 8
 """Every request header starts with an API key, a version and a correlation id."""
+
+FrameBounds: TypeAlias = tuple[int, int]
+"""The start (inclusive) and the end (exclusive) of a frame's content in its buffer."""
 
 
 class FrameBuffer:
@@ -80,7 +83,7 @@ class FrameBuffer:
         self._end += count
         return count < self.read_bytes_max and self._end < len(self.view)
 
-    def next_frame(self) -> tuple[int, int] | None:
+    def next_frame(self) -> FrameBounds | None:
         """Return the start and end of the next complete frame's content in `view`, or None if there
         is none.
 

@@ -14,11 +14,11 @@ from __future__ import annotations
 
 import copy
 from collections.abc import Iterator, Set
-from typing import TYPE_CHECKING, Any, Final, assert_never, cast
+from typing import TYPE_CHECKING, Any, Final, TypeAlias, assert_never, cast
 
 from broker.api.discovery.referral import close_after_response
 from broker.api.handlers.spec import CloseConnection, RequestContext
-from broker.api.network.needs import SERVED_IN_DOUBT, WRITES, Need, need_of
+from broker.api.network.needs import SERVED_IN_DOUBT, WRITES, AnyRequest, Need, need_of
 from broker.confirmation.verdict import UNCONFIRMED
 from controller.metadata.state import INTERNAL_TOPICS
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -32,6 +32,11 @@ if TYPE_CHECKING:
     from broker.replication.partition import Partition
     from controller.metadata.state import ClusterState, PartitionMetadata
     from ottla.core.identifiers import Uuid
+    from ottla.protocol.messages.find_coordinator_request import FindCoordinatorRequest
+    from ottla.protocol.messages.list_offsets_request import ListOffsetsRequest
+    from ottla.protocol.messages.write_txn_markers_request import WriteTxnMarkersRequest
+
+_TopicPartition: TypeAlias = tuple[str, int]
 
 _EARLIEST: Final = -2
 _GROUP_KEY, _TRANSACTION_KEY = 0, 1
@@ -45,7 +50,7 @@ the application instead of retrying.
 """
 
 
-def must_wait(services: BrokerServices, context: RequestContext, request: Any) -> bool:
+def must_wait(services: BrokerServices, context: RequestContext, request: AnyRequest) -> bool:
     """Return whether the request has to pass `admit`."""
     if (confirmation := services.confirmation) is None or confirmation.is_confirmed():
         return False
@@ -53,7 +58,7 @@ def must_wait(services: BrokerServices, context: RequestContext, request: Any) -
     return need is not Need.NOTHING and (confirmation.is_refusing or need not in SERVED_IN_DOUBT)
 
 
-def admit(services: BrokerServices, context: RequestContext, request: Any) -> BrokerServices:
+def admit(services: BrokerServices, context: RequestContext, request: AnyRequest) -> BrokerServices:
     """Wait for a confirmation inside a `Work`. Return the services for the request's handler.
 
     Raises ProtocolError with a retriable code, or CloseConnection.
@@ -126,12 +131,12 @@ def admit(services: BrokerServices, context: RequestContext, request: Any) -> Br
     raise ProtocolError(code, UNCONFIRMED)
 
 
-def _need(services: BrokerServices, context: RequestContext, request: Any) -> Need:
+def _need(services: BrokerServices, context: RequestContext, request: AnyRequest) -> Need:
     return need_of(context.api_key, context.api_version, request, services.metadata.state)
 
 
 def _coordinating_partitions(
-    services: BrokerServices, context: RequestContext, request: Any
+    services: BrokerServices, context: RequestContext, request: AnyRequest
 ) -> Iterator[PartitionMetadata | None]:
     """Yield the partition that coordinates each group or transaction of the request.
 
@@ -147,7 +152,7 @@ def _coordinating_partitions(
 
 
 def _sought_partitions(
-    services: BrokerServices, context: RequestContext, request: Any
+    services: BrokerServices, context: RequestContext, request: FindCoordinatorRequest
 ) -> Iterator[PartitionMetadata | None]:
     """Yield the partition behind each key of a FindCoordinator request, or None if it is
     unknown.
@@ -161,7 +166,9 @@ def _sought_partitions(
             yield None
 
 
-def _marked_partitions(state: ClusterState, request: Any) -> Iterator[PartitionMetadata | None]:
+def _marked_partitions(
+    state: ClusterState, request: WriteTxnMarkersRequest
+) -> Iterator[PartitionMetadata | None]:
     for marker in paced(request.markers):
         for topic in paced(marker.topics):
             topic_id = state.topic_ids.get(topic.name)
@@ -169,10 +176,10 @@ def _marked_partitions(state: ClusterState, request: Any) -> Iterator[PartitionM
                 yield None if topic_id is None else state.partition(topic_id, index)
 
 
-def _first_offsets(request: Any) -> set[tuple[str, int]]:
+def _first_offsets(request: ListOffsetsRequest) -> set[_TopicPartition]:
     """Return the partitions of which a ListOffsets request asks only for the first offset."""
-    first: set[tuple[str, int]] = set()
-    others: set[tuple[str, int]] = set()
+    first: set[_TopicPartition] = set()
+    others: set[_TopicPartition] = set()
     for topic in paced(request.topics):
         for wanted in paced(topic.partitions):
             keys = first if wanted.timestamp == _EARLIEST else others
@@ -187,7 +194,7 @@ class _ConfirmedReplicas:
     """
 
     def __init__(
-        self, services: BrokerServices, verdict: Verdict, need: Need, starts: Set[tuple[str, int]]
+        self, services: BrokerServices, verdict: Verdict, need: Need, starts: Set[_TopicPartition]
     ) -> None:
         self._replicas = services.replicas
         self._metadata = services.metadata

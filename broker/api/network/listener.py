@@ -17,7 +17,7 @@ from collections import Counter
 from collections.abc import Callable, Coroutine, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from broker.api.network.acceptor import Acceptor, Handshake
 from broker.api.network.accounts import NodeAccount
@@ -82,6 +82,29 @@ class Listener:
     """Whether a proxy spreads one client's requests over several connections."""
 
 
+class WaitingRequests(NamedTuple):
+    """The number and the total size of the requests that wait for their responses."""
+
+    requests: int
+    size_bytes: int
+
+
+class AuthenticationCount(NamedTuple):
+    """How many SASL authentications on one listener had this mechanism and this outcome."""
+
+    listener_name: str
+    mechanism: str
+    has_succeeded: bool
+    total: int
+
+
+class _DescriptorShortage(NamedTuple):
+    """When a connection was refused for lack of file descriptors, and why."""
+
+    refused_ms: int
+    reason: str
+
+
 class Server:
     """All listeners of a node, and the host of their connections."""
 
@@ -96,8 +119,7 @@ class Server:
         self.limits = limits or NetworkLimits()
         self._address_limits = AddressLimits(self.limits.connections_by_host)
         self._descriptors = descriptors or Descriptors()
-        self._last_shortage: tuple[int, str] | None = None
-        """When a connection was last refused for lack of descriptors, and why."""
+        self._last_shortage: _DescriptorShortage | None = None
         self._crowded_ms: int | None = None
         """When a new connection last found no memory."""
         self.dispatcher = dispatcher
@@ -153,13 +175,13 @@ class Server:
     def connection_count(self) -> int:
         return len(self._connections)
 
-    def waiting(self) -> tuple[int, int]:
+    def waiting(self) -> WaitingRequests:
         """Return the number and the bytes of waiting requests.
 
         Large frames count among the bytes.
         """
         sizes = [size for one in self._connections if (size := one.responses.uncounted_bytes)]
-        return self.account.requests + len(sizes), self.account.bytes + sum(sizes)
+        return WaitingRequests(self.account.requests + len(sizes), self.account.bytes + sum(sizes))
 
     def sessions(self) -> list[Session]:
         """Return the sessions of all open connections."""
@@ -184,14 +206,12 @@ class Server:
                 connection.end(reason)
                 connection.abort()
 
-    def authentications(self) -> Iterator[tuple[str, str, bool, int]]:
-        """Yield (listener, mechanism, whether they succeeded, number) for the SASL
-        authentications.
-        """
+    def authentications(self) -> Iterator[AuthenticationCount]:
+        """Yield the numbers of SASL authentications, by listener, mechanism and outcome."""
         for listener in self._listeners:
             if listener.sasl is not None:
                 for (mechanism, succeeded), count in listener.sasl.outcomes.items():
-                    yield listener.name, mechanism, succeeded, count
+                    yield AuthenticationCount(listener.name, mechanism, succeeded, count)
 
     def problems(self) -> Iterator[Problem]:
         """Yield the current problems of the client listeners."""
@@ -209,6 +229,7 @@ class Server:
             shortage = reason if self.clock.now_ms() - refused_ms < _SHORTAGE_MS else None
         if shortage is None:
             return
+        soft_limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
         clients = "".join(
             f"; {count} of {len(self._connections)} client connections are from {address}"
             for address, count in self._by_address.most_common(1)
@@ -217,9 +238,7 @@ class Server:
             ProblemKind.OUT_OF_DESCRIPTORS,
             f"the broker refuses new connections, because {shortage}{clients}",
             LIMIT_CONNECTIONS,
-            descriptors_step(os.getpid(), resource.getrlimit(resource.RLIMIT_NOFILE)[0]).only_if(
-                "if the connections are needed"
-            ),
+            descriptors_step(os.getpid(), soft_limit).only_if("if the connections are needed"),
         )
 
     def set_connection_limits(self, limits: NetworkLimits) -> None:
@@ -375,7 +394,7 @@ class Server:
         """Return why a connection that was just accepted may not keep its descriptor, or None."""
         if (shortage := self._shortage(handshakes)) is not None:
             self.refused += 1
-            self._last_shortage = self.clock.now_ms(), shortage
+            self._last_shortage = _DescriptorShortage(self.clock.now_ms(), shortage)
         return shortage
 
     def _shortage(self, handshakes: int = 0) -> str | None:
@@ -427,7 +446,9 @@ class Server:
             raise ConfigError(
                 bind_fault(listener.host, listener.port, error, "listeners")
             ) from error
-        self.ports[listener.name] = server.sockets[0].getsockname()[1]
+        first_socket, *_ = server.sockets
+        _, port, *_ = first_socket.getsockname()
+        self.ports[listener.name] = port
         self._servers.append(
             Acceptor(
                 server,

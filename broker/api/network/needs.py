@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from enum import Enum, auto
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from broker.api.configs.resources import BROKER_LOGGER_TYPE, BROKER_TYPE
 from controller.metadata.state import ClusterState
@@ -12,6 +12,13 @@ from ottla.protocol.api import ApiKey
 from ottla.protocol.calls.call import Source
 from ottla.protocol.extensions.archive_names import CONFIRMATION
 from storage.process.slicing import paced
+
+if TYPE_CHECKING:
+    from ottla.protocol.messages.describe_configs_request import DescribeConfigsRequest
+    from ottla.protocol.messages.metadata_request import MetadataRequest
+
+AnyRequest: TypeAlias = Any
+"""A decoded request of any API. Its API key decides which fields it has."""
 
 
 class Need(Enum):
@@ -97,7 +104,7 @@ NEEDS: Final[Mapping[ApiKey, Need]] = {
 """The need of each API. `need_of` has the exceptions for single requests."""
 
 
-def need_of(api_key: ApiKey, version: int, request: Any, state: ClusterState) -> Need:
+def need_of(api_key: ApiKey, version: int, request: AnyRequest, state: ClusterState) -> Need:
     match api_key:
         case ApiKey.PRODUCE if request.acks != -1:
             return Need.LEADER_WRITE
@@ -112,7 +119,7 @@ def need_of(api_key: ApiKey, version: int, request: Any, state: ClusterState) ->
     return NEEDS[api_key]
 
 
-def _may_deny_topic(version: int, request: Any, state: ClusterState) -> bool:
+def _may_deny_topic(version: int, request: MetadataRequest, state: ClusterState) -> bool:
     """Return whether the response may imply that a topic does not exist.
 
     A list of all topics implies this for every topic that it lacks.
@@ -125,7 +132,7 @@ def _may_deny_topic(version: int, request: Any, state: ClusterState) -> bool:
     )
 
 
-def _concerns_only_brokers(request: Any) -> bool:
+def _concerns_only_brokers(request: DescribeConfigsRequest) -> bool:
     kinds = (BROKER_TYPE, BROKER_LOGGER_TYPE)
     return all(resource.resource_type in kinds for resource in paced(request.resources))
 
@@ -139,7 +146,7 @@ def _need_of_call(name: str) -> Need:
     return Need.METADATA if call.reads_from is Source.METADATA else Need.COMMAND
 
 
-def is_call_without_controller(api_key: ApiKey, request: Any) -> bool:
+def is_call_without_controller(api_key: ApiKey, request: AnyRequest) -> bool:
     """Return whether this is one of Ottla's own calls that must work without a controller."""
     if api_key is ApiKey.OTTLA_CALL:
         return _need_of_call(request.name) is not Need.COMMAND

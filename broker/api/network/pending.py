@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Coroutine
-from typing import Any
+from typing import Any, TypeVar
+
+T = TypeVar("T")
 
 
 class Failed:
@@ -18,7 +20,7 @@ class Failed:
         self.error = error
 
 
-async def contained(reply: Coroutine[Any, Any, Any]) -> Any:
+async def contained(reply: Coroutine[Any, Any, T]) -> T | Failed:
     """Return the result of a handler's coroutine, or its exception as a `Failed`."""
     try:
         return await reply

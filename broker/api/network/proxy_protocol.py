@@ -32,6 +32,8 @@ UNEXPECTED_HEADER: Final = (
     f"{TRUSTED_PROXIES}, or turn the protocol off"
 )
 Network: TypeAlias = ipaddress.IPv4Network | ipaddress.IPv6Network
+ListenerOverrides: TypeAlias = Mapping[str, Any]
+"""The settings that one listener overrides, by their names."""
 
 _TEXT: Final = b"PROXY "
 _TEXT_BYTES_MAX: Final = 107
@@ -66,17 +68,17 @@ class ProxySettings:
         per_listener=True,
     )
 
-    def is_pooled(self, own: Mapping[str, Any]) -> bool:
-        """Return whether a proxy pools the connections of the listener with the settings `own`."""
-        return bool(own.get(POOLS_CONNECTIONS, self.pools_connections))
+    def is_pooled(self, overrides: ListenerOverrides) -> bool:
+        """Return whether a proxy pools the connections of the listener with these overrides."""
+        return bool(overrides.get(POOLS_CONNECTIONS, self.pools_connections))
 
-    def networks(self, own: Mapping[str, Any]) -> tuple[Network, ...]:
-        """Return the networks of the trusted proxies of the listener with the settings `own`.
+    def networks(self, overrides: ListenerOverrides) -> tuple[Network, ...]:
+        """Return the networks of the trusted proxies of the listener with these overrides.
 
         Raises ConfigError for a wrong entry.
         """
         try:
-            return tuple(map(ipaddress.ip_network, own.get(TRUSTED_PROXIES, self.trusted)))
+            return tuple(map(ipaddress.ip_network, overrides.get(TRUSTED_PROXIES, self.trusted)))
         except ValueError as error:
             raise ConfigError(
                 f"{TRUSTED_PROXIES}: {error}; write addresses or networks, such as 10.0.0.7 or "
@@ -158,11 +160,11 @@ def _from_text(header: bytes) -> Address | None:
         return None
     if (found := _LINE.fullmatch(header.decode("ascii"))) is None:
         raise ValueError
-    version, source, destination, *ports = found.groups()
+    version, source, destination, source_port, destination_port = found.groups()
     versions = {ipaddress.ip_address(one).version for one in (source, destination)}
-    if versions != {int(version)} or max(map(int, ports)) > 65_535:
+    if versions != {int(version)} or max(int(source_port), int(destination_port)) > 65_535:
         raise ValueError
-    return Address(str(_address(source)), int(ports[0]))
+    return Address(str(_address(source)), int(source_port))
 
 
 def _from_binary(header: bytes) -> Address | None:

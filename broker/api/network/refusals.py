@@ -13,6 +13,7 @@ from functools import partial
 from typing import Any, NoReturn, cast
 
 from broker.api.handlers.spec import CloseConnection, HandlerSpec, Reply, Response
+from broker.api.network.needs import AnyRequest
 from broker.coordinators.runtime.responses import respond_when_done
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import api_spec
@@ -20,7 +21,7 @@ from ottla.protocol.message import Message
 
 
 def error_response(
-    spec: HandlerSpec, request: Any, version: int, code: ErrorCode, message: str | None
+    spec: HandlerSpec, request: AnyRequest, version: int, code: ErrorCode, message: str | None
 ) -> Message:
     """Return the response that reports one error for all of `request`.
 

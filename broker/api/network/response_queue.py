@@ -5,12 +5,12 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine
-from typing import Any, Final
+from typing import Final
 
 from broker.api.handlers.spec import CloseConnection
 from broker.api.network import order
 from broker.api.network.connection_account import ConnectionAccount
-from broker.api.network.exchange import Exchange
+from broker.api.network.exchange import Exchange, ExchangeReply
 from broker.api.network.framing import API_KEY
 from broker.api.network.host import Host
 from broker.api.network.send_buffer import SendBuffer
@@ -155,7 +155,7 @@ class ResponseQueue:
         account.enter(exchange.request_bytes)
         self._counted_bytes += exchange.request_bytes
 
-    def _start(self, awaitable: Awaitable[Any]) -> asyncio.Future[Any]:
+    def _start(self, awaitable: Awaitable[ExchangeReply]) -> asyncio.Future[ExchangeReply]:
         if not isinstance(awaitable, Coroutine):
             return asyncio.ensure_future(awaitable)
         task = self._host.start_task(awaitable)

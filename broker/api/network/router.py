@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 from struct import Struct
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 
 from broker.api import resolved
 from broker.api.fetching import wire
@@ -34,7 +34,7 @@ from broker.api.network.client_times import client_times
 from broker.api.network.direct_fetch import DirectFetch
 from broker.api.network.direct_produce import DirectProduce
 from broker.api.network.exchange import Route, Row
-from broker.api.network.needs import NEEDS, Need
+from broker.api.network.needs import NEEDS, AnyRequest, Need
 from broker.api.quotas.client_quotas import ClientQuotas
 from broker.api.quotas.table import QuotaKind
 from broker.api.security.forwarded import FORWARDED
@@ -56,6 +56,19 @@ _ROUTES_MAX: Final = 16
 _ROUTED_HEADER_BYTES_MAX: Final = 512
 """A session keeps at most _ROUTES_MAX routes, and no route for a header that is longer than this.
 """
+
+Interceptor: TypeAlias = Callable[
+    [HandlerSpec, "BrokerServices", RequestContext, AnyRequest], Reply[Response]
+]
+"""Serves a request in place of the handler whose spec it receives."""
+
+
+class RequestCount(NamedTuple):
+    """How many requests of one API version the broker has received."""
+
+    api_key: ApiKey
+    version: int
+    total: int
 
 
 class Router:
@@ -90,7 +103,7 @@ class Router:
     def intercept(
         self,
         api_keys: Iterable[int],
-        serve: Callable[[HandlerSpec, BrokerServices, RequestContext, Any], Reply[Response]],
+        serve: Interceptor,
     ) -> None:
         """Call `serve` in place of the handlers of exactly these APIs, for the faults of tests."""
         self._rows |= self._intercepted
@@ -103,12 +116,12 @@ class Router:
             self._rows[key] = replace(row, spec=replace(row.spec, handle=partial(serve, row.spec)))
         resolved.invalidate()
 
-    def requests(self) -> Iterator[tuple[ApiKey, int, int]]:
-        """Yield (API, version, number of requests) for each version that was requested."""
+    def requests(self) -> Iterator[RequestCount]:
+        """Yield the number of requests for each API version that was requested."""
         for row in self._rows.values():
             for version, count in enumerate(row.requests):
                 if count:
-                    yield row.spec.api_key, version, count
+                    yield RequestCount(row.spec.api_key, version, count)
 
     def durations(self) -> Iterator[tuple[ApiKey, Durations]]:
         """Yield how long requests took, for each API that was requested. Requests without a
@@ -211,7 +224,8 @@ def _row(spec: HandlerSpec) -> Row:
 
 def _read_client_id(session: Session, request: memoryview) -> int:
     """Note the client id in the session, and return the position after it."""
-    length: int = _HEADER.unpack_from(request)[-1]
+    length: int
+    _, _, _, length = _HEADER.unpack_from(request)
     if length < -1:
         raise DecodeError(f"the client id has a negative length: {length}")
     end = CLIENT_ID_AT + max(length, 0)

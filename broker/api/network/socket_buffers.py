@@ -151,7 +151,8 @@ def queued_bytes(transport: asyncio.BaseTransport) -> int:
     if (found := _socket_of(transport)) is not None:
         with contextlib.suppress(OSError, ValueError):
             for request in (termios.FIONREAD, termios.TIOCOUTQ):
-                total += struct.unpack("i", fcntl.ioctl(found.fileno(), request, bytes(4)))[0]
+                (count,) = struct.unpack("i", fcntl.ioctl(found.fileno(), request, bytes(4)))
+                total += count
     return total
 
 
