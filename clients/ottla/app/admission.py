@@ -20,7 +20,7 @@ logger = logging.getLogger("ottla.app")
 _BURST_SECONDS: Final = 0.05
 """A listener with a rate may catch up on this much time, since timers fire late."""
 _RUN_SECONDS: Final = 0.002
-"""With a rate, a run has as many records as the rate allows in this time."""
+"""With a rate limit, a worker receives at once as many records as the rate allows in this time."""
 _REPORT_SECONDS: Final = 2.0
 """An outage is reported once it has lasted this long."""
 
@@ -47,8 +47,8 @@ class Admission:
         self._observers = observers
         self._shadows = {
             handler: Breaker()
-            for handler, one in enumerate(listener.handlers)
-            if one.warns_of_outage
+            for handler, options in enumerate(listener.handlers)
+            if options.warns_of_outage
         }
         """In a test, the breakers that the handlers would have in production.
 
@@ -56,7 +56,7 @@ class Admission:
         """
         retry = listener.retry
         self._retry_seconds = math.inf if isinstance(retry, Endless) else sum(retry)
-        self._metrics = [one for one in observers if isinstance(one, Metrics)]
+        self._metrics = [observer for observer in observers if isinstance(observer, Metrics)]
         self._next_start_at = -math.inf
         self._is_released = False
         self._reported: list[int] = []
@@ -90,21 +90,25 @@ class Admission:
         return not (self.is_paused or self.is_halted or now < self._next_start_at)
 
     def run_size(self, wanted: int) -> int:
+        """Return how many of `wanted` records one worker may start at once under the rate limit."""
         if self._listener.rate is None or self._listener.batch is not None:
             return wanted
         return max(1, min(wanted, int(self._listener.rate * _RUN_SECONDS)))
 
     def on_start(self, handler: int | None, records: int, now: float) -> None:
-        """Note that calls for `records` records start. `handler` matters only during an outage."""
+        """Count the start of calls for `records` records against the rate limit.
+
+        `handler` matters only during an outage.
+        """
         if (rate := self._listener.rate) is not None:
             self._next_start_at = max(self._next_start_at, now - _BURST_SECONDS) + records / rate
         if handler is not None:
             self.breakers[handler].on_start(now)
 
     def on_end(self, succeeded: Container[int], started_at: float, now: float) -> None:
-        """Note that calls have ended, with any result.
+        """Update the circuit breakers after calls have ended, with any result.
 
-        `succeeded` has the handlers that had a success.
+        `succeeded` has the indexes of the handlers that had a success.
         """
         for handler, breaker in (*enumerate(self.breakers), *self._shadows.items()):
             breaker.on_end(started_at, now, is_success=handler in succeeded)
@@ -151,7 +155,11 @@ class Admission:
     def is_overdue(
         self, handler: int, case: Case | None, now: float, *, blocks_others: bool
     ) -> bool:
-        """Return whether a record is expendable in an outage and its retry time has passed."""
+        """Return whether a failing record has waited so long in an outage that it may be given up.
+
+        The record must be expendable (`Breaker.expendable_since`), and its retry delays must have
+        passed.
+        """
         breaker = self.breakers[handler]
         since = breaker.expendable_since(case, blocks_others=blocks_others)
         return breaker.is_open and now >= since + self._retry_seconds

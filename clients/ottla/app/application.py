@@ -92,7 +92,8 @@ class App(Router, Template):
         self._hosts: list[Host] = []
         """The hosts that run the app, oldest first.
 
-        The first host exits the lifespan, and a test can take over from that host.
+        A host is a process, an ``async with`` block or a test. The first host exits the lifespan,
+        and a test can take over from that host.
         """
         self._blocks: list[Host | None] = []
         """The host of each open ``async with`` block, or None if the block has joined a test."""
@@ -131,19 +132,22 @@ class App(Router, Template):
             offsets = await asyncio.to_thread(redirect.start_offsets)
             services = replace(services, start_offsets=StartOffsets(offsets))
         self._admissions = self._pauses.admit(self.listeners, self.observers)
-        makers = [
-            (f"listener {one.name}", partial(_runner, one, replace(services, admission=admission)))
-            for one, admission in self._admissions.items()
+        factories = [
+            (
+                f"listener {listener.name}",
+                partial(_runner, listener, replace(services, admission=admission)),
+            )
+            for listener, admission in self._admissions.items()
         ]
         with runners.marking():
-            runners.listeners = [(name, make()) for name, make in makers]
+            runners.listeners = [(name, make()) for name, make in factories]
             runners.others = [(name, make(services)) for name, make in self._background.items()]
         if (outage := await self._check_cluster(connection, timeout)) is None:
             await asyncio.to_thread(self._registry.check_offered)
         else:
             checking = asyncio.Lock()
             runners.listeners = [
-                (name, LateRunner(make, services, checking, outage)) for name, make in makers
+                (name, LateRunner(make, services, checking, outage)) for name, make in factories
             ]
         if self._lifespan is not None and self._resources is None and not runners.is_stopping:
             resources = AsyncExitStack()
@@ -433,9 +437,7 @@ class App(Router, Template):
         self._metrics.declare(listener)
 
     def _add_runner(self, name: str, make: Callable[[Services], Runner]) -> None:
-        """Add a runner that starts and stops with the app but is not a listener, such as an outbox
-        relay.
-        """
+        """Add a runner that starts and stops with the app, such as the relay of an outbox."""
         self._check_stopped("add an outbox")
         self._background[name] = make
 

@@ -94,11 +94,19 @@ class BatchProducer:
         finally:
             self._flush()
         if self._failures:
-            failed = {(one.topic(), one.key() or one.value() or b"") for _, one in self._failures}
+            failed = {
+                (message.topic(), message.key() or message.value() or b"")
+                for _, message in self._failures
+            }
             raise Undelivered(
                 self._failures[0][1].topic(),
                 [error for error, _ in self._failures],
-                [one for one in outputs if (one[1], one[3] or one[2] or b"") in failed] or outputs,
+                [
+                    output
+                    for output in outputs
+                    if (output[1], output[3] or output[2] or b"") in failed
+                ]
+                or outputs,
             )
 
     def init_transactions(self, seconds_max: float) -> None:
@@ -111,10 +119,10 @@ class BatchProducer:
     def may_have_coordinator(self) -> bool:
         """Return False if the cluster responds and lists no transaction log, and True otherwise."""
         try:
-            found = self._producer.list_topics(_TRANSACTION_LOG, _STEP_SECONDS)
+            metadata = self._producer.list_topics(_TRANSACTION_LOG, _STEP_SECONDS)
         except KafkaException:
             return True
-        return any(topic.partitions for topic in found.topics.values())
+        return any(topic.partitions for topic in metadata.topics.values())
 
     def begin(self) -> None:
         self._producer.begin_transaction()
@@ -135,7 +143,7 @@ class BatchProducer:
         self._is_in_transaction = False
 
     def serve_callbacks(self) -> None:
-        """Forward the producer's log entries, and refresh its token."""
+        """Poll the producer, so that it forwards its log entries and refreshes its OAuth token."""
         self._producer.poll(0)
 
     def close(self) -> None:
@@ -170,7 +178,7 @@ class BatchProducer:
                     if error.args[0].code() == KafkaError._FATAL:
                         raise
                     self._flush()
-                    errors = [*(one for one, _ in self._failures), error.args[0]]
+                    errors = [*(failure for failure, _ in self._failures), error.args[0]]
                     raise Undelivered(topic, errors, outputs) from None
 
     def _queue_plain(self, outputs: Outputs) -> int:

@@ -51,7 +51,11 @@ class CallThread:
         """
         if self.is_abandoned and not is_clean_up:
             raise CallTimeoutError("the thread of the call is still busy")
-        loop, callers, own = asyncio.get_running_loop(), copy_context(), self.context
+        loop, caller_context, call_context = (
+            asyncio.get_running_loop(),
+            copy_context(),
+            self.context,
+        )
         done = asyncio.Event()
         result: Any = None
         error: BaseException | None = None
@@ -59,8 +63,8 @@ class CallThread:
         def step() -> None:
             nonlocal result, error
             try:
-                own.run(_adopt, callers)
-                result = own.run(function)
+                call_context.run(_adopt, caller_context)
+                result = call_context.run(function)
             except BaseException as raised:
                 error = raised
             with contextlib.suppress(RuntimeError):  # the loop is closed
@@ -74,7 +78,7 @@ class CallThread:
         except asyncio.CancelledError:
             self.is_abandoned = True
             raise
-        _adopt(own)
+        _adopt(call_context)
         if error is not None:
             raise error
         return result
@@ -105,9 +109,13 @@ class CallThreads:
         loop = asyncio.get_running_loop()
         deadline = loop.time() + seconds
         while True:
-            self.abandoned = {one: its for one, its in self.abandoned.items() if one.is_alive()}
+            self.abandoned = {
+                thread: call_keys
+                for thread, call_keys in self.abandoned.items()
+                if thread.is_alive()
+            }
             error: TimeoutError
-            if any(keys & its for its in self.abandoned.values()):
+            if any(keys & call_keys for call_keys in self.abandoned.values()):
                 error = CallTimeoutError(
                     f"listener {name}: an earlier call for this key has exceeded "
                     f"timeout={seconds:g}, and its thread still runs"

@@ -1,4 +1,7 @@
-"""Calls a handler: decodes records, passes them, and encodes the answers. Nothing is sent here."""
+"""Calls a handler: decodes the records, passes them, and encodes the handler's results.
+
+A result that goes to the listener's `to` topic is called an *answer*. This module sends nothing.
+"""
 
 from __future__ import annotations
 
@@ -57,7 +60,7 @@ class Work:
         self.started_at = monotonic()
         self.seconds = 0.0
         self.settled = 0
-        """How many records were reported as finished before the work ended."""
+        """How many records were reported to the scheduler as finished before the work ended."""
         self.succeeded: set[int] = set()
         """The indexes of the handlers that have had a success, if the listener `dispatches`."""
         self.awaits_schema = False
@@ -84,7 +87,7 @@ class Caller:
         try:
             self.is_async = listener.is_async
             threads = CallThreads() if self.is_async else None
-            self._handlers = [_Handler(one, services, threads) for one in listener.handlers]
+            self._handlers = [_Handler(handler, services, threads) for handler in listener.handlers]
             self._dispatch = Dispatch(listener.handlers) if listener.dispatches else None
         except ConfigError as error:
             raise ConfigError(f"listener {listener.name}: {error}") from None
@@ -104,10 +107,7 @@ class Caller:
         return None
 
     def hanging(self, work: Work, message: Message, now: float) -> str | None:
-        """Describe the problem if the work in progress has lasted too long.
-
-        Otherwise return None.
-        """
+        """Describe the problem if the call in progress has lasted too long, or return None."""
         if work.awaits_schema and now - work.started_at > STALL_SECONDS:
             return f"the call for {describe(message)} waits for the schema registry"
         if work.awaits_schema or now - work.started_at <= self._call_seconds_max:
@@ -155,9 +155,9 @@ class Caller:
         work.seconds = monotonic() - began_at
 
     async def _call_some(self, work: Work, context: Context, base: Context, ends_at: float) -> None:
-        """Call the handler until a call changes `context` or leaves a cancellation on the task.
+        """Call the handler for one record after another inside `context`, the current context.
 
-        `context` is the current context.
+        The calls stop when one changes a context variable or leaves a cancellation on the task.
         """
         task = asyncio.current_task() if self.is_async else None
         cancelling: Callable[[], int] = int if task is None else task.cancelling
@@ -287,12 +287,12 @@ class _Handler:
     def __init__(self, listener: Listener, services: Services, threads: CallThreads | None) -> None:
         listener.check_parameters()
         self.chain = Chain(listener, threads)
-        reading = codec_for(listener.parameter()[0], services.registry)
-        writing = codec_for(listener.answer(), services.registry)
-        self._decode, self._encode = reading.decode, writing.encode
-        self._reads_schemas = reading.format is not None
-        self.parse = reading.parse or reading.decode
-        self.has_plain_answers = listener.to is not None and writing.format is None
+        value_codec = codec_for(listener.parameter()[0], services.registry)
+        answer_codec = codec_for(listener.answer(), services.registry)
+        self._decode, self._encode = value_codec.decode, answer_codec.encode
+        self._reads_schemas = value_codec.format is not None
+        self.parse = value_codec.parse or value_codec.decode
+        self.has_plain_answers = listener.to is not None and answer_codec.format is None
         self.usual_answer: tuple[type | None, Callable[[Any], bytes | None]] = None, bytes
         """The type of the latest answer, and its encoder."""
         self.usual_envelope = listener.to or "", None, ANY_PARTITION
@@ -312,9 +312,10 @@ class _Handler:
             raise
 
     def values(self, messages: list[Message], attempt: int) -> list[Any]:
-        """Decode the records into the arguments of a bare handler.
+        """Decode the records into the arguments of the handler.
 
-        If the handler has a chain, the results are always `Record` objects.
+        If middleware, dependencies or a time limit surround the handler, the results are always
+        `Record` objects.
         """
         try:
             return self._values(messages, attempt)
@@ -328,12 +329,12 @@ class _Handler:
         chain, decode = self.chain, self._decode
         if chain.wants_record or chain.has_additions:
             return [
-                _record(one, decode(one.value()), attempt, dict(headers_of(one)))
-                for one in messages
+                _record(message, decode(message.value()), attempt, dict(headers_of(message)))
+                for message in messages
             ]
         if chain.is_bare:
-            return [decode(one.value()) for one in messages]
-        return [_record(one, decode(one.value()), attempt, {}) for one in messages]
+            return [decode(message.value()) for message in messages]
+        return [_record(message, decode(message.value()), attempt, {}) for message in messages]
 
     def answers(self, source: Source, result: Any) -> list[Output]:
         if inspect.iscoroutine(result):
@@ -351,11 +352,15 @@ class _Handler:
             return [self._answer(source, to, result)]
         if isinstance(result, list | tuple):
             # Such answers may be in any order, so they belong to the whole batch.
-            if all(type(one) is Answer and one.key is not None for one in result):
-                return [self._answer(source, to, one) for one in result]
+            if all(type(answer) is Answer and answer.key is not None for answer in result):
+                return [self._answer(source, to, answer) for answer in result]
             if len(result) == len(source):
                 pairs = zip(source, result, strict=True)
-                return [self._answer(message, to, one) for message, one in pairs if one is not None]
+                return [
+                    self._answer(message, to, answer)
+                    for message, answer in pairs
+                    if answer is not None
+                ]
         raise TypeError(
             "a batch handler returns a list with one answer or None for each record, or a list of "
             "Answer(value, key=…)"

@@ -56,7 +56,7 @@ def is_final(listener: Listener, error: BaseException) -> bool:
     if isinstance(error, (Reject, UndecodableError, listener.give_up_on)):
         return True
     if isinstance(error, BaseExceptionGroup):
-        return all(is_final(listener, one) for one in error.exceptions)
+        return all(is_final(listener, member) for member in error.exceptions)
     return not isinstance(error, (listener.retry_on, listener.outage_on or ()))
 
 
@@ -71,15 +71,15 @@ def cause_of(error: BaseException, outage_on: Errors | None) -> Cause:
     The result is OUTAGE if any chained cause or member of an exception group indicates an outage.
     If `outage_on` is set, the result is never UNKNOWN.
     """
-    known: dict[int, Cause] = {}
+    cause_by_id: dict[int, Cause] = {}
 
     def visit(one: BaseException | None, depth: int) -> Cause:
-        if one is not None and id(one) not in known and depth < _DEPTH_MAX:
-            known[id(one)] = Cause.UNKNOWN  # causes can form a cycle
-            known[id(one)] = judge(one, depth + 1)
-        return known.get(id(one), Cause.UNKNOWN)
+        if one is not None and id(one) not in cause_by_id and depth < _DEPTH_MAX:
+            cause_by_id[id(one)] = Cause.UNKNOWN  # causes can form a cycle
+            cause_by_id[id(one)] = classify(one, depth + 1)
+        return cause_by_id.get(id(one), Cause.UNKNOWN)
 
-    def judge(one: BaseException, depth: int) -> Cause:
+    def classify(one: BaseException, depth: int) -> Cause:
         if isinstance(one, outage_on or ()):
             return Cause.OUTAGE
         if isinstance(one, CallTimeoutError):  # a record that always hangs becomes a dead letter
@@ -87,15 +87,19 @@ def cause_of(error: BaseException, outage_on: Errors | None) -> Cause:
         if isinstance(one, BaseExceptionGroup):
             causes = {visit(member, depth) for member in one.exceptions}
             return next(c for c in (Cause.OUTAGE, Cause.UNKNOWN, Cause.RECORD) if c in causes)
-        own = _by_code(one) or _by_class(one)
+        direct_cause = _by_code(one) or _by_class(one)
         if (inner := one.__cause__) is None:
-            is_disowned = own is Cause.RECORD and one.__suppress_context__
-            is_outage = not is_disowned and visit(one.__context__, depth) is Cause.OUTAGE
-            return Cause.OUTAGE if is_outage else own
+            hides_context = direct_cause is Cause.RECORD and one.__suppress_context__
+            is_outage = not hides_context and visit(one.__context__, depth) is Cause.OUTAGE
+            return Cause.OUTAGE if is_outage else direct_cause
         cause = visit(inner, depth)
         # Django and SQLAlchemy wrap the driver's error, which is more exact.
         is_wrapper = _names(one) & _OF_A_DRIVER and _names(inner) & _OF_A_DRIVER
-        return cause if cause is Cause.OUTAGE or own is Cause.UNKNOWN or is_wrapper else own
+        return (
+            cause
+            if cause is Cause.OUTAGE or direct_cause is Cause.UNKNOWN or is_wrapper
+            else direct_cause
+        )
 
     cause = visit(error, 0)
     return Cause.RECORD if cause is Cause.UNKNOWN and outage_on is not None else cause
@@ -105,11 +109,11 @@ def _by_code(error: BaseException) -> Cause | None:
     with suppress(Exception):  # the attributes can be properties that raise
         if state := getattr(error, "sqlstate", None) or getattr(error, "pgcode", None):
             return next(
-                (c for c, its in _SQLSTATES.items() if state.startswith(its)), Cause.UNKNOWN
+                (c for c, codes in _SQLSTATES.items() if state.startswith(codes)), Cause.UNKNOWN
             )
         response = getattr(error, "response", error)
         status = getattr(response, "status_code", None) or getattr(response, "status", None)
-        return next((cause for cause, its in _HTTP_STATUSES.items() if status in its), None)
+        return next((cause for cause, codes in _HTTP_STATUSES.items() if status in codes), None)
     return None
 
 

@@ -1,7 +1,7 @@
-"""What surrounds one call of a handler. From the outside to the inside:
+"""Wraps each call of a handler in layers. From the outside to the inside, they are:
 
 1. the time limit,
-2. the care of database connections, which no user has to ask for,
+2. the automatic repair of database connections,
 3. the middleware of the app, then of the routers,
 4. the dependencies of the app, the routers, the listener and the handler's parameters.
 
@@ -45,15 +45,17 @@ class Chain:
         self.dependencies = listener.all_dependencies()
         others = listener.dependency_needs()
         kinds = [needs.is_async]
-        if any(one.is_async != needs.is_async for one in others) or (
+        if any(other.is_async != needs.is_async for other in others) or (
             self.middlewares and not needs.is_async
         ):
             kinds.insert(0, not needs.is_async)
         self.implicit = [
-            Dependency(one) for kind in kinds for one in implicit_dependencies(listener, kind)
+            Dependency(function)
+            for kind in kinds
+            for function in implicit_dependencies(listener, kind)
         ]
         self.has_additions = bool(others or self.middlewares or needs.records)
-        """Whether anything but the handler may read the `Record`."""
+        """Whether middleware, a dependency or a further parameter may read the `Record`."""
         self.is_bare = (
             not (self.has_additions or self.implicit)
             and listener.timeout is None
@@ -165,7 +167,7 @@ class _Call:
         arguments = await self._arguments(chain.needs, record, stack, cache)
         value = record
         if not chain.wants_record:
-            value = [one.value for one in record] if isinstance(record, list) else record.value
+            value = [item.value for item in record] if isinstance(record, list) else record.value
         parameter, function = chain.needs.value, chain.listener.function
         if parameter is not None and chain.needs.is_value_named:
             call = partial(function, **arguments, **{parameter.name: value})
@@ -200,16 +202,16 @@ class _Call:
         cache.setdefault(mark.dependency, value)
         return value
 
-    async def _enter(self, made: Any, stack: AsyncExitStack) -> Any:
+    async def _enter(self, result: Any, stack: AsyncExitStack) -> Any:
         """Enter a dependency that yields, and return its value.
 
         If the generator swallows the handler's error, the attempt still fails.
         """
-        manager: Any = made
-        if inspect.isasyncgen(made):
-            manager = asynccontextmanager(lambda: made)()
-        elif inspect.isgenerator(made):
-            manager = contextmanager(lambda: made)()
+        manager: Any = result
+        if inspect.isasyncgen(result):
+            manager = asynccontextmanager(lambda: result)()
+        elif inspect.isgenerator(result):
+            manager = contextmanager(lambda: result)()
         is_async = hasattr(manager, "__aenter__")
         is_open = False
 
@@ -244,16 +246,17 @@ def _offsets(record: Any) -> list[int]:
 
     Returns an empty list for a single record.
     """
-    return [one.offset for one in record] if isinstance(record, list) else []
+    return [record.offset for record in record] if isinstance(record, list) else []
 
 
 def _in_order(answers: Any, passed: list[int], received: list[int]) -> Any:
-    """Align the answers with the `received` offsets if a middleware has sorted or filtered the
-    batch.
+    """Align the answers with the `received` offsets.
+
+    The two differ if a middleware has sorted or filtered the batch.
     """
     if passed == received or not isinstance(answers, list | tuple) or len(answers) != len(passed):
         return answers
-    if all(type(one) is Answer and one.key is not None for one in answers):
+    if all(type(answer) is Answer and answer.key is not None for answer in answers):
         return answers
     by_offset = dict(zip(passed, answers, strict=True))
     if len(by_offset) < len(passed) or not by_offset.keys() <= set(received):
@@ -265,8 +268,12 @@ def _keys(listener: Listener, record: Any) -> set[Hashable]:
     """Return the ordering keys of a call. Two calls that share a key must not overlap."""
     records: list[Record[Any]] = record if isinstance(record, list) else [record]
     if listener.order == "partition":
-        return {(one.topic, one.partition) for one in records}
+        return {(item.topic, item.partition) for item in records}
     return {
-        (one.topic, one.partition, one.offset if one.key is None or listener.queue else one.key)
-        for one in records
+        (
+            item.topic,
+            item.partition,
+            item.offset if item.key is None or listener.queue else item.key,
+        )
+        for item in records
     }

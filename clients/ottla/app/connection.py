@@ -79,18 +79,20 @@ class Connection:
             options.pop("cluster", None)
             options["bootstrap"] = chosen
         local = target.local_settings(target.data_folder())
-        found, is_local = target.choose(
+        cluster_settings, is_local = target.choose(
             options, from_variables(redirects.regular_variables()), local, target.named_cluster
         )
         if is_local and (conflict := target.address_conflict(target.data_folder())):
             logger.warning("the app may use the wrong cluster: %s", conflict)
-        security = {} if "security.protocol" in config else _security(found)
-        if "bootstrap" in found:
-            self.bootstrap = found["bootstrap"]
+        security = {} if "security.protocol" in config else _security(cluster_settings)
+        if "bootstrap" in cluster_settings:
+            self.bootstrap = cluster_settings["bootstrap"]
         elif config.get("security.protocol", "plaintext").lower() != "plaintext":
             self.bootstrap = target.DEFAULT_BOOTSTRAP  # only librdkafka can log in with `config`
         else:
-            identity = security_of(found, lambda _: "", logger.debug) if security else None
+            identity = (
+                security_of(cluster_settings, lambda _: "", logger.debug) if security else None
+            )
             self.bootstrap = target.default_bootstrap(identity)
         self._settings: dict[str, Any] = {
             **_COMMON,
@@ -102,8 +104,9 @@ class Connection:
         }
 
     def common(self) -> dict[str, Any]:
-        """Return the address, the identity and the user's `config`, which suffice for an admin
-        client.
+        """Return the settings that all clients share, which suffice for an admin client.
+
+        They are the address, the login and the user's `config`.
         """
         return dict(self._settings)
 
@@ -122,25 +125,29 @@ class Connection:
         }
 
 
-def _security(found: ClusterSettings) -> dict[str, Any]:
+def _security(cluster_settings: ClusterSettings) -> dict[str, Any]:
     files = {
-        "ssl.ca.location": found.get("tls_ca"),
-        "ssl.certificate.location": found.get("tls_cert"),
-        "ssl.key.location": found.get("tls_key", found["tls_cert"]) if "tls_cert" in found else "",
+        "ssl.ca.location": cluster_settings.get("tls_ca"),
+        "ssl.certificate.location": cluster_settings.get("tls_cert"),
+        "ssl.key.location": cluster_settings.get("tls_key", cluster_settings["tls_cert"])
+        if "tls_cert" in cluster_settings
+        else "",
     }
     settings: dict[str, Any] = {name: file for name, file in files.items() if file}
-    transport = "SSL" if settings or found.get("tls") else "PLAINTEXT"
-    if "user" in found:
-        if "password_file" not in found:
+    transport = "SSL" if settings or cluster_settings.get("tls") else "PLAINTEXT"
+    if "user" in cluster_settings:
+        if "password_file" not in cluster_settings:
             raise ConfigError(
-                f"the user '{found['user']}' has no password; name a file that contains it with "
+                f"the user '{cluster_settings['user']}' has no password; name a file that contains it with "
                 "OTTLA_PASSWORD_FILE"
             )
-        settings["sasl.mechanism"] = found.get("sasl_mechanism", PASSWORD_MECHANISM).upper()
-        settings["sasl.username"] = found["user"]
-        settings["sasl.password"] = read_secret(found["password_file"], logger.warning)
-    elif "token_file" in found:
-        path = found["token_file"]
+        settings["sasl.mechanism"] = cluster_settings.get(
+            "sasl_mechanism", PASSWORD_MECHANISM
+        ).upper()
+        settings["sasl.username"] = cluster_settings["user"]
+        settings["sasl.password"] = read_secret(cluster_settings["password_file"], logger.warning)
+    elif "token_file" in cluster_settings:
+        path = cluster_settings["token_file"]
         read_secret(path, logger.warning)
         settings["sasl.mechanism"] = TOKEN_MECHANISM
         settings["oauth_cb"] = lambda _: (

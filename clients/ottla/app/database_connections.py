@@ -25,8 +25,9 @@ if TYPE_CHECKING:
     from ottla.app.listener import Listener
 
 _CHECK_SECONDS: Final = 1.0
-"""A connection is tested before a call if its last test is older than this, or if a call has
-failed.
+"""A connection is tested before a call if its last test is older than this.
+
+It is also tested after a failed call.
 """
 _REUSE_SECONDS: Final = 10.0
 """This time is added to CONN_MAX_AGE, whose default of 0 would cost a new connection per record."""
@@ -45,14 +46,14 @@ def implicit_dependencies(
         function = listener.function
         candidates = (function, inspect.unwrap(function), type(function).__call__)
         is_async = any(map(inspect.iscoroutinefunction, candidates))
-    found: list[Callable[[], Any]] = []
+    dependencies: list[Callable[[], Any]] = []
     if (django := sys.modules.get("django.conf")) and django.settings.configured:
         _watch_connections()
-        found.append(_django_async if is_async else _django)
+        dependencies.append(_django_async if is_async else _django)
     if "sqlalchemy.orm" in sys.modules:
         _watch_sessions()
-        found.append(_sqlalchemy_async if is_async else _sqlalchemy)
-    return found
+        dependencies.append(_sqlalchemy_async if is_async else _sqlalchemy)
+    return dependencies
 
 
 async def close_connections() -> None:
@@ -104,8 +105,12 @@ def _watch_connections() -> None:
 def _distrust_failed() -> None:
     """Make Django test each connection that had an error before its thread uses it again."""
     for reference in _known.valuerefs():
-        if (one := reference()) is not None and one.errors_occurred and not one.in_atomic_block:
-            one.health_check_enabled, one.health_check_done = True, False
+        if (
+            (connection := reference()) is not None
+            and connection.errors_occurred
+            and not connection.in_atomic_block
+        ):
+            connection.health_check_enabled, connection.health_check_done = True, False
 
 
 def _django() -> Iterator[None]:
@@ -154,19 +159,22 @@ async def _django_async() -> AsyncIterator[None]:
 def _repair(*, test: bool, may_expire: bool = True) -> list[Any]:
     """Close this thread's broken and old connections, and return the others."""
     still_open = []
-    for one in _own_connections():
-        one.queries_log.clear()
-        is_old = one.close_at is not None and time.monotonic() > one.close_at + _REUSE_SECONDS
-        is_pooled = one.settings_dict["OPTIONS"].get("pool")
+    for connection in _own_connections():
+        connection.queries_log.clear()
+        is_old = (
+            connection.close_at is not None
+            and time.monotonic() > connection.close_at + _REUSE_SECONDS
+        )
+        is_pooled = connection.settings_dict["OPTIONS"].get("pool")
         if (
             (may_expire and (is_old or is_pooled))
-            or one.autocommit != one.settings_dict["AUTOCOMMIT"]
-            or ((test or one.errors_occurred) and not one.is_usable())
+            or connection.autocommit != connection.settings_dict["AUTOCOMMIT"]
+            or ((test or connection.errors_occurred) and not connection.is_usable())
         ):
-            _close(one)
+            _close(connection)
         else:
-            one.errors_occurred = False
-            still_open.append(one)
+            connection.errors_occurred = False
+            still_open.append(connection)
     return still_open
 
 
@@ -178,21 +186,27 @@ def _own_connections() -> list[Any]:
     from django.db import connections
 
     known = connections.all(initialized_only=True)
-    return [one for one in known if one.connection is not None and not one.in_atomic_block]
+    return [
+        connection
+        for connection in known
+        if connection.connection is not None and not connection.in_atomic_block
+    ]
 
 
 def _close_own() -> None:
-    for one in _own_connections():
-        _close(one)
+    for connection in _own_connections():
+        _close(connection)
 
 
 def _close_idle(*, only_ended: bool = False) -> None:
     with _idle_lock:
-        for thread in [one for one in _idle if not (only_ended and one.is_alive())]:
-            for one in _idle.pop(thread):
-                one.inc_thread_sharing()
-                _close(one)
-                one.dec_thread_sharing()
+        for thread in [
+            candidate for candidate in _idle if not (only_ended and candidate.is_alive())
+        ]:
+            for connection in _idle.pop(thread):
+                connection.inc_thread_sharing()
+                _close(connection)
+                connection.dec_thread_sharing()
 
 
 def _close(connection: Any) -> None:

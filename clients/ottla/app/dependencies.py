@@ -50,7 +50,7 @@ def Depends(dependency: Function | None = None, *, use_cache: bool = True) -> An
 
 
 class Scope(Protocol):
-    """What a router or an app adds to the calls of its listeners."""
+    """A router or an app, which adds dependencies and middleware to the calls of its listeners."""
 
     dependencies: tuple[Dependency, ...]
     middlewares: list[Function]
@@ -59,7 +59,9 @@ class Scope(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Needs:
-    """How to call a handler or a dependency."""
+    """The analysed signature of a handler or a dependency: how to call it, and with which
+    arguments.
+    """
 
     is_async: bool
     yields: bool
@@ -74,13 +76,14 @@ class Needs:
 def checked_dependencies(marks: Sequence[Any]) -> tuple[Dependency, ...]:
     """Validate the option `dependencies`, and return it as a tuple. Raises ConfigError."""
     if not isinstance(marks, list | tuple) or not all(
-        _is_mark(one) and callable(one.dependency) for one in marks
+        _is_mark(mark) and callable(mark.dependency) for mark in marks
     ):
         raise ConfigError("dependencies is a list, as in dependencies=[Depends(function)]")
-    return tuple(Dependency(one.dependency, one.use_cache) for one in marks)
+    return tuple(Dependency(mark.dependency, mark.use_cache) for mark in marks)
 
 
 def overridden(function: Function, scopes: Sequence[Scope]) -> Function:
+    """Return the override of a dependency from `dependency_overrides`, or the dependency itself."""
     for scope in scopes:
         if function in scope.dependency_overrides:
             return scope.dependency_overrides[function]
@@ -112,16 +115,16 @@ def all_needs(
 def dependency_needs(function: Function) -> Needs:
     """Analyse the parameters of a dependency. Raises ConfigError if a listener cannot fill them."""
     dependencies, records = {}, {}
-    for one in signatures.signature(function).parameters.values():
-        if one.kind in _VARIADIC:
+    for parameter in signatures.signature(function).parameters.values():
+        if parameter.kind in _VARIADIC:
             continue
-        if (mark := _mark(function, one)) is not None:
-            dependencies[one.name] = mark
-        elif (is_list := _wants_records(function, one)) is not None:
-            records[one.name] = is_list
-        elif one.default is _EMPTY or _reads_a_request(function, one):
+        if (mark := _mark(function, parameter)) is not None:
+            dependencies[parameter.name] = mark
+        elif (is_list := _wants_records(function, parameter)) is not None:
+            records[parameter.name] = is_list
+        elif parameter.default is _EMPTY or _reads_a_request(function, parameter):
             raise ConfigError(
-                f"the dependency {name_of(function)} has the parameter '{one.name}', which a "
+                f"the dependency {name_of(function)} has the parameter '{parameter.name}', which a "
                 "listener cannot fill; annotate it as Record, or declare it with Depends(…)"
             )
     return Needs(signatures.is_async(function), signatures.yields(function), dependencies, records)
@@ -131,21 +134,21 @@ def handler_needs(function: Function) -> Needs:
     """Analyse the parameters of a handler. Raises ConfigError if a listener cannot fill them."""
     parameters = signatures.signature(function).parameters
     dependencies, plain = {}, []
-    for one in parameters.values():
-        if (mark := _mark(function, one)) is not None:
-            dependencies[one.name] = mark
-        elif one.kind is not one.VAR_KEYWORD:
-            plain.append(one)
+    for parameter in parameters.values():
+        if (mark := _mark(function, parameter)) is not None:
+            dependencies[parameter.name] = mark
+        elif parameter.kind is not parameter.VAR_KEYWORD:
+            plain.append(parameter)
     if not plain:
         raise ConfigError(_ONE_PARAMETER)
     outer = signatures.signature(function, follow_wrapped=False)
     value = _value_parameter(function, plain, outer)
     records = {
-        one.name: is_list
-        for one in plain
-        if one is not value
-        and one.default is _EMPTY
-        and (is_list := _wants_records(function, one)) is not None
+        parameter.name: is_list
+        for parameter in plain
+        if parameter is not value
+        and parameter.default is _EMPTY
+        and (is_list := _wants_records(function, parameter)) is not None
     }
     keywords = dict.fromkeys([*dependencies, *records])
     before = list(parameters)[: list(parameters).index(value.name)]
@@ -173,15 +176,21 @@ def _value_parameter(
     A decorator may supply other parameters, even ones before the value.
     """
     first_name = next(iter(outer.parameters), None)
-    if named := [one for one in plain if one.name == first_name]:
+    if named := [parameter for parameter in plain if parameter.name == first_name]:
         return named[0]
-    required = [one for one in plain if one.default is _EMPTY and one.kind not in _VARIADIC]
+    required = [
+        parameter
+        for parameter in plain
+        if parameter.default is _EMPTY and parameter.kind not in _VARIADIC
+    ]
     if len(required) < 2 or not hasattr(function, "__wrapped__"):
         return plain[0]
-    decodable = [one for one in required if _is_decodable(function, one)]
+    decodable = [parameter for parameter in required if _is_decodable(function, parameter)]
     if not decodable:
         return plain[0]
-    if any(one.annotation is _EMPTY for one in required[: required.index(decodable[0])]):
+    if any(
+        parameter.annotation is _EMPTY for parameter in required[: required.index(decodable[0])]
+    ):
         raise ConfigError(
             "its decorator hides which parameter receives the value; name that parameter in the "
             "wrapper, as in 'def wrapper(order, **kwargs)'"

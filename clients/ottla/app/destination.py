@@ -59,7 +59,9 @@ class Destination:
         """Return a new schema registry client, which has no cached ids."""
         redirect, settings = self.redirect, self._registry
         if redirect is not None and not settings.get("url"):
-            settings = {k: one for k, one in settings.items() if not k.startswith(_OF_A_REGISTRY)}
+            settings = {
+                k: value for k, value in settings.items() if not k.startswith(_OF_A_REGISTRY)
+            }
         return SchemaRegistry(
             settings,
             lambda: self._connection_to(redirect).common(),
@@ -71,9 +73,11 @@ class Destination:
         if not (self.is_after_test or redirects.leftovers) or self.redirect or self.is_explicit:
             return
         task = asyncio.current_task() if asyncio._get_running_loop() else None
-        is_left = threading.current_thread() in redirects.leftovers or task in redirects.leftovers
+        is_leftover = (
+            threading.current_thread() in redirects.leftovers or task in redirects.leftovers
+        )
         is_at_exit = self.is_after_test and not threading.main_thread().is_alive()
-        if is_left or is_at_exit:
+        if is_leftover or is_at_exit:
             raise SendError(
                 f"the app {self._app.name!r} refuses to use its regular cluster for a thread, task "
                 "or exit handler that has outlived a test; finish that work inside the test, or "

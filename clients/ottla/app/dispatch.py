@@ -48,17 +48,19 @@ def merged(first: Listener, second: Listener) -> Listener:
     for field in fields(Listener):
         if field.name in _OF_A_HANDLER:
             continue
-        mine, theirs = getattr(first, field.name), getattr(second, field.name)
-        is_same = mine == theirs and isinstance(mine, tuple) <= (type(mine) is type(theirs))
-        if is_same or _is_default(theirs, field.default):
-            options[field.name] = mine
-        elif _is_default(mine, field.default):
-            options[field.name] = theirs
+        first_value, second_value = getattr(first, field.name), getattr(second, field.name)
+        is_same = first_value == second_value and isinstance(first_value, tuple) <= (
+            type(first_value) is type(second_value)
+        )
+        if is_same or _is_default(second_value, field.default):
+            options[field.name] = first_value
+        elif _is_default(first_value, field.default):
+            options[field.name] = second_value
         else:
             raise ConfigError(
                 f"{names} share a topic, and so the option {field.name}; set it on one of them"
             )
-    others = tuple(replace(one, **options) for one in (*first.others, second))
+    others = tuple(replace(handler, **options) for handler in (*first.others, second))
     return replace(first, **options, others=others)
 
 
@@ -73,21 +75,23 @@ class Dispatch:
     """
 
     def __init__(self, handlers: Sequence[Listener]) -> None:
-        if any(one.batch is not None for one in handlers):
+        if any(handler.batch is not None for handler in handlers):
             raise ConfigError("a batch goes to one handler; annotate it as list[A | B]")
-        conditions = [one.when for one in handlers if one.when is not None]
-        if any(conditions.count(one) > 1 for one in conditions):
+        conditions = [handler.when for handler in handlers if handler.when is not None]
+        if any(conditions.count(condition) > 1 for condition in conditions):
             raise ConfigError("give each handler a different when=")
         self._by_headers = [
-            (index, [(name, _bytes(value)) for name, value in one.when.items()])
-            for index, one in enumerate(handlers)
-            if one.when
+            (index, [(name, _bytes(value)) for name, value in handler.when.items()])
+            for index, handler in enumerate(handlers)
+            if handler.when
         ]
         self._by_headers.sort(key=lambda pair: -len(pair[1]))
         self.reads_headers = bool(self._by_headers)
-        self._rest = next((index for index, one in enumerate(handlers) if one.when == {}), None)
+        self._rest = next(
+            (index for index, handler in enumerate(handlers) if handler.when == {}), None
+        )
         self._ignores_unknown = handlers[0].ignore_unknown
-        typed = {index: one for index, one in enumerate(handlers) if one.when is None}
+        typed = {index: handler for index, handler in enumerate(handlers) if handler.when is None}
         self._field: str | None = None
         self._by_tag: dict[object, int] = {}
         if typed:
@@ -140,10 +144,12 @@ def _tag(field: str, value: bytes | None) -> object:
 def _tag_table(handlers: dict[int, Listener]) -> tuple[str, dict[object, int]]:
     """Return the field that distinguishes the types, and the handler for each of its values."""
     members = [
-        (index, tags) for index, one in handlers.items() for tags in _tags(one.parameter()[0])
+        (index, tags)
+        for index, handler in handlers.items()
+        for tags in _tags(handler.parameter()[0])
     ]
     shared = [name for name in members[0][1] if all(name in tags for _, tags in members)]
-    for name in sorted(shared, key=lambda one: not one.lower().endswith(("type", "kind"))):
+    for name in sorted(shared, key=lambda field: not field.lower().endswith(("type", "kind"))):
         pairs = {(tag, index) for index, tags in members for tag in tags[name]}
         if len(table := dict(pairs)) == len(pairs):
             return name, table
@@ -156,28 +162,28 @@ def _tags(kind: Any) -> list[dict[str, list[object]]]:
     if origin is None and hasattr(kind, "__value__"):  # an alias from the `type` statement
         return _tags(kind.__value__)
     if origin in (Union, UnionType):
-        return [tags for one in arguments if one is not NoneType for tags in _tags(one)]
+        return [tags for member in arguments if member is not NoneType for tags in _tags(member)]
     if origin is Annotated:
-        marks = [one if isinstance(one, type) else type(one) for one in arguments[1:]]
-        if any(issubclass(one, Format) for one in marks):
+        marks = [mark if isinstance(mark, type) else type(mark) for mark in arguments[1:]]
+        if any(issubclass(mark, Format) for mark in marks):
             raise ConfigError("values with a schema registry need when=, which reads a header")
         return _tags(arguments[0])
-    found: dict[str, Sequence[object]] = {}
+    values_by_field: dict[str, Sequence[object]] = {}
     if is_pydantic(kind):
         for name, field in getattr(kind, "__pydantic_fields__", {}).items():
             if get_origin(field.annotation) is Literal:
-                found[field.alias or name] = get_args(field.annotation)
+                values_by_field[field.alias or name] = get_args(field.annotation)
     else:
         with suppress(TypeError, NameError):
             node = nodes.type_info(kind)
             if isinstance(node, nodes.StructType) and node.tag_field is not None:
                 return [{node.tag_field: [node.tag]}]
-            for one in getattr(node, "fields", ()):
-                if isinstance(one.type, nodes.LiteralType):
-                    found[one.encode_name] = one.type.values
+            for node_field in getattr(node, "fields", ()):
+                if isinstance(node_field.type, nodes.LiteralType):
+                    values_by_field[node_field.encode_name] = node_field.type.values
     return [
         {
-            name: [one.value if isinstance(one, Enum) else one for one in values]
-            for name, values in found.items()
+            name: [value.value if isinstance(value, Enum) else value for value in values]
+            for name, values in values_by_field.items()
         }
     ]

@@ -56,11 +56,11 @@ def run_on(
     loop: asyncio.AbstractEventLoop, function: Callable[[], Coroutine[Any, Any, None]]
 ) -> bool:
     """Run a coroutine on a loop, and wait for it. Returns False if the loop is blocked."""
-    own = asyncio._get_running_loop()
+    current_loop = asyncio._get_running_loop()
     try:
-        if loop.is_running() and loop is not own:
+        if loop.is_running() and loop is not current_loop:
             asyncio.run_coroutine_threadsafe(function(), loop).result(_RUN_SECONDS_MAX)
-        elif own is None:  # for example, the loop of an async fixture between two tests
+        elif current_loop is None:  # for example, the loop of an async fixture between two tests
             loop.run_until_complete(asyncio.wait_for(function(), _RUN_SECONDS_MAX))
         else:
             return False
@@ -125,8 +125,9 @@ def keep_clocks_running() -> None:
 
 class ForkAware(Protocol):
     def _after_fork(self) -> None:
-        """Reset the object in the child: replace locks, and drop threads and clients without
-        closing them.
+        """Reset the object in a forked child.
+
+        Replace the locks, and drop the threads and clients without closing them.
         """
 
 

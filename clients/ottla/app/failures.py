@@ -94,7 +94,7 @@ def smaller(letter: Output) -> Output | None:
     ]
     if cut != headers:
         return source, topic, value, key, cut, partition
-    short = [one for one in cut if len(one[1] or b"") <= _SHORT_HEADER_BYTES_MAX]
+    short = [header for header in cut if len(header[1] or b"") <= _SHORT_HEADER_BYTES_MAX]
     return source, topic, b"", key, [*short, _OMITTED], partition
 
 

@@ -17,7 +17,7 @@ from ottla.app.start_offsets import StartOffsets
 
 @dataclass(frozen=True, slots=True)
 class Services:
-    """What the listeners of a running app share."""
+    """The connection, the sender and other objects that the listeners of a running app share."""
 
     connection: Connection
     sender: Sender
@@ -25,7 +25,7 @@ class Services:
     observers: Sequence[Observer] = ()
     tracer: Tracer | None = None
     admission: Admission | None = None
-    """The admission of the listener that receives these services."""
+    """Decides when the listener that receives these services may start calls."""
     halt: Callable[[SystemExit], None] = lambda _: None
     """Stops the app because a handler called `sys.exit`. Any thread may call it."""
     start_offsets: StartOffsets | None = None
@@ -33,7 +33,7 @@ class Services:
 
 
 class Runner(Protocol):
-    """Runs one listener, once."""
+    """Runs one listener or outbox relay. A runner is started and stopped only once."""
 
     async def start(self) -> None:
         """Begin to handle records in the background.

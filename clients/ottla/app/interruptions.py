@@ -37,7 +37,10 @@ def is_interruption(caller: FrameType | None, origin: Container[FrameType]) -> b
 
 
 def callers(frame: FrameType | None) -> Iterator[FrameType]:
-    """Yield the frames up to the innermost coroutine. A task gets its stage when it is created."""
+    """Yield a frame and its callers, up to the innermost coroutine.
+
+    A task inherits its transaction when it is created, so the frames beyond do not matter.
+    """
     while frame is not None and not frame.f_code.co_flags & (CO_COROUTINE | CO_ASYNC_GENERATOR):
         yield frame
         frame = frame.f_back

@@ -78,7 +78,7 @@ class Listener:
 
     @property
     def dispatches(self) -> bool:
-        """Whether some records may not be for the first handler."""
+        """Whether each record must be matched to a handler, since the first may not accept it."""
         return bool(self.others) or self.when is not None or self.ignore_unknown
 
     @property
@@ -88,11 +88,11 @@ class Listener:
         A plain function runs on a thread in any case.
         """
         return any(
-            signatures.is_async(one.function)
-            or one.timeout is not None
-            or one.middlewares()
-            or any(needs.is_async for needs in one.dependency_needs())
-            for one in self.handlers
+            signatures.is_async(handler.function)
+            or handler.timeout is not None
+            or handler.middlewares()
+            or any(needs.is_async for needs in handler.dependency_needs())
+            for handler in self.handlers
         )
 
     def reads(self, topic: str) -> bool:
@@ -104,7 +104,7 @@ class Listener:
         is_excluded = (
             topic.startswith("__")
             or topic.endswith(".dlt")
-            or any(topic in (one.to, one.dead_letters) for one in self.handlers)
+            or any(topic in (handler.to, handler.dead_letters) for handler in self.handlers)
         )
         return topic in self.topics or (
             not is_excluded and any(pattern.fullmatch(topic) for pattern in self.patterns)
@@ -120,14 +120,17 @@ class Listener:
 
     def middlewares(self) -> list[Function]:
         """Return the middleware functions of all scopes, outermost first."""
-        return [one for scope in self.scopes for one in scope.middlewares]
+        return [middleware for scope in self.scopes for middleware in scope.middlewares]
 
     def all_dependencies(self) -> list[Dependency]:
         """Return the dependencies from the option `dependencies` at all levels.
 
         Their results are not passed to the handler.
         """
-        return [*(one for scope in self.scopes for one in scope.dependencies), *self.dependencies]
+        return [
+            *(dependency for scope in self.scopes for dependency in scope.dependencies),
+            *self.dependencies,
+        ]
 
     def dependency_needs(self) -> list[Needs]:
         """Return the `Needs` of every dependency that a call uses. Raises ConfigError."""
@@ -135,18 +138,18 @@ class Listener:
         return list(all_needs(marks, self.scopes))
 
     def check_parameters(self) -> None:
-        """Raise ConfigError if a handler, dependency or middleware has a parameter that no call can
-        fill.
-        """
-        wishes = [
-            wish for one in (self.needs(), *self.dependency_needs()) for wish in one.records.items()
+        """Raise ConfigError if a handler, dependency or middleware has an unfillable parameter."""
+        record_parameters = [
+            parameter
+            for needs in (self.needs(), *self.dependency_needs())
+            for parameter in needs.records.items()
         ]
         for middleware in self.middlewares():
             first = next(iter(signatures.signature(middleware).parameters.values()))
             with suppress(signatures.UnresolvedError):
                 if signatures.is_record(signatures.resolved(middleware, first.annotation)):
-                    wishes.append((first.name, False))
-        for name, is_list in wishes:
+                    record_parameters.append((first.name, False))
+        for name, is_list in record_parameters:
             if is_list != (self.batch is not None):
                 raise ConfigError(
                     f"'{name}' receives one Record, since the listener has no batch="
@@ -195,14 +198,14 @@ class Listener:
                 "record, catch the error in the handler; to keep trying, pass retry=[1, 10, ...]"
             )
         dead_letter_topics = [self.dead_letter_topic(topic) for topic in self.topics]
-        written = [one for one in (self.to, self.dead_letters or None) if one is not None]
+        written = [topic for topic in (self.to, self.dead_letters or None) if topic is not None]
         for topic in (*self.topics, *dead_letter_topics, *written):
             if not is_topic_name(topic):
                 advice = "use up to 249 of a-z A-Z 0-9 . _ -"
                 if topic in self.topics and set(str(topic)) & set("*^"):
                     advice += ", or pass a pattern as re.compile(…)"
                 return f"{topic!r} is not a topic name: {advice}"
-        if not all(isinstance(one.pattern, str) for one in self.patterns):
+        if not all(isinstance(pattern.pattern, str) for pattern in self.patterns):
             return "compile a pattern from a str, not from bytes"
         if self.dead_letters in self.topics:
             return "it would read its own dead letters; choose another topic for dead_letters"
@@ -232,8 +235,8 @@ class Listener:
             "batch_wait": (self.batch_wait == 0 or _is_positive(self.batch_wait), "seconds"),
             "when": (_are_headers(self.when), 'headers with values, as in {"type": "created"}'),
         }
-        for name, (is_right, wanted) in rules.items():
-            if not is_right:
+        for name, (is_valid, wanted) in rules.items():
+            if not is_valid:
                 return f"{name} must be {wanted}, not {getattr(self, name)!r}"
         return None
 
@@ -262,7 +265,7 @@ def _inside(annotation: Any, wrappers: tuple[type, ...]) -> Any:
     """Return the annotation with each Wrapper[T] replaced by T."""
     origin, arguments = get_origin(annotation), get_args(annotation)
     if origin in (Union, UnionType):
-        return Union[tuple(_inside(one, wrappers) for one in arguments)]  # noqa: UP007
+        return Union[tuple(_inside(member, wrappers) for member in arguments)]  # noqa: UP007
     return arguments[0] if origin in wrappers and arguments else annotation
 
 
@@ -283,7 +286,7 @@ def _is_positive(value: object) -> bool:
 
 def _are_errors(value: object) -> bool:
     kinds = value if isinstance(value, tuple) else (value,)
-    return all(isinstance(one, type) and issubclass(one, BaseException) for one in kinds)
+    return all(isinstance(kind, type) and issubclass(kind, BaseException) for kind in kinds)
 
 
 def _are_headers(value: object) -> bool:

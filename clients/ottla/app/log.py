@@ -1,4 +1,4 @@
-"""The log of an application's process."""
+"""Sets up and formats the log of an application's process."""
 
 from __future__ import annotations
 
@@ -73,7 +73,7 @@ def printable(text: str) -> str:
     """Return the text with Python's escapes for the characters that are not printable."""
     if text.isprintable():
         return text
-    return "".join(one if one.isprintable() else repr(one)[1:-1] for one in text)
+    return "".join(char if char.isprintable() else repr(char)[1:-1] for char in text)
 
 
 def set_up_log(level: LogLevel, log_format: LogFormat) -> None:

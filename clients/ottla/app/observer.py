@@ -29,14 +29,17 @@ class Observer:
 
 
 class PauseObserver(Observer):
-    """The observer of a test."""
+    """An observer with which a test learns of errors that would pause a listener in production."""
 
     def would_pause(self, handler: Listener, error: BaseException) -> None:
         """Report an error that would have begun an outage outside the test."""
 
 
 class Tracer(Protocol):
-    """Surrounds single calls. A tracer costs time for each record, unlike an observer."""
+    """Creates tracing spans around calls and sends.
+
+    A tracer costs time for each record, unlike an observer.
+    """
 
     def handling(
         self, listener: Listener, messages: Sequence[Message], attempt: int

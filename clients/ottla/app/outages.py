@@ -28,14 +28,15 @@ from ottla.core.backoff import Backoff
 PROBE_SECONDS_MAX: Final = 10
 _QUICK_PROBES_MIN: Final = 10
 _QUEUE_QUICK_PROBES_MIN: Final = 25
-"""A queue needs more probes, since it probes in delivery order and cannot jump to its newest
-record.
+"""The least number of undelayed probes for a share group.
+
+A share group needs more, since it probes in delivery order and cannot jump to its newest record.
 """
 _QUICK_PROBES_MAX: Final = 1_000
 _HANGING_PROBE_SECONDS: Final = 60.0
 """If a probe lasts this long, the next probe starts beside it."""
 _STUCK_SECONDS: Final = (1.0, 10.0, 40.0, 160.0, 300.0)
-"""The wait until a blocking record is expendable.
+"""The wait until a record that blocks others may be given up during an outage.
 
 The index is the number of records that were given up without ending the outage.
 """
@@ -45,7 +46,10 @@ _RELAPSE_SECONDS: Final = 300.0
 
 @dataclass(slots=True, eq=False)
 class Case:
-    """The failures of one record. The times cover only failures that an outage may have caused."""
+    """The failure history of one record.
+
+    The times cover only the failures that an outage may have caused.
+    """
 
     counted: int = 0
     """The failures that count against `retry`."""
@@ -64,7 +68,7 @@ class Breaker:
         self.opened_at = self._closed_at = self.probe_at = -math.inf
         self.probes = 0
         self.quick_probes = 0
-        """This many new records probe without a delay, to get past a series of poison records."""
+        """This many new records are tried without a delay, to get past a series of bad records."""
         self.unblocked = 0
         """How many records that blocked others were given up in this outage."""
         self._first_cases: tuple[Case, ...] = ()

@@ -1,4 +1,4 @@
-"""The records that handlers send, from the call to the producer."""
+"""Holds the records that handlers send or return, on their way to the producer."""
 
 from __future__ import annotations
 
@@ -23,11 +23,10 @@ ANY_PARTITION: Final = -1
 
 
 class TimedHeaders(list[tuple[str, str | bytes | None]]):
-    """The headers of an output that has its own timestamp.
+    """The headers of an output, together with the output's own timestamp.
 
-    Other outputs thus need no such field.
-
-    The list is truthy even if it is empty, and equals only itself, so that no fast path drops it.
+    Outputs without a timestamp thus need no field for one. The list is truthy even if it is empty,
+    and equals only itself, so that no fast path drops it.
     """
 
     def __init__(self, headers: HeaderList, timestamp_ms: int) -> None:
@@ -47,7 +46,7 @@ def timestamp_of(headers: HeaderList | None) -> int:
 
 
 class Outputs(Sequence[Output]):
-    """Outputs in their order, as four columns, so that a usual answer needs no object of its own.
+    """A list of outputs, stored as four columns so that most outputs need no object of their own.
 
     The first read of an item builds the rows, and each row then keeps its identity. Add nothing
     after that read.

@@ -1,4 +1,6 @@
-"""Carries the current stage into the threads, pools and processes of the standard library.
+"""Carries the current transaction into the threads, pools and processes of the standard library.
+
+A *stage* buffers the sends of a transaction (staging.py), and is kept in a context variable.
 
 Python copies context variables into tasks, but not into threads. A send from a thread would look
 like that of a web route, and bypass the transaction. So the first transaction of a process wraps
@@ -26,7 +28,7 @@ from ottla.app.staging import OTHER_PROCESS, Stage, current_stage, stage_at
 
 
 class _Job:
-    """A function that runs with a stage."""
+    """A function that runs in the transaction (`Stage`) of the code that submitted it."""
 
     def __init__(self, function: Callable[..., Any], stage: Stage | None = OTHER_PROCESS) -> None:
         self._function = function
@@ -44,7 +46,7 @@ class _Job:
 
 
 class _ChildMark:
-    """Is pickled with a spawned process, and sets the child's stage when the child unpickles it."""
+    """Travels with a spawned process, and forbids the child's sends when it is unpickled."""
 
     def __reduce__(self) -> tuple[Any, ...]:
         return _mark_child, ()
@@ -56,7 +58,10 @@ def _mark_child() -> None:
 
 @functools.cache
 def install() -> None:
-    """Wrap the methods, once. They stay wrapped, since other libraries may wrap them again."""
+    """Wrap the methods of the standard library that pass work to threads and processes.
+
+    This happens once. They stay wrapped, since other libraries may wrap them again.
+    """
     check_can_import()
     from concurrent.futures import Future, ThreadPoolExecutor
     from multiprocessing.pool import Pool

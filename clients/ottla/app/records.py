@@ -1,4 +1,4 @@
-"""What handlers receive and return, and what `App.send` returns."""
+"""The types that handlers receive and return, and the result of `App.send`."""
 
 from __future__ import annotations
 

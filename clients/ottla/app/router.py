@@ -113,7 +113,7 @@ class Router:
         - `ignore_unknown`: skip records that no handler accepts. Default: they are dead letters.
         - `dependencies`: they run for each call, as in ``[Depends(check)]``.
         """
-        if not all(isinstance(one, str | re.Pattern) for one in (topic, *more_topics)):
+        if not all(isinstance(name, str | re.Pattern) for name in (topic, *more_topics)):
             raise ConfigError(
                 'a listener needs topics, one in each argument: @app.listener("orders", "refunds")'
             )
@@ -126,7 +126,7 @@ class Router:
             self._declare(
                 Listener(
                     function,
-                    tuple(one for one in topics if not isinstance(one, re.Pattern)),
+                    tuple(name for name in topics if not isinstance(name, re.Pattern)),
                     group or "",
                     to=to,
                     workers=workers,
@@ -135,7 +135,9 @@ class Router:
                     batch=batch,
                     exactly_once=exactly_once,
                     queue=queue,
-                    patterns=tuple(one for one in topics if isinstance(one, re.Pattern)),
+                    patterns=tuple(
+                        pattern for pattern in topics if isinstance(pattern, re.Pattern)
+                    ),
                     retry_on=_errors(retry_on),
                     give_up_on=_errors(give_up_on),
                     pause_on_outage=pause_on_outage,
@@ -157,7 +159,7 @@ class Router:
         scopes = (self, *listener.scopes)
         listener = replace(listener, group=listener.group or self.name, scopes=scopes)
         _check_types(listener)
-        peer = next((one for one in self.listeners if _read_the_same(one, listener)), None)
+        peer = next((other for other in self.listeners if _read_the_same(other, listener)), None)
         self._add(listener if peer is None else merged(peer, listener))
         self._declared.append(listener)
         for parent in self._parents:
@@ -165,7 +167,7 @@ class Router:
 
     def _add(self, listener: Listener) -> None:
         """Add a listener. A listener that has gained a handler replaces its earlier version."""
-        kept = [one for one in self.listeners if not _read_the_same(one, listener)]
+        kept = [other for other in self.listeners if not _read_the_same(other, listener)]
         for other in kept:
             if other.group != listener.group:
                 continue
@@ -193,8 +195,10 @@ def _is_router(value: object) -> bool:
 
 
 def _read_the_same(first: Listener, second: Listener) -> bool:
-    mine, theirs = ({*one.topics, *one.patterns} for one in (first, second))
-    return first.group == second.group and mine == theirs
+    first_topics, second_topics = (
+        {*listener.topics, *listener.patterns} for listener in (first, second)
+    )
+    return first.group == second.group and first_topics == second_topics
 
 
 def _shared_topics(first: Listener, second: Listener) -> set[str]:
@@ -205,7 +209,7 @@ def _shared_topics(first: Listener, second: Listener) -> set[str]:
     names = {
         name for name in (*first.topics, *second.topics) if first.reads(name) and second.reads(name)
     }
-    return names | {one.pattern for one in first.patterns if one in second.patterns}
+    return names | {pattern.pattern for pattern in first.patterns if pattern in second.patterns}
 
 
 def _errors(errors: Any) -> Any:

@@ -143,8 +143,9 @@ class Sender:
         return sent.result()
 
     def check_can_wait(self) -> None:
-        """Raise SendError if the caller would wait for a report that only its own thread can
-        deliver.
+        """Raise SendError if the caller runs on the thread that delivers the producer's reports.
+
+        The caller would wait for itself.
         """
         if threading.current_thread() is self._thread:
             raise SendError(

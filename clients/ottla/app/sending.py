@@ -30,7 +30,10 @@ _SCHEMA_SECONDS_MAX: Final = 30.0
 
 
 class Template:
-    """The half of `App` that sends. Nothing connects before the first send."""
+    """The base class of `App` that sends records, like Spring's `KafkaTemplate`.
+
+    Nothing connects before the first send.
+    """
 
     listeners: list[Listener]
 

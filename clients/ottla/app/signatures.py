@@ -66,6 +66,7 @@ def is_async(function: Callable[..., Any]) -> bool:
 
 
 def yields(function: Callable[..., Any]) -> bool:
+    """Return whether the function, or a function that it wraps, is a generator."""
     return any(
         inspect.isgeneratorfunction(layer) or inspect.isasyncgenfunction(layer)
         for layer in _layers(function)

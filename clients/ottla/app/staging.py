@@ -25,12 +25,12 @@ This limit and the limit on records are inclusive.
 """
 
 Send = tuple[str, bytes | None, bytes | None, HeaderList | None, int]
-"""An output without its source."""
+"""A record to send: its topic, value, key, headers and partition."""
 
 
 @dataclass(slots=True)
 class Stage:
-    """Keeps what a handler with `exactly_once` sends, until its call has succeeded."""
+    """Buffers the sends of a handler with `exactly_once`, until its call has succeeded."""
 
     listener: Listener | None
     source: Source | None = None
@@ -41,7 +41,7 @@ class Stage:
     outputs: list[Output] = field(default_factory=list)
 
     def add(self, sends: Sequence[Send]) -> None:
-        """Keep all the sends, or raise SendError. Any thread may call this."""
+        """Buffer all the sends, or raise SendError. Any thread may call this."""
         with _lock:
             if (source := self.source) is None:
                 raise SendError(f"the send to topic {sends[0][0]} {self._refusal()}")
@@ -66,7 +66,7 @@ class Stage:
 
 
 class Block(Stage):
-    """Keeps what one app sends inside `with app.transaction()`."""
+    """Buffers the sends of one app inside `with app.transaction()`."""
 
     def __init__(self, app: object, outer: Stage | None) -> None:
         super().__init__(None, [])
@@ -102,16 +102,17 @@ class Block(Stage):
 
 
 OTHER_PROCESS: Final = Stage(None)
-"""Replaces a stage in a child process, and refuses the sends of all apps."""
+"""The stage of a child process that a transaction has started. It rejects all sends."""
 
 current_stage: ContextVar[Stage | None] = ContextVar("ottla_stage", default=None)
 _lock = threading.RLock()  # a signal handler may send
 
 
 def stage_at(caller: FrameType | None) -> Stage | None:
-    """Return the current stage, or None if `caller` runs in an interruption of that stage.
+    """Return the send buffer of the current transaction, or None if there is none.
 
-    A coroutine passes None, because its task has received the right stage.
+    The result is also None if `caller` is a signal handler or a finalizer that interrupts the
+    transaction. A coroutine passes None, because its task has received the right stage.
     """
     stage = current_stage.get()
     if stage is None or stage is OTHER_PROCESS:
@@ -121,7 +122,10 @@ def stage_at(caller: FrameType | None) -> Stage | None:
 
 
 def stage_of(stage: Stage | None, app: object, listeners: Sequence[Listener]) -> Stage | None:
-    """Return the innermost stage that belongs to this app, from `stage` outwards, or None."""
+    """Return the send buffer of this app's innermost transaction, or None.
+
+    The search goes from `stage` outwards.
+    """
     while isinstance(stage, Block):
         if stage.app is app:
             return stage

@@ -19,7 +19,9 @@ FROZEN_SECONDS: Final = 300.0
 """A loop or a consumer that is blocked for this long needs a restart of the process."""
 STATISTICS_SECONDS: Final = 3.0
 _FORGET_SECONDS: Final = 15.0
-"""A stall has ended if it is not seen again within this time, which exceeds a request's time-out.
+"""A stall has ended if it is not seen again within this time.
+
+The time is longer than a request's time-out.
 """
 
 
@@ -102,10 +104,10 @@ class Stalls:
         if self._users_callback and self._every and self._count % self._every == 0:
             self._users_callback(text)
         try:
-            found = msgspec.json.decode(text, type=_Statistics)
+            statistics = msgspec.json.decode(text, type=_Statistics)
         except msgspec.DecodeError:  # librdkafka does not escape the client id
             return
-        states = found.cgrp.get("state"), found.cgrp.get("join_state")
+        states = statistics.cgrp.get("state"), statistics.cgrp.get("join_state")
         unjoined = (
             f"it cannot join the group {self._group!r} (coordinator: {states[0]}, member: "
             f"{states[1]}); check the cluster, and that its topics exist"
@@ -113,15 +115,15 @@ class Stalls:
         self.note(
             "join", unjoined if self.expects_assignment and states != ("up", "steady") else None
         )
-        brokers = [one for one in found.brokers.values() if one.nodeid >= 0]
-        self.addresses = {one.nodename for one in brokers}
-        connected = {one.nodeid for one in brokers if one.state == "UP"}
+        brokers = [broker for broker in statistics.brokers.values() if broker.nodeid >= 0]
+        self.addresses = {broker.nodename for broker in brokers}
+        connected = {broker.nodeid for broker in brokers if broker.state == "UP"}
         self.positions, unreachable = {}, None
-        for name, topic in found.topics.items():
-            for index, one in topic.partitions.items():
-                if one.desired and one.broker in connected:
-                    is_active = one.fetch_state == "active"
-                    self.positions[name, index] = one.next_offset if is_active else -1
-                elif one.desired and (name, index) not in self.paused:
+        for name, topic in statistics.topics.items():
+            for index, partition in topic.partitions.items():
+                if partition.desired and partition.broker in connected:
+                    is_active = partition.fetch_state == "active"
+                    self.positions[name, index] = partition.next_offset if is_active else -1
+                elif partition.desired and (name, index) not in self.paused:
                     unreachable = f"it cannot reach a leader of {name}-{index}; check the cluster"
         self.note("leaders", unreachable)

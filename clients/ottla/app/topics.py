@@ -45,7 +45,7 @@ def check_cluster(connection: Connection, timeout: float, cancelled: threading.E
             if refusal.code() == KafkaError._AUTHENTICATION:
                 raise ConfigError(f"cannot log in at {connection.bootstrap}: {refusal.str()}")
     if not response.done() or response.exception() is not None:
-        reasons = [one.str() for one in errors if one.code() != KafkaError._ALL_BROKERS_DOWN]
+        reasons = [error.str() for error in errors if error.code() != KafkaError._ALL_BROKERS_DOWN]
         raise OttlaError(
             f"no broker responds at {connection.bootstrap} ({(reasons or ['time-out'])[-1]}); "
             "start a cluster with 'ottla up', or name one with OTTLA_BOOTSTRAP"
@@ -53,8 +53,7 @@ def check_cluster(connection: Connection, timeout: float, cancelled: threading.E
 
 
 def create_missing_topics(connection: Connection, topics: Sequence[str]) -> None:
-    """Request each topic's metadata as a producer does, so the cluster decides whether to create
-    it.
+    """Request the metadata of each topic, so that the cluster may create it automatically.
 
     This uses a separate client. A long-lived client would repeat the request, and so recreate a
     topic that was deleted.
@@ -77,13 +76,17 @@ def create_dead_letter_topic(connection: Connection, topic: str, source: str) ->
     # A metadata request for a deleted source topic must not recreate the topic.
     admin = AdminClient({**connection.common(), "allow.auto.create.topics": False})
     try:
-        known = admin.list_topics(source, timeout=_REQUEST_SECONDS).topics[source]
+        metadata = admin.list_topics(source, timeout=_REQUEST_SECONDS).topics[source]
         settings = {"cleanup.policy": "delete"}
         with contextlib.suppress(KafkaException, KeyError):
             resource = ConfigResource("topic", source)
-            found = admin.describe_configs([resource], request_timeout=_REQUEST_SECONDS)[resource]
-            settings[_SIZE] = str(min(int(found.result()[_SIZE].value) + _HEADER_BYTES, 2**31 - 1))
-        wanted = NewTopic(topic, len(known.partitions) or -1, -1, config=settings)
+            response = admin.describe_configs([resource], request_timeout=_REQUEST_SECONDS)[
+                resource
+            ]
+            settings[_SIZE] = str(
+                min(int(response.result()[_SIZE].value) + _HEADER_BYTES, 2**31 - 1)
+            )
+        wanted = NewTopic(topic, len(metadata.partitions) or -1, -1, config=settings)
         admin.create_topics([wanted], request_timeout=_REQUEST_SECONDS)[topic].result()
     except KafkaException as error:
         if error.args[0].code() != KafkaError.TOPIC_ALREADY_EXISTS:

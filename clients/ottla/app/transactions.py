@@ -167,8 +167,8 @@ class Committer:
         deadline, transactional_id = _Deadline(), f"{self._name}-{uuid.uuid4().hex}"
         try:
             producer = BatchProducer(self._connection.producer(), deadline, transactional_id)
-        except KafkaException as wrong:
-            return self._not_committed(f"config is wrong: {wrong.args[0].str()}")
+        except KafkaException as config_error:
+            return self._not_committed(f"config is wrong: {config_error.args[0].str()}")
         return self._attempt(producer, deadline, outputs, ends_at, is_new=True)
 
     def _attempt(

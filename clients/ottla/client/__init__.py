@@ -1,5 +1,6 @@
-"""A small synchronous Kafka client over blocking sockets: `Producer`, `TransactionalProducer`,
-`Consumer`, `ShareConsumer` and `Admin`.
+"""A small synchronous Kafka client over blocking sockets.
+
+Its classes are `Producer`, `TransactionalProducer`, `Consumer`, `ShareConsumer` and `Admin`.
 
 It needs neither threads nor an event loop, and talks to any Kafka-compatible cluster::
 

@@ -190,9 +190,9 @@ class Admin(ClientContext):
 
         def attempt() -> list[TopicDescription]:
             topics = self._cluster.metadata(None).topics
-            found = [describe_topic(topic) for topic in topics if not topic.error_code]
+            descriptions = [describe_topic(topic) for topic in topics if not topic.error_code]
             return sorted(
-                (topic for topic in found if internal or not topic.internal),
+                (topic for topic in descriptions if internal or not topic.internal),
                 key=lambda topic: topic.name,
             )
 
@@ -210,7 +210,7 @@ class Admin(ClientContext):
 
         def attempt() -> list[TopicDescription] | ProtocolError:
             results = {topic.name: topic for topic in self._cluster.metadata(names).topics}
-            found: list[TopicDescription] = []
+            descriptions: list[TopicDescription] = []
             for name in names:
                 topic = results.get(name)
                 code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION if topic is None else topic.error_code
@@ -219,8 +219,8 @@ class Admin(ClientContext):
                     if code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
                         return failure  # producers retry this error, a description does not
                     raise failure
-                found.append(describe_topic(topic))
-            return found
+                descriptions.append(describe_topic(topic))
+            return descriptions
 
         result = self._cluster.retry("describing topics", attempt)
         if isinstance(result, ProtocolError):
@@ -424,10 +424,10 @@ class Admin(ClientContext):
         accounts.change_password(self._cluster, user, current_password, new_password)
 
     def describe_accounts(self, names: Sequence[str] | None = None) -> list[Account]:
-        """Return the groups and cut-offs of these users, or of all who have any. Names have no
-        ``User:``.
+        """Return the user groups and the cut-off state of these users.
 
-        The list is empty for Apache Kafka, and before Ottla 0.3.
+        Without `names`, return all users who are in a group or cut off. Names have no ``User:``
+        prefix. The list is empty for Apache Kafka, and before Ottla 0.3.
         """
         return accounts.describe_accounts(self._cluster, names)
 
@@ -553,10 +553,10 @@ class Admin(ClientContext):
     ) -> list[transactions.ActiveProducer]:
         """Select the producers whose open transaction is unknown to every coordinator."""
         now_ms = self._options.clock.timestamp_ms()
-        found = transactions.find_hanging(self._cluster, producers, older_than_ms, now_ms)
+        hanging = transactions.find_hanging(self._cluster, producers, older_than_ms, now_ms)
         # The coordinator of a mirrored transaction is at the source.
-        mirrored = {*filter(self.mirror_of, {one.topic for one in found})}
-        return [one for one in found if one.topic not in mirrored]
+        mirrored = {*filter(self.mirror_of, {producer.topic for producer in hanging})}
+        return [producer for producer in hanging if producer.topic not in mirrored]
 
     def abort_transaction(self, producer: transactions.ActiveProducer) -> None:
         """Write an abort marker for a producer's transaction in one partition."""
@@ -580,13 +580,16 @@ class Admin(ClientContext):
         return reassignments.list_reassignments(self._cluster)
 
     def has_goals(self) -> bool:
-        """Return whether the cluster pursues goals, which needs metadata.version 29."""
+        """Return whether the cluster supports goals for moving replicas (metadata.version 29)."""
         return moves.has_goals(self._cluster)
 
     def set_goals(
         self, goals: Sequence[Goal], *, rate: int | None = None, validate_only: bool = False
     ) -> list[planner.Change]:
-        """Set all goals or none, and return their plan. `rate` is in bytes per second."""
+        """Set goals for the placement of replicas, and return the planned moves.
+
+        Either all goals are set or none. `rate` is in bytes per second.
+        """
         return moves.set_goals(self._cluster, goals, rate, validate_only)
 
     def withdraw_goals(
@@ -602,11 +605,14 @@ class Admin(ClientContext):
         rate: int | None = None,
         validate_only: bool = False,
     ) -> list[planner.Change]:
-        """Begin all moves or none. Their `rate`, in bytes per second, ends with them."""
+        """Begin to move partitions to the `targets` replicas, and return the changes.
+
+        Either all moves begin or none. `rate` limits these moves, in bytes per second.
+        """
         return moves.reassign(self._cluster, targets, rate, validate_only)
 
     def move_status(self) -> MoveStatus:
-        """Return the goals of operators, and what they and all moves wait for."""
+        """Return the goals that operators have set, and what the goals and moves wait for."""
         return moves.status(self._cluster)
 
     def move_losses(self, broker_id: int) -> list[Loss]:
@@ -616,7 +622,7 @@ class Admin(ClientContext):
     def give_up_replicas(
         self, broker_id: int, partitions: Sequence[TopicPartition], *, validate_only: bool = False
     ) -> None:
-        """Accept the `move_losses` of these partitions, so that their moves end."""
+        """Accept the possible data loss that `move_losses` reports, so that these moves end."""
         moves.give_up(self._cluster, broker_id, partitions, validate_only)
 
     def broker_holdings(self, broker_id: int) -> Holdings:
@@ -746,28 +752,38 @@ class Admin(ClientContext):
         return backup.preview_retirement(self._cluster, cluster_id)
 
     def undelete_backup(self, subject: str, *, validate_only: bool = False) -> str:
-        """Keep a retired cluster with this id, or a restore point with this generation or former
-        name. Returns a sentence."""
+        """Cancel the pending deletion of a retired cluster's backups or of a restore point.
+
+        `subject` is the cluster's id, or the point's generation or former name. Returns a sentence
+        that describes the result.
+        """
         return backup.undelete(self._cluster, subject, validate_only)
 
     def take_over_archive(self, *, validate_only: bool = False) -> list[str]:
-        """Let a cluster that may only read its archive back up under a new id. Nothing is deleted.
-        Returns a sentence for each change."""
+        """Let a cluster that may only read its archive write backups to it, under a new id.
+
+        Nothing is deleted. Returns a sentence for each change.
+        """
         return backup.take_over(self._cluster, validate_only)
 
     def repair_archive(self, *, validate_only: bool = False) -> list[str]:
-        """Read the whole archive, and give up its lost and damaged objects. What brokers still
-        have is uploaded anew. Returns a sentence for each change."""
+        """Read the whole archive, and discard the objects that are lost or damaged.
+
+        Brokers upload the data again if they still have it. Returns a sentence for each change.
+        """
         return backup.repair(self._cluster, validate_only)
 
     def restore(self, request: RestoreRequest) -> RestorePlan:
-        """Create topics from a restore point. They serve when `restore_progress` reports them as
-        finished."""
+        """Create topics from a restore point.
+
+        Clients can use the topics once `restore_progress` reports them as finished.
+        """
         return backup.restore(self._cluster, request)
 
     def restore_progress(self) -> list[TopicProgress]:
-        """Return the topics that are restored and not released, with the bytes of all their
-        replicas.
+        """Return the progress of each restored topic that `release_restores` has not released.
+
+        The sizes are summed over all replicas.
         """
         return backup.restore_progress(self._cluster)
 
@@ -823,9 +839,11 @@ class Admin(ClientContext):
         wait_seconds: float = 15.0,
         on_progress: Callable[[int, int], None] | None = None,
     ) -> mirror.Verification:
-        """Compare both sides of a link. Waits `wait_seconds` for what is not copied yet.
+        """Compare the topics of a mirror link with their source.
 
-        `on_progress` receives the numbers of compared offsets and of all offsets."""
+        The comparison waits up to `wait_seconds` for records that are not copied yet. `on_progress`
+        receives the numbers of compared offsets and of all offsets.
+        """
         return mirror.verify(self._cluster, name, topics, round(wait_seconds * 1000), on_progress)
 
     def pause_mirror(self, name: str, *, validate_only: bool = False) -> Link:
@@ -856,7 +874,10 @@ class Admin(ClientContext):
         keep_offsets: bool = False,
         validate_only: bool = False,
     ) -> SwitchReport:
-        """Open copies for writes if they equal an idle source. Raises SwitchError otherwise."""
+        """Make mirrored topics writable, if they equal their source and the source is idle.
+
+        Raises SwitchError otherwise.
+        """
         return mirror.switch(
             self._cluster,
             "promote",
@@ -870,7 +891,7 @@ class Admin(ClientContext):
     def fail_over_mirror(
         self, name: str, topics: Sequence[str] = (), *, validate_only: bool = False
     ) -> SwitchReport:
-        """Open copies for writes without the source, and report what they may lack.
+        """Make mirrored topics writable without the source, and report what they may lack.
 
         Raises SwitchError if there are obstacles.
         """
@@ -879,7 +900,7 @@ class Admin(ClientContext):
     def reverse_mirror(
         self, request: ReverseRequest, *, validate_only: bool = False
     ) -> ReverseReport:
-        """Let this cluster, a former source, follow the promoted cluster.
+        """Let this cluster, the former source of a mirror, copy from the promoted cluster.
 
         Raises SwitchError if there are obstacles.
         """
@@ -916,7 +937,7 @@ class Admin(ClientContext):
     def reset_damage_count(
         self, broker_id: int | None = None, *, validate_only: bool = False
     ) -> list[ScrubStatus]:
-        """Forget how often the disks have damaged data."""
+        """Reset the brokers' counters of the damage that they have found on their disks."""
         return self._scrub("reset-count", None, broker_id, validate_only=validate_only)
 
     def give_up_damage(
@@ -949,7 +970,9 @@ class Admin(ClientContext):
     def _scrub(
         self, action: str, topic: str | None, broker_id: int | None, *, validate_only: bool
     ) -> list[ScrubStatus]:
-        registered = [one.broker_id for one in self.describe_cluster(include_fenced=True).brokers]
+        registered = [
+            broker.broker_id for broker in self.describe_cluster(include_fenced=True).brokers
+        ]
         return scrub.on_each(self._cluster, registered, action, topic, broker_id, validate_only)
 
     def _server_timeout_ms(self) -> int:

@@ -1,5 +1,4 @@
-"""Settings of topics, brokers, groups and metrics subscriptions: their values, the sources of the
-values, and changes."""
+"""Describes and changes the settings of topics, brokers, groups and metrics subscriptions."""
 
 from __future__ import annotations
 
@@ -123,10 +122,10 @@ def describe_configs(
             entries += [_entry(config) for config in result.configs]
         return sorted(entries, key=lambda entry: entry.name)
 
-    found = cluster.retry(f"describing the settings of {resource}", attempt)
-    if isinstance(found, ProtocolError):
-        raise found
-    return found
+    outcome = cluster.retry(f"describing the settings of {resource}", attempt)
+    if isinstance(outcome, ProtocolError):
+        raise outcome
+    return outcome
 
 
 def describe_own_configs(
@@ -136,27 +135,29 @@ def describe_own_configs(
 
     A topic that does not exist is left out.
     """
-    found: dict[str, dict[str, str] | None] = {}
+    settings: dict[str, dict[str, str] | None] = {}
 
     def attempt(batch: Sequence[str]) -> None:
         request = DescribeConfigsRequest(
-            [DescribeConfigsResource(kind, one, None) for one in batch]
+            [DescribeConfigsResource(kind, name, None) for name in batch]
         )
         for result in cluster.ask(
             ApiKey.DESCRIBE_CONFIGS, request, DescribeConfigsResponse
         ).results:
             name = result.resource_name
             if result.error_code in _FORBIDDEN:
-                found[name] = None
+                settings[name] = None
             elif result.error_code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
                 check_code(result.error_code, str(ConfigResource(kind, name)), result.error_message)
-                own = (one for one in result.configs if one.config_source in _OWN_SOURCES)
-                found[name] = {one.name: one.value or "" for one in own}
+                own_entries = (
+                    entry for entry in result.configs if entry.config_source in _OWN_SOURCES
+                )
+                settings[name] = {entry.name: entry.value or "" for entry in own_entries}
 
     for start in range(0, len(names), _RESOURCES_PER_REQUEST):
         batch = names[start : start + _RESOURCES_PER_REQUEST]
         cluster.retry("describing settings", partial(attempt, batch))
-    return found
+    return settings
 
 
 def alter_configs(

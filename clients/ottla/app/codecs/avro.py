@@ -63,8 +63,8 @@ class AvroSerde:
     def _parse(self, schema: Any, named: dict[str, Any]) -> Any:
         for reference in schema.references or ():
             if reference.name not in named:
-                found = self._registry.get_version(reference.subject, reference.version, True)
-                self._parse(found.schema, named)
+                version = self._registry.get_version(reference.subject, reference.version, True)
+                self._parse(version.schema, named)
         return parse_schema(json.loads(schema.schema_str), named)
 
 
@@ -93,7 +93,7 @@ class _Shape:
             case {"name": name, "fields": fields}:
                 if name not in self._records:
                     self._records[name] = None
-                    self._records[name] = sum(self.has_bytes(one["type"]) for one in fields) > 0
+                    self._records[name] = sum(self.has_bytes(field["type"]) for field in fields) > 0
                 self.is_recursive |= self._records[name] is None
                 return self._records[name] is not False
         return True

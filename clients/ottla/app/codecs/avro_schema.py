@@ -66,7 +66,7 @@ def _schema(node: nodes.Type, named: dict[str, Any], place: str) -> Any:
             return _schema(nodes.type_info(type(node.values[0])), named, place)
         case nodes.EnumType():
             symbols = [member.value for member in node.cls]
-            if not all(isinstance(one, str) and _NAME.fullmatch(one) for one in symbols):
+            if not all(isinstance(symbol, str) and _NAME.fullmatch(symbol) for symbol in symbols):
                 return _schema(nodes.type_info(type(symbols[0])), named, place)
             enum = {"type": "enum", "name": _name(node.cls), "symbols": symbols}
             return enum if _is_new(node.cls, named) else enum["name"]
@@ -84,7 +84,11 @@ def _record(cls: Any, fields: tuple[nodes.Field, ...], named: dict[str, Any]) ->
     name = _name(cls)
     if not _is_new(cls, named):
         return name
-    return {"type": "record", "name": name, "fields": [_field(one, named, name) for one in fields]}
+    return {
+        "type": "record",
+        "name": name,
+        "fields": [_field(field, named, name) for field in fields],
+    }
 
 
 def _field(field: nodes.Field, named: dict[str, Any], owner: str) -> dict[str, Any]:
@@ -106,7 +110,7 @@ def _field(field: nodes.Field, named: dict[str, Any], owner: str) -> dict[str, A
             kind = member
         if kind in _DEFAULT_TYPES.get(type(default), ()):
             if isinstance(schema, list):  # the default of a union belongs to its first member
-                result["type"] = [member, *(one for one in schema if one is not member)]
+                result["type"] = [member, *(other for other in schema if other is not member)]
             return {**result, "default": default}
     return result
 

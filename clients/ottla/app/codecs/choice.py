@@ -109,7 +109,7 @@ def _split(annotation: Any) -> tuple[Any, bool, Format | None]:
         return kind, is_optional, format
     if origin in (Union, UnionType):
         kinds, optional, formats = zip(
-            *(_split(one) for one in arguments if one is not NoneType), strict=True
+            *(_split(member) for member in arguments if member is not NoneType), strict=True
         )
         if len(set(formats)) > 1:
             raise ConfigError(f"the members of {annotation} have different formats; choose one")

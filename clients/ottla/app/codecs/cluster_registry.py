@@ -64,7 +64,8 @@ def address_of(connection: Mapping[str, Any], security: Security) -> RegistryAdd
 def admin_of(connection: Mapping[str, Any], security: Security) -> Admin:
     """Return Ottla's own client for the cluster that librdkafka's settings name."""
     bootstrap = ",".join(
-        one.strip().rpartition("://")[2] for one in connection["bootstrap.servers"].split(",")
+        address.strip().rpartition("://")[2]
+        for address in connection["bootstrap.servers"].split(",")
     )
     return Admin(bootstrap, timeout_seconds=_SECONDS_MAX, security=security)
 

@@ -58,16 +58,16 @@ def complete(data: bytes, requests: Requests, registry: SchemaRegistry) -> bytes
     from confluent_kafka.schema_registry import Schema
 
     registry.open()
-    found: dict[str, Any] = {}
+    registered: dict[str, Any] = {}
     for request in requests:
         references = [
-            {**one, "version": found[one["subject"]].version}
-            for one in request["schema"].get("references", ())
+            {**reference, "version": registered[reference["subject"]].version}
+            for reference in request["schema"].get("references", ())
         ]
         schema = Schema.from_dict({**request["schema"], "references": references})
         send = getattr(registry, _METHODS[request["action"]])
-        found[request["subject"]] = send(request["subject"], schema, normalize_schemas=False)
-    schema_id: int = found[requests[-1]["subject"]].schema_id
+        registered[request["subject"]] = send(request["subject"], schema, normalize_schemas=False)
+    schema_id: int = registered[requests[-1]["subject"]].schema_id
     return data[:1] + schema_id.to_bytes(4) + data[5:]
 
 

@@ -55,7 +55,7 @@ def decoders(
 
 
 def _is_choice_of_texts(kind: Any) -> bool:
-    return get_origin(kind) is Literal and all(type(one) is str for one in get_args(kind))
+    return get_origin(kind) is Literal and all(type(choice) is str for choice in get_args(kind))
 
 
 def unexpected_tombstone(kind: object) -> UndecodableError:

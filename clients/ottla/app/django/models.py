@@ -1,4 +1,4 @@
-"""The tables of the outbox. `ottla.app.relay.tables` has their statements."""
+"""The Django models of the outbox's tables. `ottla.app.relay.tables` has the SQL that uses them."""
 
 from django.db import models
 

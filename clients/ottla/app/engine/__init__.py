@@ -1,1 +1,1 @@
-"""Runs a listener as a member of a consumer group. ../README.md describes how."""
+"""Runs a listener as a member of a consumer group. ../README.md describes the design."""

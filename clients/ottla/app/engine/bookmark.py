@@ -1,4 +1,4 @@
-"""Which records of a partition are finished, in the form of a committed offset and its metadata.
+"""Encodes a *bookmark*: the finished records of a partition, as a committed offset with metadata.
 
 Records finish out of order, and an offset can only name the first unfinished one. The metadata
 names the others, so that the next owner of the partition does not repeat finished records::
@@ -43,6 +43,7 @@ class Bookmark:
     end_offset: int = 0
     unfinished: tuple[int, ...] = ()
     holder: str | None = None
+    """The name of the previous owner, if that member still runs a call for the partition."""
 
     @property
     def offset(self) -> int:
@@ -77,7 +78,8 @@ class Bookmark:
 
 
 def fits(records: int, span: int) -> bool:
-    """Whether metadata can name any `records` offsets among `span` consecutive ones.
+    """Return whether a bookmark's metadata can name any `records` offsets among `span` consecutive
+    ones.
 
     A step of size s has at most 1 + log32(s) digits, so steps of equal size are the worst case.
     """

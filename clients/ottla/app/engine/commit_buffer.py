@@ -1,5 +1,8 @@
 """Collects the outputs of finished records, and passes them to the writer in commit batches.
 
+A *commit batch* has the answers and dead letters that are written before one offset commit. A
+*bookmark* is the offset to commit for a partition (bookmark.py).
+
 A record's outputs enter the buffer in the same step of the loop in which the scheduler learns that
 the record is finished. So the bookmarks of a commit batch cover exactly the outputs up to that
 batch.
@@ -28,12 +31,13 @@ from ottla.app.outputs import Output, Outputs
 COMMIT_SECONDS: Final = 0.2
 BATCH_RECORDS_MAX: Final = 16_000
 TRANSACTION_RECORDS_MAX: Final = 20_000
-"""The most records in a commit batch with `exactly_once`, where each commit batch costs several
-round trips.
+"""The most records in a commit batch with `exactly_once`.
+
+The limit is higher, since each transaction costs several round trips.
 """
 BATCH_BYTES_MAX: Final = 8 * 2**20
 BATCH_SOURCE_BYTES_MAX: Final = 64 * 2**20
-"""The most bytes of the records that a commit batch answers.
+"""The most bytes of the consumed records whose outputs are in one commit batch.
 
 These records stay in memory, since a record becomes a dead letter if a broker rejects its answer.
 """
@@ -50,8 +54,9 @@ class CommitBuffer:
 
     def __init__(self, writer: Writer, scheduler: Scheduler[Message], exactly_once: bool) -> None:
         self.held: dict[PartitionQueue[Message], float] = {}
-        """The revoked partitions that are held for a call in progress, each with the time at which
-        its hold began (handover.py).
+        """The revoked partitions whose next owner must wait for a call in progress (handover.py).
+
+        Each maps to the time at which the wait began.
         """
         self._hold_changed: set[PartitionQueue[Message]] = set()
         self._records_max = TRANSACTION_RECORDS_MAX if exactly_once else BATCH_RECORDS_MAX
@@ -70,7 +75,7 @@ class CommitBuffer:
 
     @property
     def has_capacity(self) -> bool:
-        """Whether a run may start."""
+        """Whether the commit batch is below its limits, so that handlers may start more calls."""
         return (
             len(self._batch.answers) + len(self._batch.dead_letters) < self._records_max
             and self._batch.value_bytes < BATCH_BYTES_MAX
@@ -96,9 +101,9 @@ class CommitBuffer:
         self._is_due.set()
 
     def hold(self, queue: PartitionQueue[Message]) -> None:
-        """Hold a partition, so that its next owner waits.
+        """Make the next owner of a revoked partition wait for a call that is still in progress.
 
-        The hold applies from the next commit on.
+        This applies from the next commit on.
         """
         self.held.setdefault(queue, time.monotonic())
         self._hold_changed.add(queue)

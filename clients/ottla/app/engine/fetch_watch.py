@@ -31,27 +31,27 @@ class FetchWatch:
         partition for a long time.
         """
         stalls, before = self._stalls, self._positions
-        if stalls.positions is before or not all(one.done() for one in self._ends.values()):
+        if stalls.positions is before or not all(future.done() for future in self._ends.values()):
             return
         self._positions = stalls.positions
         ends = {
-            (one.topic, one.partition): response.result().offset
-            for one, response in self._ends.items()
+            (requested.topic, requested.partition): response.result().offset
+            for requested, response in self._ends.items()
             if response.exception() is None
         }
-        resting = []
+        unchanged = []
         for partition, offset in self._positions.items():
             text = None
             if before.get(partition) == offset and partition not in stalls.paused:
-                resting.append(TopicPartition(*partition))
+                unchanged.append(TopicPartition(*partition))
                 if partition not in ends or ends[partition] > offset:
                     text = f"it cannot fetch {partition[0]}-{partition[1]}; see its leader's log"
             stalls.note(partition, text)
         self._ends = {}
-        if resting:
+        if unchanged:
             latest: OffsetSpec = OffsetSpec.latest()  # type: ignore[no-untyped-call]
             self._ends = self._admin.list_offsets(
-                dict.fromkeys(resting, latest),
+                dict.fromkeys(unchanged, latest),
                 isolation_level=self._isolation,
                 request_timeout=_REQUEST_SECONDS,
             )

@@ -1,4 +1,4 @@
-"""Keeps one session of a listener running, and replaces a session that fails."""
+"""Keeps a listener in its consumer group, and replaces its `Session` after a failure."""
 
 from __future__ import annotations
 
@@ -23,7 +23,10 @@ from ottla.core.errors import OttlaError
 logger = logging.getLogger("ottla.app")
 
 _JOIN_SECONDS: Final = 1.0
-"""How long a start waits for a refusal. A rebalance can take much longer, and is no failure."""
+"""How long a start waits to see whether the group rejects the member.
+
+A rebalance can take much longer, and is no failure.
+"""
 _PREPARE_SECONDS: Final = 10.0
 """How long a start waits to learn where the topics end, so that `latest` skips no later record."""
 _BACKOFF_MS_MAX: Final = 10_000

@@ -79,12 +79,12 @@ class HeldPartitions:
         members = self._members()  # read first, since a holder commits before it leaves
         free = {}
         with contextlib.suppress(KafkaException):
-            wanted = [TopicPartition(*one) for one in self.since]
-            for one in self._consumer.committed(wanted, _REQUEST_SECONDS):
-                partition, bookmark = (one.topic, one.partition), bookmark_of(one)
+            wanted = [TopicPartition(*held) for held in self.since]
+            for committed in self._consumer.committed(wanted, _REQUEST_SECONDS):
+                partition, bookmark = (committed.topic, committed.partition), bookmark_of(committed)
                 is_held = bookmark.holder and (members is None or bookmark.holder in members)
                 is_overdue = time.monotonic() - self.since[partition] > self._wait_seconds_max
-                if one.error is None and (is_overdue or not is_held):
+                if committed.error is None and (is_overdue or not is_held):
                     del self.since[partition]
                     free[partition] = bookmark
                     self._finished_below[partition] = bookmark.offset

@@ -75,8 +75,9 @@ _FINAL: Final = (
 )
 """The errors after which repeating a request cannot help."""
 _UNREADABLE: Final = (KafkaError._BAD_MSG, KafkaError._BAD_COMPRESSION)
-"""The errors of an unreadable batch. librdkafka may skip such a batch, so the session must end
-before it commits a later offset.
+"""The errors of an unreadable batch.
+
+librdkafka may skip such a batch, so the session must end before it commits a later offset.
 """
 
 
@@ -133,7 +134,7 @@ class Member:
         assumed.
         """
         self.failed_probes = 0
-        """The number of consecutive probes to which no broker responded while no records arrived.
+        """The number of consecutive requests to which no broker responded while no records arrived.
         """
         self.hold_seconds_max = float(settings.get("max.poll.interval.ms", 300_000)) / 1000
         if instance := settings.get("group.instance.id"):  # each listener is a separate member
@@ -178,7 +179,7 @@ class Member:
 
     @property
     def holder_name(self) -> str:
-        """The name of this member in a bookmark.
+        """The name by which this member's commits say that it still works on a revoked partition.
 
         Once this property has been read, the member must keep its id.
         """
@@ -222,10 +223,10 @@ class Member:
         The fetch omits the partitions in `left_out`.
         """
 
-        def order() -> None:
+        def set_request() -> None:
             self._left_out = left_out
 
-        self._jobs.put(order)
+        self._jobs.put(set_request)
 
     def commit(self, offsets: list[TopicPartition]) -> None:
         """Commit and wait. Raises KafkaException, MembershipLost or TopicReplaced."""
@@ -366,7 +367,7 @@ class Member:
             self._consumer.subscribe(self._topics, self._on_assign, self._on_revoke, self._on_lost)
 
     def _poll_until_closed(self) -> None:
-        ordered_at = positions_at = matched_at = time.monotonic()
+        polled_at = positions_at = matched_at = time.monotonic()
         while not (self._is_closing or self._is_lost):
             self._verify_topics(_IDLE_VERIFY_SECONDS)
             if self._has_patterns and time.monotonic() - matched_at > self._refresh_seconds:
@@ -386,8 +387,8 @@ class Member:
             if self._left_out is not None:
                 self._pause(self._assigned & self._left_out)
                 self._poll()
-                ordered_at = time.monotonic()
-            elif time.monotonic() - ordered_at > _UNPOLLED_SECONDS_MAX:
+                polled_at = time.monotonic()
+            elif time.monotonic() - polled_at > _UNPOLLED_SECONDS_MAX:
                 self._pause(set(self._assigned))
                 self._poll()
 
@@ -402,16 +403,18 @@ class Member:
         return int.from_bytes(metadata[7:11], sys.byteorder, signed=True) > 0
 
     def _report_positions(self) -> None:
-        found = self._consumer.position([TopicPartition(*one) for one in self._assigned])
-        positions = {(one.topic, one.partition): one.offset for one in found}
+        offsets = self._consumer.position(
+            [TopicPartition(*partition) for partition in self._assigned]
+        )
+        positions = {(position.topic, position.partition): position.offset for position in offsets}
         self._report(self._owner.on_positions, positions)
 
     def _pause(self, wanted: set[Partition]) -> None:
         wanted = wanted | self._held.since.keys()
         if added := wanted - self._paused:
-            self._consumer.pause([TopicPartition(*one) for one in added])
+            self._consumer.pause([TopicPartition(*partition) for partition in added])
         if removed := self._paused - wanted:
-            self._consumer.resume([TopicPartition(*one) for one in removed])
+            self._consumer.resume([TopicPartition(*partition) for partition in removed])
         self._paused = self._stalls.paused = wanted
 
     def _poll(self) -> None:
@@ -444,7 +447,7 @@ class Member:
         self._report(self._owner.on_records, fetched)
 
     def _probe(self) -> None:
-        """Find out whether the topics are idle or the cluster is silent."""
+        """Request metadata, to distinguish idle topics from an unreachable cluster."""
         if time.monotonic() - self._probed_at > _PROBE_SECONDS and not self._is_lost:
             try:
                 self._consumer.list_topics(
@@ -457,8 +460,7 @@ class Member:
             self._probed_at = time.monotonic()
 
     def _check_addresses(self) -> None:
-        """Raise BrokersMoved if the consumer's probes keep failing but the admin client reaches a
-        broker.
+        """Raise BrokersMoved if the consumer reaches no broker but the admin client does.
 
         Only the admin client returns to the bootstrap servers, so only that client finds moved
         brokers.
@@ -473,8 +475,8 @@ class Member:
         topics = [(self._topics[0], messages)] if is_one_topic else groupby(messages, Message.topic)
         return [
             ((topic, index), list(records))
-            for topic, of_topic in topics
-            for index, records in groupby(of_topic, Message.partition)
+            for topic, topic_messages in topics
+            for index, records in groupby(topic_messages, Message.partition)
         ]
 
     def _is_record(self, message: Message) -> bool:
@@ -503,19 +505,19 @@ class Member:
         try:
             if self._assigned or self._may_hold:
                 self._check_membership()
-            found = self._insist("the committed offsets", lambda: self._starts(partitions))
+            offsets = self._insist("the committed offsets", lambda: self._starts(partitions))
         except Exception as error:
             self._lose(error)
             return
         # Explicit offsets keep librdkafka from reading newer commits than those of the bookmarks.
-        starts = [TopicPartition(one.topic, one.partition, one.offset) for one in found]
+        starts = [TopicPartition(entry.topic, entry.partition, entry.offset) for entry in offsets]
         if self._is_incremental:
             self._consumer.incremental_assign(starts)
         else:
             self._consumer.assign(starts)
-        bookmarks = {(one.topic, one.partition): bookmark_of(one) for one in found}
+        bookmarks = {(entry.topic, entry.partition): bookmark_of(entry) for entry in offsets}
         self._assigned |= bookmarks.keys()
-        for partition in [one for one, bookmark in bookmarks.items() if bookmark.holder]:
+        for partition in [key for key, bookmark in bookmarks.items() if bookmark.holder]:
             del bookmarks[partition]
             self._held.add(partition)
         self._pause(self._paused)
@@ -523,32 +525,33 @@ class Member:
         self.has_joined, self.failed_probes = True, 0
 
     def _starts(self, partitions: list[TopicPartition]) -> list[TopicPartition]:
-        """Return the offsets at which the partitions start, which are usually the committed
-        offsets. This also waits for an open transaction of the previous owner.
+        """Return the offsets at which the partitions start, usually the committed offsets.
+
+        This also waits for an open transaction of the previous owner.
         """
         if not partitions:
             return []
         self._verify_topics()
-        found = self._consumer.committed(partitions, _REQUEST_SECONDS)
-        for one in found:
-            if one.error is not None:
-                if one.error.code() == KafkaError.UNKNOWN_TOPIC_OR_PART:
-                    raise TopicReplaced(one.topic)
-                raise KafkaException(one.error)
-        if self._origin.is_latest and (new := [one for one in found if one.offset < 0]):
-            for one in new:
-                partition = (one.topic, one.partition)
-                one.offset = self._origin.offset(partition, self._watch.ids.get(one.topic))
+        offsets = self._consumer.committed(partitions, _REQUEST_SECONDS)
+        for entry in offsets:
+            if entry.error is not None:
+                if entry.error.code() == KafkaError.UNKNOWN_TOPIC_OR_PART:
+                    raise TopicReplaced(entry.topic)
+                raise KafkaException(entry.error)
+        if self._origin.is_latest and (new := [entry for entry in offsets if entry.offset < 0]):
+            for entry in new:
+                partition = (entry.topic, entry.partition)
+                entry.offset = self._origin.offset(partition, self._watch.ids.get(entry.topic))
             self._commit(new)  # otherwise the next owner would begin at a later end offset
         if (starts := self._origin.start_offsets) is not None:
-            for one in found:
-                one.offset = starts.clamp(one.topic, one.partition, one.offset)
-        return found
+            for entry in offsets:
+                entry.offset = starts.clamp(entry.topic, entry.partition, entry.offset)
+        return offsets
 
     def _on_revoke(self, _: Consumer, partitions: list[TopicPartition]) -> None:
         if self._is_closing or self._is_lost:
             return
-        revoked = [(one.topic, one.partition) for one in partitions]
+        revoked = [(revocation.topic, revocation.partition) for revocation in partitions]
         released = threading.Event()
         self._report(self._owner.on_revoked, revoked, released.set)
         while not (released.is_set() or self._is_closing):

@@ -55,28 +55,30 @@ class Origin:
         partitions = []
         for topic, response in responses.items():
             try:
-                found = response.result()
+                description = response.result()
             except KafkaException as error:
                 if error.args[0].code() != KafkaError.UNKNOWN_TOPIC_OR_PART:
                     raise
             else:
-                self._ids[topic] = str(found.topic_id)
-                partitions += [TopicPartition(topic, one.id) for one in found.partitions]
+                self._ids[topic] = str(description.topic_id)
+                partitions += [
+                    TopicPartition(topic, partition.id) for partition in description.partitions
+                ]
         committed = consumer.committed(partitions, _REQUEST_SECONDS) if partitions else []
         last_read: dict[str, int] = {}
-        for one in committed:
-            if one.error is not None:
-                raise KafkaException(one.error)
-            if one.offset >= 0:
-                last_read[one.topic] = max(one.partition, last_read.get(one.topic, 0))
+        for entry in committed:
+            if entry.error is not None:
+                raise KafkaException(entry.error)
+            if entry.offset >= 0:
+                last_read[entry.topic] = max(entry.partition, last_read.get(entry.topic, 0))
         # Some partitions were added while the group did not run: those after the last partition
         # with an offset, and those of further topics of a pattern that has offsets.
         if last_read.keys() - self._named_topics:
             last_read = dict.fromkeys(set(topics).difference(self._named_topics), -1) | last_read
         wanted = {
-            TopicPartition(one.topic, one.partition): OffsetSpec.latest()  # type: ignore[no-untyped-call]
-            for one in committed
-            if one.offset < 0 and one.partition <= last_read.get(one.topic, one.partition)
+            TopicPartition(entry.topic, entry.partition): OffsetSpec.latest()  # type: ignore[no-untyped-call]
+            for entry in committed
+            if entry.offset < 0 and entry.partition <= last_read.get(entry.topic, entry.partition)
         }
         if wanted:
             ends = admin.list_offsets(

@@ -1,4 +1,6 @@
-"""The unfinished records of one partition, and which of them may start. No I/O, no clock.
+"""Tracks the unfinished records of one partition, and decides which of them may start.
+
+This module does no I/O and reads no clock. A *run* is a list of records for one worker.
 
 A record is *fresh* (not examined yet), in a *run*, or *parked* behind an earlier record of its key.
 Invariants:
@@ -25,7 +27,7 @@ Partition: TypeAlias = tuple[str, int]
 OrderKey: TypeAlias = bytes | int
 
 _ALWAYS_FITTING: Final = 256
-"""This many offsets fit into a bookmark, however far apart they are."""
+"""A bookmark's metadata can list at least this many offsets, however far apart they are."""
 _EXAMINED_MIN: Final = 64
 
 
@@ -69,9 +71,9 @@ class PartitionQueue(Generic[R]):
         self.last_offset: int | None = None
         """The offset of the last record that was added."""
         self._held_bytes: int | None = 0
-        """The size of the held values, or None if they are not counted.
+        """The size of the values of the unfinished records, or None if they are not counted.
 
-        If it is None, all held records are fresh or in the lone run.
+        If it is None, all these records are fresh or in the run of the fast path.
         """
         self._end_offset = bookmark.end_offset
         self._expected = deque(bookmark.unfinished)
@@ -83,7 +85,10 @@ class PartitionQueue(Generic[R]):
         self._locked: set[OrderKey] = set()
         self._parked: dict[OrderKey, deque[R]] = {}
         self._oldest: list[tuple[int, OrderKey]] = []
-        """A heap with the first parked record of each free key, and outdated entries."""
+        """A heap with the oldest waiting record of each unlocked key.
+
+        It may have outdated entries.
+        """
         self._run_sizes: dict[int, int] = {}
         """For each offset of a failed batch, the largest run that may begin with it."""
         self._arrivals: deque[tuple[float, int]] = deque()
@@ -98,13 +103,14 @@ class PartitionQueue(Generic[R]):
         return len(self._fresh)
 
     def held_bytes(self) -> int:
-        """Return the size of the values of all held records."""
+        """Return the size of the values of all unfinished records."""
         if self._held_bytes is None:
             running = self._lone.records if self._lone else ()
             self._held_bytes = sum(map(len, self._fresh)) + sum(map(len, running))
         return self._held_bytes
 
     def has_parked_behind(self, run: Run[R]) -> bool:
+        """Return whether other records wait for the run, because they have one of its keys."""
         return any(key in self._parked for key in run.keys)
 
     def bookmark(self) -> Bookmark:
@@ -249,7 +255,7 @@ class PartitionQueue(Generic[R]):
             del self._fresh[:examined]
 
     def _fitting(self, wanted: int) -> int:
-        """Return how many of `wanted` fresh records the bookmark can name."""
+        """Return how many of `wanted` fresh records may start without overflowing the bookmark."""
         count = min(wanted, len(self._fresh))
         if not count or len(self._open) + count <= _ALWAYS_FITTING:
             return count

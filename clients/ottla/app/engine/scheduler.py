@@ -1,4 +1,8 @@
-"""Decides which records run next, when to fetch, and what may be committed. No I/O, no clock."""
+"""Decides which records run next, when to fetch, and what may be committed.
+
+This module does no I/O and reads no clock. A *run* is a list of records for one worker, and a
+*bookmark* is the offset to commit for a partition.
+"""
 
 from __future__ import annotations
 
@@ -63,7 +67,7 @@ class Scheduler(Generic[R]):
         self._queues[partition] = PartitionQueue(partition, bookmark, is_serial=self._is_serial)
 
     def revoke(self, partitions: Collection[Partition]) -> None:
-        """Start nothing more in these partitions. Their runs in progress can still be settled."""
+        """Start no more runs in these partitions. Their runs in progress can still finish."""
         for partition in partitions:
             if (queue := self._queues.pop(partition, None)) is not None:
                 self._turns.pop(queue, None)
@@ -161,8 +165,12 @@ class Scheduler(Generic[R]):
         """Return the partitions to leave out of the next fetch, or None if a limit forbids it."""
         holding = [queue for queue in self._queues.values() if queue.held_records]
         self._paused = {queue.partition for queue in holding if self._must_pause(queue)}
-        ahead = [one for one in holding if one in self._turns and one.partition not in self._paused]
-        fresh = [one.fresh_records for one in ahead if one.fresh_records >= self._batch]
+        ahead = [
+            queue
+            for queue in holding
+            if queue in self._turns and queue.partition not in self._paused
+        ]
+        fresh = [queue.fresh_records for queue in ahead if queue.fresh_records >= self._batch]
         has_capacity = (  # bytes last: a queue may have to count them
             sum(fresh) < AHEAD_RECORDS_MAX
             and sum(queue.held_records for queue in holding) < HELD_RECORDS_MAX

@@ -1,4 +1,4 @@
-"""One membership of a listener in its group: connects member, scheduler, workers and buffer.
+"""Connects the consumer, scheduler, workers and commit buffer for one membership in a group.
 
 A session does not recover. If it loses its partitions or cannot know what was committed, it ends,
 and everything that it has not committed is discarded.

@@ -72,10 +72,10 @@ class TopicWatch:
     def _read_responses(self) -> None:
         for topic in [topic for topic, response in self._responses.items() if response.done()]:
             try:
-                found = str(self._responses.pop(topic).result().topic_id)
+                topic_id = str(self._responses.pop(topic).result().topic_id)
             except KafkaException as error:
                 if error.args[0].code() == KafkaError.UNKNOWN_TOPIC_OR_PART and topic in self.ids:
                     raise TopicReplaced(topic) from None
             else:
-                if self.ids.setdefault(topic, found) != found:
+                if self.ids.setdefault(topic, topic_id) != topic_id:
                     raise TopicReplaced(topic)

@@ -1,4 +1,6 @@
-"""Decides what follows a failed call, and which record probes an outage. No I/O, no clock.
+"""Decides what follows a failed call, and which record tests whether an outage has ended.
+
+This module does no I/O and reads no clock. A call during an outage is a *probe*.
 
 After its last attempt a record is *held*, with its key locked, while other calls show whether the
 downstream service works. If another call succeeds, the record becomes a dead letter. If an outage
@@ -22,12 +24,12 @@ from ottla.app.engine.scheduler import Scheduler
 from ottla.app.outages import Breaker, Case
 
 _FETCH_SECONDS: Final = 0.5
-"""How long a record is held if there are no other records.
+"""How long a dead letter is deferred while there are no other records to compare with.
 
 A fetch often returns the first record alone.
 """
 _BUSY_SECONDS: Final = 2.0
-"""How long a record is held for the calls in progress, if no other call can start."""
+"""How long a dead letter is deferred for the calls in progress, if no other call can start."""
 _HELD_SECONDS_MAX: Final = 60.0
 _EXAMINED_MAX: Final = 50
 """How many records one `take` may set aside, since it occupies the loop."""
@@ -64,7 +66,10 @@ class Triage(Generic[R]):
         """
 
     def take(self, size: int, now: float, *, is_busy: bool) -> Run[R] | None:
-        """Start a run if one is admitted. `is_busy` is whether other calls are in progress."""
+        """Return the next run, or None if no run may start.
+
+        `is_busy` is whether other calls are in progress.
+        """
         while self._admission.admits(now):
             if self._admission.has_outage:
                 handler, run = self._take_in_outage(now)
@@ -114,9 +119,9 @@ class Triage(Generic[R]):
         self._follow_breakers(now)
 
     def on_revoked(self, now: float) -> None:
-        """Decide the held records of revoked partitions.
+        """Make the deferred decisions about the failed records of revoked partitions.
 
-        Waiting records are left to the next owner.
+        Records that wait for the end of an outage are left to the next owner.
         """
         for _ in range(len(self._held)):
             if self._scheduler.owns(self._held[0][0]):
@@ -140,7 +145,8 @@ class Triage(Generic[R]):
             handler = self._handler_of(run.records[0])
             if handler is None or not breakers[handler].is_open:
                 if not any(
-                    any(its) and breakers[n].admits(now) for n, its in enumerate(self._waiting)
+                    any(waiting_runs) and breakers[n].admits(now)
+                    for n, waiting_runs in enumerate(self._waiting)
                 ):
                     return handler, run
                 self._scheduler.put_back(run)  # a busy handler must not prevent the probes

@@ -1,8 +1,8 @@
 """The workers of a listener: they take runs from the scheduler, and report how the runs ended.
 
-A run is sized to last a few milliseconds, so fast handlers pay for scheduling and for the hop to a
-thread once in hundreds of records. If a run lasts longer, `tick` takes back the records that it has
-not started, so that one slow record delays only its own key.
+A *run* is a list of records for one worker. It is sized to last a few milliseconds, so fast
+handlers pay for scheduling and for the switch to a thread once in hundreds of records. If a run
+lasts longer, `tick` withdraws its unstarted records, so that a slow record delays only its key.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ A run on a thread does not occupy the loop, and its start and end cost more.
 """
 _OVERDUE_SECONDS: Final = 0.05
 _WAITING_SECONDS: Final = 0.000_2
-"""A handler that needs longer than this per record probably waits.
+"""A handler that needs longer than this per record probably waits for I/O.
 
 Long runs would then lock keys that other workers could serve.
 """

@@ -1,4 +1,4 @@
-"""Makes finished records durable: first their outputs, then their bookmarks.
+"""Writes the outputs of finished records, and then commits their offsets (*bookmarks*).
 
 | | answers | dead letters and bookmarks |
 |---|---|---|
@@ -47,7 +47,7 @@ _REBALANCING: Final = (KafkaError.ILLEGAL_GENERATION, KafkaError.REBALANCE_IN_PR
 
 @dataclass(slots=True)
 class CommitBatch:
-    """Everything that was finished since the previous commit batch."""
+    """The outputs and offsets of the records that were finished since the previous commit batch."""
 
     answers: Outputs = field(default_factory=Outputs)
     dead_letters: list[Output] = field(default_factory=list)
@@ -210,13 +210,21 @@ class Writer:
             return parts
         failure = SendError(str(error))
         known = {id(letter[0]) for letter in batch.dead_letters}
-        for message in (one for one in sources if id(one) not in known):
+        for message in (source for source in sources if id(source) not in known):
             report_failure(self._listener, self._services, message, failure, None)
             batch.dead_letters.append(dead_letter(self._listener, message, failure))
-        dead = set(map(id, sources))
-        void = {id(one) for one in batch.answers if dead.issuperset(map(id, sources_of(one)))}
-        batch.answers.discard(void)
-        return [left for part in parts if (left := [one for one in part if id(one) not in void])]
+        failed_ids = set(map(id, sources))
+        dropped_ids = {
+            id(answer)
+            for answer in batch.answers
+            if failed_ids.issuperset(map(id, sources_of(answer)))
+        }
+        batch.answers.discard(dropped_ids)
+        return [
+            left
+            for part in parts
+            if (left := [output for output in part if id(output) not in dropped_ids])
+        ]
 
     def _after_failed_commit(self, failure: KafkaException) -> None:
         error = failure.args[0]

@@ -1,4 +1,7 @@
-"""Finishes the records of one poll while their locks last."""
+"""Calls the handlers for the records of one poll of a share group, and accepts the records.
+
+Each record must be finished or postponed before its acquisition lock expires.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +34,7 @@ _WRITES_MAX: Final = 100
 _UNCONFIRMED_MAX: Final = 50_000
 _CASES_MAX: Final = 50_000
 ADMISSION_SECONDS: Final = 0.02
-"""How often a waiting task checks the admission, which other threads change."""
+"""How often a waiting task checks whether calls may start, which other threads can change."""
 
 
 class DeliveryLimitError(OttlaError):
@@ -60,7 +63,7 @@ class Workplace:
     def admits(self, now: float) -> bool:
         """Whether a call of any handler may start."""
         admission = self.admission
-        return admission.admits(now) and any(one.admits(now) for one in admission.breakers)
+        return admission.admits(now) and any(breaker.admits(now) for breaker in admission.breakers)
 
     def case_of(self, job: Job) -> Case:
         """Return the failure history of a record.
@@ -97,7 +100,7 @@ class Delivery:
 
     @property
     def is_overdue(self) -> bool:
-        """Whether the locks have expired, or are about to."""
+        """Whether the acquisition locks of the records have expired, or are about to."""
         return self._loop.time() > self._arrived_at + 0.8 * self._limits.lock_seconds
 
     def hanging(self) -> str | None:
@@ -130,21 +133,21 @@ class Delivery:
 
     async def _sort_out(self) -> list[Job]:
         """Finish the jobs that need no call, and return the others."""
-        known, hopeless, others = [], [], []
+        skipped, failed, runnable = [], [], []
         starts = self._place.services.start_offsets
         for job in self._jobs:
             if self._place.unconfirmed and job.identity in self._place.unconfirmed:
                 del self._place.unconfirmed[job.identity]
-                known.append(job)
+                skipped.append(job)
             elif starts is not None and job.is_before(starts):
-                known.append(job)
+                skipped.append(job)
             elif job.fault is not None or job.delivery_count >= self._limits.spent_count:
-                hopeless.append(job)
+                failed.append(job)
             else:
-                others.append(job)
-        await self._accept(known)
-        await self._finish(hopeless, self._give_up)
-        return others
+                runnable.append(job)
+        await self._accept(skipped)
+        await self._finish(failed, self._give_up)
+        return runnable
 
     async def _try_suspects(self, jobs: list[Job]) -> None:
         """Keep a record that crashes the process from using up the deliveries of other records.
@@ -177,7 +180,7 @@ class Delivery:
             await self._postpone(list(waiting))
 
     def _start(self, jobs: list[Job], tasks: asyncio.TaskGroup) -> None:
-        """Use the reserved worker, or postpone a record whose handler has an outage."""
+        """Start a call on the reserved worker, or postpone the record during an outage."""
         place, now = self._place, time.monotonic()
         handler = place.caller.handler_of(jobs[0].original) if place.admission.has_outage else None
         if handler is not None and not (breaker := place.admission.breakers[handler]).admits(now):

@@ -1,4 +1,4 @@
-"""A delivered record, its copy in the retry topic, and the limits of its group. No I/O.
+"""Describes a record of a share group, its copy in the retry topic, and the group's limits.
 
 A copy has the key, value and headers of the record. Its last header, `ottla_retry`, is the
 `Progress` as JSON.
@@ -32,9 +32,9 @@ class Limits:
 
     @property
     def hold_seconds(self) -> float:
-        """How long a member may keep a copy that is not due yet.
+        """How long a member may keep a postponed record that is not due yet.
 
-        Such a copy delays the copies behind it.
+        Such a record delays the records behind it in the retry topic.
         """
         return min(10.0, self.lock_seconds / 6)
 
@@ -53,15 +53,14 @@ class Limits:
 
 
 class Progress(msgspec.Struct):
-    """Where a record is in its own topic, and what has happened to it."""
+    """The original position of a record and the history of its attempts."""
 
     partition: Annotated[int, msgspec.Meta(ge=0, lt=2**31)]
     offset: _Long
     timestamp: tuple[Literal[0, 1, 2], _Long]
     attempt: Annotated[int, msgspec.Meta(ge=1)] = 1
     is_alone: bool = False
-    """Whether the record's batch has failed, so that its handler receives it without other records.
-    """
+    """Whether the handler receives the record without others, because its batch has failed."""
     copied_timestamp_ms: _Long = 0
     due_timestamp_ms: _Long = 0
     excused: Annotated[int, msgspec.Meta(ge=0)] = 0
@@ -70,7 +69,7 @@ class Progress(msgspec.Struct):
 
 @dataclass(slots=True, eq=False)
 class Job:
-    """One delivery of a record or of a copy."""
+    """One delivery of a record, or of its copy in the retry topic."""
 
     delivered: Any
     original: Message
@@ -88,8 +87,8 @@ class Job:
 
         The timestamp distinguishes a topic from an earlier topic of the same name.
         """
-        one = self.delivered
-        return one.topic(), one.partition(), one.offset(), one.timestamp()
+        message = self.delivered
+        return message.topic(), message.partition(), message.offset(), message.timestamp()
 
     def ready_timestamp_ms(self, limits: Limits) -> float:
         """Return when the job starts, or when it is copied again because it is not due yet."""
@@ -97,15 +96,19 @@ class Job:
         return min(self.progress.due_timestamp_ms, held_until)
 
     def is_before(self, starts: StartOffsets) -> bool:
-        """Whether an earlier test has written the record. Its copy may be newer."""
+        """Return whether an earlier test has written the record. Its copy may be newer."""
         records = [self.delivered] if self.fault else [self.delivered, self.original]
-        return any(starts.is_earlier(one.topic(), one.partition(), one.offset()) for one in records)
+        return any(
+            starts.is_earlier(record.topic(), record.partition(), record.offset())
+            for record in records
+        )
 
     def shares_batch_with(self, other: Job) -> bool:
-        mine, theirs = self.progress, other.progress
+        progress, other_progress = self.progress, other.progress
         return (
-            not (mine.is_alone or theirs.is_alone)
-            and (mine.partition, mine.attempt) == (theirs.partition, theirs.attempt)
+            not (progress.is_alone or other_progress.is_alone)
+            and (progress.partition, progress.attempt)
+            == (other_progress.partition, other_progress.attempt)
             and self.original.topic() == other.original.topic()
         )
 

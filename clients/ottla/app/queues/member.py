@@ -1,4 +1,4 @@
-"""One share consumer on its own thread, since the consumer blocks and is not thread-safe."""
+"""Runs one share consumer on its own thread, since the consumer blocks and is not thread-safe."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ class Member:
             "check.crcs": True,
             "fetch.wait.max.ms": _FETCH_WAIT_MS,
             "max.poll.records": records_max,
-            **{name: one for name, one in common if not name.startswith(_NOT_FOR_SHARE_GROUPS)},
+            **{name: value for name, value in common if not name.startswith(_NOT_FOR_SHARE_GROUPS)},
             "group.id": group.name,
             "share.acknowledgement.mode": "explicit",
         }
@@ -123,7 +123,11 @@ class Member:
             results = self._consumer.commit_sync(_COMMIT_SECONDS)
         except KafkaException:
             return jobs
-        confirmed = {(one.topic, one.partition) for one, error in results.items() if error is None}
+        confirmed = {
+            (partition.topic, partition.partition)
+            for partition, error in results.items()
+            if error is None
+        }
         return [job for job in jobs if job.identity[:2] not in confirmed]
 
     def _leave(self) -> None:

@@ -65,25 +65,27 @@ def prepare(listener: Listener, connection: Connection) -> tuple[ShareGroup, Sha
     copies = {retry_topic(topic, name): topic for topic in listener.topics}
     for topic, source in copies.items():
         _create_retry_topic(admin, topic, source)
-    chosen = connection.consumer(name)
-    is_latest = chosen["auto.offset.reset"] in ("latest", "largest", "end")
+    consumer_settings = connection.consumer(name)
+    is_latest = consumer_settings["auto.offset.reset"] in ("latest", "largest", "end")
     required = {
         _START: "latest" if is_latest else "earliest",
-        "share.isolation.level": chosen["isolation.level"],
+        "share.isolation.level": consumer_settings["isolation.level"],
     }
-    letters = topic_name(f"dlq.{name}")
-    limits = _configure(admin, name, required, letters)
-    retry_limits = _configure(admin, retry_name, {_START: "earliest"}, letters)
+    dead_letter_topic = topic_name(f"dlq.{name}")
+    limits = _configure(admin, name, required, dead_letter_topic)
+    retry_limits = _configure(admin, retry_name, {_START: "earliest"}, dead_letter_topic)
     return (
         ShareGroup(name, {topic: topic for topic in listener.topics}, limits),
         ShareGroup(retry_name, copies, retry_limits),
     )
 
 
-def _configure(admin: AdminClient, group: str, required: dict[str, str], letters: str) -> Limits:
-    found = _settings(admin, "group", group)
-    values = {name: entry.value for name, entry in found.items()}
-    unset = {name for name, entry in found.items() if entry.source != _SET_FOR_GROUP}
+def _configure(
+    admin: AdminClient, group: str, required: dict[str, str], dead_letter_topic: str
+) -> Limits:
+    entries = _settings(admin, "group", group)
+    values = {name: entry.value for name, entry in entries.items()}
+    unset = {name for name, entry in entries.items() if entry.source != _SET_FOR_GROUP}
     missing = {name: new for name, new in required.items() if name in unset and values[name] != new}
     try:
         if missing:
@@ -101,10 +103,10 @@ def _configure(admin: AdminClient, group: str, required: dict[str, str], letters
                 values[name] = raised
     if _BROKER_LETTERS in unset:
         with contextlib.suppress(KafkaException):
-            _create(admin, letters, {"errors.deadletterqueue.group.enable": "true"})
+            _create(admin, dead_letter_topic, {"errors.deadletterqueue.group.enable": "true"})
             copying = {"errors.deadletterqueue.copy.record.enable": "true"}
-            _set(admin, group, {_BROKER_LETTERS: letters, **copying})
-            values[_BROKER_LETTERS] = letters
+            _set(admin, group, {_BROKER_LETTERS: dead_letter_topic, **copying})
+            values[_BROKER_LETTERS] = dead_letter_topic
     if not values.get(_BROKER_LETTERS):
         logger.warning(
             "the group %r has no %s: if no process can write a record's dead letter in its last "
@@ -134,9 +136,11 @@ def _await_brokers(admin: AdminClient, group: str, start: str) -> None:
 def _create_retry_topic(admin: AdminClient, topic: str, source: str) -> None:
     settings = {"cleanup.policy": "delete", _SIZE: str(_COPY_BYTES_MIN)}
     with contextlib.suppress(KafkaException, KeyError):
-        found = _settings(admin, "topic", source)
-        settings["retention.ms"] = found["retention.ms"].value
-        settings[_SIZE] = str(min(max(int(found[_SIZE].value) + 1024, _COPY_BYTES_MIN), 2**31 - 1))
+        entries = _settings(admin, "topic", source)
+        settings["retention.ms"] = entries["retention.ms"].value
+        settings[_SIZE] = str(
+            min(max(int(entries[_SIZE].value) + 1024, _COPY_BYTES_MIN), 2**31 - 1)
+        )
     try:
         _create(admin, topic, settings)
     except KafkaException as error:

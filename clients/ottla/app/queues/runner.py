@@ -29,7 +29,7 @@ logger = logging.getLogger("ottla.app")
 _MEMBERS_MAX: Final = 8
 _POLL_RECORDS_MIN: Final = 16
 _JOIN_SECONDS: Final = 0.3
-"""How long a start waits for a refusal."""
+"""How long a start waits to see whether the share group rejects the members."""
 _PAUSE_SECONDS: Final = 0.1
 _BACKOFF_SECONDS: Final = 1.0
 _FAILURE_SECONDS: Final = 5.0
@@ -37,8 +37,9 @@ _FAILURE_SECONDS: Final = 5.0
 _PROBE_SECONDS: Final = 10.0
 _CLOSE_SECONDS: Final = 5.0
 _SILENT_SECONDS_MAX: Final = 30.0
-"""A member that may not poll for longer than this leaves its group, so that other members receive
-its partitions.
+"""A member that may not poll for longer than this leaves its group.
+
+Other members then receive its partitions.
 """
 _EMPTY_SECONDS: Final = 30.0
 """An outage ends if its probe has found no record for this long."""

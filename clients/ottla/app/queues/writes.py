@@ -1,4 +1,7 @@
-"""Writes answers, copies and dead letters. Each method returns after the acknowledgement."""
+"""Writes the answers, retry copies and dead letters of a listener in a share group.
+
+Each method returns after the cluster has acknowledged the record.
+"""
 
 from __future__ import annotations
 

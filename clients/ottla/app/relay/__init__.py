@@ -1,1 +1,4 @@
-"""What the outboxes of Django and SQLAlchemy share: their tables, and the relay to the cluster."""
+"""The code that the outboxes of Django and SQLAlchemy share: their tables, and the relay.
+
+The *relay* is a thread that publishes the events of the table to the cluster.
+"""

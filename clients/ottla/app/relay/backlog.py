@@ -22,12 +22,16 @@ _AGE = Gauge("ottla_app_outbox_age_seconds", "How long the first of them has wai
 _INTERVAL_SECONDS_MIN: Final = 5.0
 _INTERVAL_SECONDS_MAX: Final = 60.0
 _PAUSE_FACTOR: Final = 20
-"""The interval is this multiple of a measurement's duration, since counting reads the whole table.
+"""The interval between measurements is this multiple of a measurement's duration.
+
+Counting reads the whole table.
 """
 _FORGOTTEN_SECONDS: Final = 60.0
 
 
 class Backlog:
+    """Exports the number and the age of an outbox's unsent events as metrics."""
+
     def __init__(self, name: str, database: str, tables: Tables) -> None:
         self._name = name
         self._labels = (name, database)
@@ -62,7 +66,7 @@ class Backlog:
 
     def _measure(self) -> tuple[float, float]:
         leases = self._tables.leases()
-        first_lease = next((one for one in leases if one.is_first), None)
+        first_lease = next((lease for lease in leases if lease.is_first), None)
         scope = Scope(self._name, has_unnamed=first_lease is None or first_lease.is_of(self._name))
         problem = self._find_forgotten(scope, leases)
         if problem not in (None, self.problem):
@@ -71,16 +75,16 @@ class Backlog:
         first = self._tables.first(scope)
         return (0, 0) if first is None else (self._tables.count(scope), self._age(first))
 
-    def _find_forgotten(self, own: Scope, leases: list[Lease]) -> str | None:
+    def _find_forgotten(self, own_scope: Scope, leases: list[Lease]) -> str | None:
         """Describe an event that waits while nobody renews the lease of its outbox."""
         now = time.monotonic()
-        self._seen_at = {one: self._seen_at.get(one, now) for one in leases}
+        self._seen_at = {lease: self._seen_at.get(lease, now) for lease in leases}
         relayed = [
             Scope(lease.outbox, has_unnamed=lease.is_first)
             for lease, seen_at in self._seen_at.items()
             if lease.owner and now - seen_at < _FORGOTTEN_SECONDS
         ]
-        other = self._tables.first(own, *relayed, is_outside=True)
+        other = self._tables.first(own_scope, *relayed, is_outside=True)
         if other != self._other:
             self._other, self._other_seen_at = other, now
         # The writer's clock can be wrong, so the event's own time is not used.

@@ -56,6 +56,7 @@ class Candidate:
 
     @property
     def is_guest(self) -> bool:
+        """Whether this process holds the first lease of the table on behalf of another app."""
         return self._seen.owner == self._as_guest
 
     @property

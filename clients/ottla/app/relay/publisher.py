@@ -116,8 +116,13 @@ class Publisher:
                 events = self._tables.find(map(int, named[1].split()))
                 if _receipt(events) == offset.metadata:
                     self._tables.delete(events)
-        if lagging := [one for one in receipts if one.offset != _RECEIPT_OFFSET]:  # from 0.3.0
-            moved = [TopicPartition(one.topic, 0, _RECEIPT_OFFSET, one.metadata) for one in lagging]
+        if lagging := [
+            receipt for receipt in receipts if receipt.offset != _RECEIPT_OFFSET
+        ]:  # from 0.3.0
+            moved = [
+                TopicPartition(receipt.topic, 0, _RECEIPT_OFFSET, receipt.metadata)
+                for receipt in lagging
+            ]
             self._producer.begin()
             try:
                 self._producer.commit(moved, self._group)
@@ -132,10 +137,10 @@ class Publisher:
         if not is_topic_name(topic):
             return "its name is invalid"
         if needs_leaders or topic not in self._topics:
-            found = self._admin.list_topics(topic, _REQUEST_SECONDS).topics[topic]
-            if found.error is not None:
-                return str(found.error.str())
-            for index, partition in found.partitions.items():
+            metadata = self._admin.list_topics(topic, _REQUEST_SECONDS).topics[topic]
+            if metadata.error is not None:
+                return str(metadata.error.str())
+            for index, partition in metadata.partitions.items():
                 if needs_leaders and partition.leader < 0:
                     return f"its partition {index} has no leader"
             self._topics.add(topic)
@@ -151,7 +156,10 @@ class Publisher:
         try:
             self._producer.on_wait = on_wait
             self._producer.write(
-                [([], one.topic, one.value, one.key, one.headers, ANY_PARTITION) for one in events]
+                [
+                    ([], event.topic, event.value, event.key, event.headers, ANY_PARTITION)
+                    for event in events
+                ]
             )
             self._producer.on_wait = None
             self._producer.commit([receipt], self._group)
@@ -185,7 +193,7 @@ def cluster_id(connection: Connection, abandoned: threading.Event) -> str:
 
 
 def has_receipts(connection: Connection, name: str, abandoned: threading.Event) -> bool:
-    """Whether the publishers with this name are known to have used this cluster."""
+    """Return whether a publisher with this name is known to have used this cluster."""
     try:
         return bool(_receipts(AdminClient(connection.common()), name, abandoned, is_stable=False))
     except KafkaException as error:
@@ -206,12 +214,13 @@ def _receipts(
     for offset in offsets:
         if offset.error is not None:
             raise KafkaException(offset.error)
-    return [one for one in offsets if one.metadata]
+    return [offset for offset in offsets if offset.metadata]
 
 
 def _group_id(name: str) -> str:
-    """Return the name with its non-ASCII characters escaped. librdkafka adds offsets to a
-    transaction only for a group whose id is ASCII.
+    """Return the name with its non-ASCII characters escaped.
+
+    librdkafka adds offsets to a transaction only for a group whose id is ASCII.
     """
     return name.encode("ascii", "backslashreplace").decode()
 
@@ -232,5 +241,5 @@ def _receipt(events: Sequence[Event]) -> str:
 
     The digest keeps an old receipt from matching new events that have the same ids.
     """
-    digest = hashlib.sha256("".join(one.event_id for one in events).encode()).hexdigest()
-    return " ".join([digest[:32], *(str(one.id) for one in events)])
+    digest = hashlib.sha256("".join(event.event_id for event in events).encode()).hexdigest()
+    return " ".join([digest[:32], *(str(event.id) for event in events)])

@@ -29,10 +29,9 @@ LEASE_SECONDS: Final = 10.0
 """How long a lease must remain without a renewal before another relay takes it."""
 _POLL_SECONDS: Final = 0.1
 _FAILING_SECONDS: Final = 3.0
+"""The relay reports a problem if its steps have failed for this long."""
 _SILENT_SECONDS: Final = 15.0
-"""The relay reports a problem if its steps have failed for `_FAILING_SECONDS`, or if one step has
-lasted for `_SILENT_SECONDS`.
-"""
+"""The relay reports a problem if one step has lasted this long."""
 _STOP_SECONDS_MAX: Final = 5.0
 
 
@@ -188,7 +187,7 @@ class Relay:
             self._selection.on_refused(ready or events[:1], error, time.monotonic())
             return
         self._selection.on_sent(ready, time.monotonic())
-        for topic, count in Counter(one.topic for one in ready).items():
+        for topic, count in Counter(event.topic for event in ready).items():
             for observer in self._services.observers:
                 observer.sent(topic, count)
 

@@ -60,7 +60,7 @@ class _Isolation:
     @property
     def is_blocked(self) -> bool:
         refusals = self.refusals.values()
-        return len(refusals) >= _REFUSALS_MAX or any(one.is_of_topic for one in refusals)
+        return len(refusals) >= _REFUSALS_MAX or any(refusal.is_of_topic for refusal in refusals)
 
 
 class Selection:
@@ -92,7 +92,7 @@ class Selection:
             events = self._of_isolated(scope, now) or self._of_others(scope)
         else:
             events = self._of_others(scope) or self._of_isolated(scope, now)
-        small = itertools.takewhile(lambda one: len(one.value or b"") <= _LARGE_BYTES, events)
+        small = itertools.takewhile(lambda event: len(event.value or b"") <= _LARGE_BYTES, events)
         return list(small) or events[:1]
 
     def on_sent(self, events: Sequence[Event], now: float) -> None:
@@ -104,7 +104,7 @@ class Selection:
             self._working.add(events[0].topic)
 
     def on_refused(self, events: Sequence[Event], error: Refused, now: float) -> None:
-        topics, event = {one.topic for one in events}, events[0]
+        topics, event = {event.topic for event in events}, events[0]
         self._working -= topics
         if len(topics) > 1:
             return
@@ -139,8 +139,8 @@ class Selection:
             return []
         events = self._tables.oldest(EVENTS_MAX, [], self._isolated, scope=scope)
         if events and events[0].topic not in self._working:
-            return [one for one in events if one.topic == events[0].topic]
-        return [one for one in events if one.topic in self._working]
+            return [event for event in events if event.topic == events[0].topic]
+        return [event for event in events if event.topic in self._working]
 
     def _of_isolated(self, scope: Scope, now: float) -> list[Event]:
         for topic, isolation in list(self._isolated.items()):
@@ -149,18 +149,22 @@ class Selection:
             if not isolation.refusals and now >= isolation.until:
                 del self._isolated[topic]
             elif not isolation.is_blocked:
-                held = [one.event for one in isolation.refusals.values()]
+                held = [refusal.event for refusal in isolation.refusals.values()]
                 events = self._tables.oldest(isolation.count, held, [], scope=scope, only=topic)
                 if events:
                     return events
         return []
 
     def _retry(self, isolation: _Isolation, now: float) -> list[Event]:
-        for refusal in sorted(isolation.refusals.values(), key=lambda one: one.retry_at):
+        for refusal in sorted(isolation.refusals.values(), key=lambda refusal: refusal.retry_at):
             if now >= refusal.retry_at:
                 held = refusal.event
-                for one in self._tables.find([held.id]):
-                    if (one.event_id, one.topic, one.key) == (held.event_id, held.topic, held.key):
-                        return [one]
+                for event in self._tables.find([held.id]):
+                    if (event.event_id, event.topic, event.key) == (
+                        held.event_id,
+                        held.topic,
+                        held.key,
+                    ):
+                        return [event]
                 del isolation.refusals[held.id]  # an operator has deleted or redirected the event
         return []

@@ -60,6 +60,8 @@ Execute: TypeAlias = Callable[[str, dict[str, Any]], Sequence[Sequence[Any]]]
 
 @dataclass(frozen=True, slots=True)
 class Event:
+    """An event as the relay reads it from the outbox table."""
+
     id: int
     """The row id, which grows in the order of the inserts. That is not the order of the commits."""
     event_id: str
@@ -135,12 +137,13 @@ class NewEvent:
 
 @dataclass(frozen=True, slots=True)
 class Lease:
+    """A row of the lease table, which names the process that may publish an outbox's events."""
+
     name: str
     """The transactional id and the group of all relays of one outbox."""
     owner: str
     beat: int
-    """A counter that grows with each renewal, so that no machine compares its clock with another's.
-    """
+    """A counter that grows with each renewal, so that no two machines compare their clocks."""
     id: int = 1
 
     @property
@@ -153,7 +156,10 @@ class Lease:
 
     @property
     def binding(self) -> int:
-        """The `first_beat` of the outbox's cluster, or 0 if the lease is not bound to a cluster."""
+        """The hash of the id of the outbox's cluster, as `first_beat` returns it.
+
+        The value is 0 if the lease is not bound to a cluster.
+        """
         return self.beat >> _RENEWAL_BITS << _RENEWAL_BITS
 
     def is_of(self, outbox: str) -> bool:
@@ -161,13 +167,14 @@ class Lease:
 
 
 def first_beat(cluster_id: str) -> int:
+    """Return the initial `Lease.beat` for a cluster, whose high bits are a hash of its id."""
     digest = hashlib.sha256(cluster_id.encode()).digest()
     return (int.from_bytes(digest[:4]) >> 2 or 1) << _RENEWAL_BITS
 
 
 @dataclass(frozen=True, slots=True)
 class Scope:
-    """The events of one outbox, those that name no outbox, or both."""
+    """A filter for events: those of one outbox, those that name no outbox, or both."""
 
     outbox: str | None
     has_unnamed: bool
@@ -175,8 +182,8 @@ class Scope:
     def condition(self, parameter: str = "own") -> tuple[str, dict[str, Any]]:
         conditions, parameters = [], {}
         if self.outbox is not None:
-            own = parameters[parameter] = f"{_NAMED}{_quoted(self.outbox)} "
-            conditions.append(f"substr(headers, 1, {len(own)}) = :{parameter}")
+            prefix = parameters[parameter] = f"{_NAMED}{_quoted(self.outbox)} "
+            conditions.append(f"substr(headers, 1, {len(prefix)}) = :{parameter}")
         if self.has_unnamed:
             parameters["named"] = _NAMED
             conditions.append(f"substr(headers, 1, {len(_NAMED)}) <> :named")
@@ -185,7 +192,7 @@ class Scope:
 
 @dataclass(frozen=True, slots=True)
 class Stamp:
-    """Which outbox has written an event, and when. An event of 0.3.0 has neither."""
+    """The outbox that wrote an event, and the time. An event of release 0.3.0 has neither."""
 
     outbox: str | None = None
     timestamp_ms: int | None = None
@@ -242,10 +249,12 @@ class Tables:
         The statement also compares `event_id`, since a row id alone could name a newer event after
         a restore.
         """
-        ids = ", ".join(str(one.id) for one in events)
-        names = {f"e{index}": one.event_id for index, one in enumerate(events)}
-        places = ", ".join(f":{name}" for name in names)
-        self._execute(f"DELETE FROM {EVENTS} WHERE id IN ({ids}) AND event_id IN ({places})", names)
+        ids = ", ".join(str(event.id) for event in events)
+        names = {f"e{index}": event.event_id for index, event in enumerate(events)}
+        placeholders = ", ".join(f":{name}" for name in names)
+        self._execute(
+            f"DELETE FROM {EVENTS} WHERE id IN ({ids}) AND event_id IN ({placeholders})", names
+        )
 
     def count(self, scope: Scope) -> int:
         condition, parameters = scope.condition()
@@ -259,11 +268,13 @@ class Tables:
         """
         parts = [scope.condition(f"own{index}") for index, scope in enumerate(scopes)]
         condition = " OR ".join(text for text, _ in parts)
-        parameters = {name: value for _, its in parts for name, value in its.items()}
+        parameters = {
+            name: value for _, scope_parameters in parts for name, value in scope_parameters.items()
+        }
         where = f"{'NOT ' if is_outside else ''}({condition}) ORDER BY id LIMIT 1"
         for (headers,) in self._execute(f"SELECT headers FROM {EVENTS} WHERE {where}", parameters):
-            found = _STAMP.match(headers)
-            return Stamp(unquote(found[1]), int(found[2])) if found else Stamp()
+            match = _STAMP.match(headers)
+            return Stamp(unquote(match[1]), int(match[2])) if match else Stamp()
         return None
 
     def leases(self) -> list[Lease]:
@@ -286,7 +297,9 @@ class Tables:
             f"WHERE name = :name AND beat = {seen.beat}",
             {"owner": owner, "name": seen.name},
         )
-        return next((one for one in self.leases() if one.name == seen.name), Lease("", "", -1))
+        return next(
+            (lease for lease in self.leases() if lease.name == seen.name), Lease("", "", -1)
+        )
 
     def release(self, owner: str) -> None:
         self._execute(f"UPDATE {LEASE} SET owner = '' WHERE owner = :owner", {"owner": owner})

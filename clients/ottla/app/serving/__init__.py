@@ -1,1 +1,1 @@
-"""What surrounds a running application: its process, status port and reloading."""
+"""Hosts a running application: its process, its status port and its reloading."""

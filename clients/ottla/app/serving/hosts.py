@@ -1,4 +1,6 @@
-"""A host starts an app and stops it. It is a block, a web server, a process or a test.
+"""Defines the *hosts* of an app, which start and stop it.
+
+A host is an ``async with`` block, a web server, a process or a test.
 
 A handler or another task can stop the listeners too. Only the host exits the app's lifespan, since
 a task group or a context variable in the lifespan must end in the task that began it.
@@ -50,7 +52,7 @@ class Host:
             asyncio.get_running_loop().call_soon(end_loop)
 
     def on_left(self) -> None:
-        """React when the host's block begins to exit."""
+        """Handle the moment at which the host begins to stop the app."""
 
 
 class Block(Host):
@@ -83,7 +85,7 @@ class TestHost(Host):
 
 
 class Hosted(Application, Protocol):
-    """What a host needs of `App` beyond its public methods."""
+    """The private members of `App` that a host uses."""
 
     _background: dict[str, Callable[[Services], Runner]]
     _destination: Destination

@@ -47,7 +47,7 @@ class Pauses:
     ) -> dict[Listener, Admission]:
         """Create the admissions for one start of the app, and apply the pauses to them."""
         with self.lock:
-            self._admissions = {one: Admission(one, observers) for one in listeners}
+            self._admissions = {listener: Admission(listener, observers) for listener in listeners}
             self._apply()
             return self._admissions
 
@@ -84,23 +84,27 @@ def listeners_of(
     Returns None, which means all listeners, if `handlers` is empty. Raises ConfigError if a handler
     is unknown.
     """
-    found: list[Listener] = []
+    selected: list[Listener] = []
     for handler in handlers:
-        if not (own := [one for one in listeners if _calls(one, handler)]):
-            names = sorted({each.name for one in listeners for each in one.handlers})
+        if not (matches := [listener for listener in listeners if _calls(listener, handler)]):
+            names = sorted(
+                {declared.name for listener in listeners for declared in listener.handlers}
+            )
             name = getattr(handler, "__name__", handler)
             raise ConfigError(
                 f"the app has no listener {name!r}; pass a handler or its name "
                 f"({', '.join(names) or 'there is none yet'}), or nothing for all listeners"
             )
-        found += own
-    return found or None
+        selected += matches
+    return selected or None
 
 
 def _calls(listener: Listener, handler: Callable[..., Any] | str) -> bool:
     if isinstance(handler, str):
-        return handler in [one.name for one in listener.handlers]
-    return inspect.unwrap(handler) in [inspect.unwrap(one.function) for one in listener.handlers]
+        return handler in [declared.name for declared in listener.handlers]
+    return inspect.unwrap(handler) in [
+        inspect.unwrap(declared.function) for declared in listener.handlers
+    ]
 
 
 def _identity(listener: Listener) -> Hashable:

@@ -1,4 +1,7 @@
-"""Runs an application as the main task of a process: signals, the bound of a stop, exit codes."""
+"""Runs an application as the main task of a process.
+
+This module handles signals, limits the duration of a stop, and chooses the exit code.
+"""
 
 from __future__ import annotations
 
@@ -204,7 +207,10 @@ def _exit_if_threads_remain(code: int) -> None:
 
     Python's own exit would wait for the thread of an abandoned handler.
     """
-    if any(not one.daemon and one is not threading.main_thread() for one in threading.enumerate()):
+    if any(
+        not thread.daemon and thread is not threading.main_thread()
+        for thread in threading.enumerate()
+    ):
         _exit(code, "a thread does not end")
 
 

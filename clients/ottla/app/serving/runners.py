@@ -1,4 +1,4 @@
-"""The runners of an app from one start to its stop."""
+"""Starts and stops all listeners and outbox relays of an app together."""
 
 from __future__ import annotations
 
@@ -67,8 +67,8 @@ class Runners:
         if self.is_stopping:
             return
         with self.marking():
-            everyone = (*self.listeners, *self.others)
-            self._starts = [asyncio.create_task(runner.start()) for _, runner in everyone]
+            runners = (*self.listeners, *self.others)
+            self._starts = [asyncio.create_task(runner.start()) for _, runner in runners]
         for error in await asyncio.gather(*self._starts, return_exceptions=True):
             if error is not None and not self.is_stopping:
                 raise error
@@ -110,16 +110,16 @@ class Runners:
 
     def problems(self) -> list[str]:
         """Return the problems of the runners and of the loop. A problem can be a `NeedsRestart`."""
-        everyone = (*self.listeners, *self.others)
-        found = [
-            type(text)(f"{name}: {text}") for name, runner in everyone if (text := runner.problem())
+        runners = (*self.listeners, *self.others)
+        problems = [
+            type(text)(f"{name}: {text}") for name, runner in runners if (text := runner.problem())
         ]
         if (seconds := time.monotonic() - self._loop_ran_at) > STALL_SECONDS:
             text = (
                 f"the event loop has been blocked for {seconds:.0f} s; use 'def' for blocking code"
             )
-            found.append(NeedsRestart(text) if seconds > FROZEN_SECONDS else text)
-        return found
+            problems.append(NeedsRestart(text) if seconds > FROZEN_SECONDS else text)
+        return problems
 
     async def _stop(self, timeout: float) -> None:
         self._stop_task = asyncio.current_task()

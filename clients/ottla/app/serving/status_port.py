@@ -32,7 +32,7 @@ def status_port(
     Each of the `checks` is served as /health/NAME. Raises ConfigError if the address cannot be
     bound.
     """
-    paths = {"/health": healthy} | {f"/health/{name}": one for name, one in checks.items()}
+    paths = {"/health": healthy} | {f"/health/{name}": check for name, check in checks.items()}
     try:
         server = _Server(address, paths)
     except (OSError, OverflowError) as error:

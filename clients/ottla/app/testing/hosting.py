@@ -86,12 +86,12 @@ def hosted(
     This function blocks, so `loop` must belong to another thread.
     """
     bootstrap, config, listeners = app.bootstrap, app.config, app.listeners
-    kept = dict(config)
-    if "group.protocol" not in kept and not any(one.queue for one in listeners):
+    test_config = dict(config)
+    if "group.protocol" not in test_config and not any(listener.queue for listener in listeners):
         # The first listener of a group learns by a heartbeat that a second one wants to join.
-        kept.setdefault("heartbeat.interval.ms", 100)
-    if any(one.patterns for one in listeners):
-        kept.setdefault("topic.metadata.refresh.interval.ms", 200)
+        test_config.setdefault("heartbeat.interval.ms", 100)
+    if any(listener.patterns for listener in listeners):
+        test_config.setdefault("topic.metadata.refresh.interval.ms", 200)
     with contextlib.ExitStack() as stack:
         loop = stack.enter_context(_taken_over(app)) or loop or _shared_loop()
         stack.enter_context(app._pauses.restoring())
@@ -99,16 +99,16 @@ def hosted(
         redirect = stack.enter_context(redirect_apps(cluster))
         app._destination.hosted = redirect
         stack.callback(_restore, app, bootstrap, config)
-        app.connect(cluster.bootstrap, redirect.applied_to(kept))
+        app.connect(cluster.bootstrap, redirect.applied_to(test_config))
         if not real_delays:
-            app.listeners = [_without_waits(one) for one in listeners]
+            app.listeners = [_without_waits(listener) for listener in listeners]
             stack.callback(setattr, app, "listeners", listeners)
         journal = Journal()
         app.observers.append(journal)
         stack.callback(app.observers.remove, journal)
         topics = stack.enter_context(contextlib.closing(Topics(cluster)))
-        handlers = [each for one in listeners for each in one.handlers]
-        topics.begin(name for one in handlers for name in (*one.topics, one.to) if name)
+        handlers = [handler for listener in listeners for handler in listener.handlers]
+        topics.begin(name for handler in handlers for name in (*handler.topics, handler.to) if name)
         sender = Sender(Connection(EXEMPT_CLIENT_ID, cluster.bootstrap, redirect.applied_to({})))
         stack.callback(sender.close)
         host = TestHost(_STOP_SECONDS)
@@ -124,8 +124,9 @@ def hosted(
 
 @contextlib.contextmanager
 def _taken_over(app: Hosted) -> Iterator[asyncio.AbstractEventLoop | None]:
-    """If a web application already runs the listeners, stop them for the block and yield their
-    loop.
+    """Stop the listeners for the block if a web application runs them, and yield their loop.
+
+    Yields None if the app does not run.
     """
     loop = app._loop()
     is_tested = any(isinstance(host, TestHost) for host in app._hosts)

@@ -73,11 +73,11 @@ class Journal(PauseObserver):
         """Return lines that describe what each listener did, and where its handler is running."""
         frames = list(_frames(loop))
         with self._lock:
-            lines = [line for one in listeners for line in self._about(one, frames)]
+            lines = [line for listener in listeners for line in self._about(listener, frames)]
             return [*lines, f"the app sent {by_topic(self._sent)}"]
 
     def _about(self, listener: Listener, frames: list[FrameType]) -> Iterator[str]:
-        topics = (*listener.topics, *(one.pattern for one in listener.patterns))
+        topics = (*listener.topics, *(pattern.pattern for pattern in listener.patterns))
         yield (
             f"listener {listener.name} ({', '.join(topics)}): "
             f"handled {self._handled[listener]}, failed attempts {self._failed[listener]}, "
@@ -87,10 +87,13 @@ class Journal(PauseObserver):
             error, will_retry = self._failures[listener]
             yield f"  last failure: {error!r:.1000}{', with a retry left' if will_retry else ''}"
         codes = [
-            getattr(inspect.unwrap(one.function), "__code__", None) for one in listener.handlers
+            getattr(inspect.unwrap(handler.function), "__code__", None)
+            for handler in listener.handlers
         ]
         places = {
-            f"{one.f_code.co_filename}:{one.f_lineno}" for one in frames if one.f_code in codes
+            f"{frame.f_code.co_filename}:{frame.f_lineno}"
+            for frame in frames
+            if frame.f_code in codes
         }
         for place in sorted(places):
             yield f"  still running at {place}"

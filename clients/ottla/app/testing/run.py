@@ -1,4 +1,4 @@
-"""What a test does with a running application: it sends records and reads the results."""
+"""Lets a test send records to a running application and read the results."""
 
 from __future__ import annotations
 
@@ -129,14 +129,20 @@ class Run:
         """
         __tracebackhide__ = True
         listeners = self._app.listeners
-        known = {one.dead_letter_topic(name) for one in listeners for name in one.topics}
-        known |= {one.dead_letters for one in listeners if one.dead_letters}
+        known = {
+            listener.dead_letter_topic(name) for listener in listeners for name in listener.topics
+        }
+        known |= {listener.dead_letters for listener in listeners if listener.dead_letters}
         if topic.endswith(".dlt"):  # a pattern may match its source
-            known |= {one.dead_letter_topic(topic[:-4]) for one in self._readers(topic[:-4])}
-        found = known & {topic} or {one.dead_letter_topic(topic) for one in self._readers(topic)}
-        if len(found) != 1:
+            known |= {
+                listener.dead_letter_topic(topic[:-4]) for listener in self._readers(topic[:-4])
+            }
+        matches = known & {topic} or {
+            listener.dead_letter_topic(topic) for listener in self._readers(topic)
+        }
+        if len(matches) != 1:
             raise OttlaError(f"name one of the dead letter topics {sorted(known)}, not {topic!r}")
-        raw = self._next(found.pop(), timeout)
+        raw = self._next(matches.pop(), timeout)
         return DeadLetter(raw.value, _key(raw), read_failure(raw.headers))
 
     def wait(self, *, timeout: float = TIMEOUT_SECONDS) -> None:
@@ -154,10 +160,14 @@ class Run:
             time.sleep(POLL_SECONDS)
 
     def _why_busy(self) -> str | None:
-        listeners = [one for one in self._app.listeners if not self._app._pauses.is_paused(one)]
+        listeners = [
+            listener
+            for listener in self._app.listeners
+            if not self._app._pauses.is_paused(listener)
+        ]
 
         def is_read(topic: str) -> bool:
-            return any(receives(one, topic) for one in listeners)
+            return any(receives(listener, topic) for listener in listeners)
 
         ends = self._topics.ends(is_read)
         for listener in listeners:
@@ -204,10 +214,13 @@ class Run:
 
     def _kind(self, topic: str) -> object:
         writers = [
-            [one.returned() for one in listener.handlers if one.to == topic]
+            [handler.returned() for handler in listener.handlers if handler.to == topic]
             for listener in self._app.listeners
         ]
-        readers = [[each.parameter()[0] for each in one.handlers] for one in self._readers(topic)]
+        readers = [
+            [handler.parameter()[0] for handler in listener.handlers]
+            for listener in self._readers(topic)
+        ]
         for kinds in (*writers, *readers):
             if known := [kind for kind in kinds if kind not in (Any, None, type(None))]:
                 if any(kind != known[0] for kind in known):

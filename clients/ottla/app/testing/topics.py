@@ -1,5 +1,6 @@
-"""A test's own access to a cluster's topics, which `Cluster.fail` and `Cluster.delay` do not
-affect.
+"""Gives a test its own access to a cluster's topics.
+
+`Cluster.fail` and `Cluster.delay` do not affect this access.
 """
 
 from __future__ import annotations
@@ -80,9 +81,7 @@ class Topics:
             return {key: end.offset or 0 for key, end in self._admin.list_offsets(wanted).items()}
 
     def next(self, topic: str, timeout: float) -> ConsumerRecord | None:
-        """Return the next record of any partition, or None if none arrives within `timeout`
-        seconds.
-        """
+        """Return the next record of any partition, or None after `timeout` seconds without one."""
         deadline = time.monotonic() + timeout
         while True:
             with self._lock:
@@ -126,9 +125,9 @@ class Topics:
         """Return the offsets below which the listener's group has finished every record."""
         if not listener.queue:
             return self._admin.committed_offsets(listener.group)
-        found = self._admin.share_offsets(listener.group)
-        found |= self._admin.share_offsets(f"{listener.group}.retry")
-        return {key: progress.start_offset or 0 for key, progress in found.items()}
+        offsets = self._admin.share_offsets(listener.group)
+        offsets |= self._admin.share_offsets(f"{listener.group}.retry")
+        return {key: progress.start_offset or 0 for key, progress in offsets.items()}
 
     def close(self) -> None:
         with self._lock:
@@ -140,7 +139,10 @@ class Topics:
         if topic in self._consumers:
             return True
         try:
-            keys = [(topic, one.index) for one in self._admin.describe_topic(topic).partitions]
+            keys = [
+                (topic, partition.index)
+                for partition in self._admin.describe_topic(topic).partitions
+            ]
         except ProtocolError as error:
             if error.code is not ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
                 raise

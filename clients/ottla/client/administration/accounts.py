@@ -1,4 +1,7 @@
-"""Ottla's groups of users, cut-offs and one's own password (`ottla.protocol.calls.user`)."""
+"""Administers user groups, cuts users off, and changes the caller's own password.
+
+These are Ottla's own calls (`ottla.protocol.calls.user`).
+"""
 
 from __future__ import annotations
 
@@ -62,7 +65,10 @@ def set_cut_off(cluster: Cluster, name: str, *, is_cut_off: bool) -> list[int]:
 
 
 def describe_cut_off(cluster: Cluster, name: str) -> CutOffEffect | None:
-    """Sum a cut-off's effect over the brokers. Returns None if one does not know it or respond."""
+    """Return the effect of cutting off a user, summed over the brokers.
+
+    Returns None if a broker does not know the effect or does not respond.
+    """
     effects = []
     try:
         for broker in cluster.metadata([]).brokers:
@@ -73,9 +79,11 @@ def describe_cut_off(cluster: Cluster, name: str) -> CutOffEffect | None:
     except OttlaError:
         return None
     return CutOffEffect(
-        sum(one.connections for one in effects),
-        max((one.sessions for one in effects), default=0),  # every broker has a copy of a session
-        tuple(sorted({user for one in effects for user in one.similar_users})),
+        sum(effect.connections for effect in effects),
+        max(
+            (effect.sessions for effect in effects), default=0
+        ),  # every broker has a copy of a session
+        tuple(sorted({user for effect in effects for user in effect.similar_users})),
     )
 
 
@@ -83,11 +91,11 @@ def change_password(cluster: Cluster, name: str, current: str, new: str) -> None
     if not new:
         raise ConfigError("the password is empty")
     # This also keeps the current password from a broker that would mistake it for a setting.
-    found = describe_accounts(cluster, [name])
-    if not found:
+    accounts = describe_accounts(cluster, [name])
+    if not accounts:
         raise UnsupportedApiError(_UNSUPPORTED)
     passwords = []
-    for mechanism, iterations in found[0].iterations.items():
+    for mechanism, iterations in accounts[0].iterations.items():
         salt = new_salt()
         salted = salted_password(mechanism, new, salt, iterations)
         passwords.append(NewPassword(mechanism.sasl_name, f"{salt.hex()},{salted.hex()}"))

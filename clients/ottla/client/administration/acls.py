@@ -46,7 +46,7 @@ def describe_acls(cluster: Cluster, wanted: AclFilter) -> list[Acl]:
     def attempt() -> list[Acl]:
         response = cluster.ask(ApiKey.DESCRIBE_ACLS, request, DescribeAclsResponse)
         check_code(response.error_code, _SUBJECT, response.error_message)
-        return [_acl(found, entry) for found in response.resources for entry in found.acls]
+        return [_acl(resource, entry) for resource in response.resources for entry in resource.acls]
 
     return cluster.retry(f"describing {_SUBJECT}", attempt)
 
@@ -87,15 +87,15 @@ def delete_acls(cluster: Cluster, filters: Sequence[AclFilter]) -> list[Acl]:
     request = DeleteAclsRequest(
         [
             DeleteAclsFilter(
-                resource_type_filter=one.resource,
-                resource_name_filter=one.name,
-                pattern_type_filter=one.pattern,
-                principal_filter=one.principal,
-                host_filter=one.host,
-                operation=one.operation,
-                permission_type=one.permission,
+                resource_type_filter=acl_filter.resource,
+                resource_name_filter=acl_filter.name,
+                pattern_type_filter=acl_filter.pattern,
+                principal_filter=acl_filter.principal,
+                host_filter=acl_filter.host,
+                operation=acl_filter.operation,
+                permission_type=acl_filter.permission,
             )
-            for one in filters
+            for acl_filter in filters
         ]
     )
 

@@ -1,4 +1,4 @@
-"""Calls to a cluster's archive (`ottla.protocol.calls.backup`)."""
+"""Sends the admin calls for backups and restores (`ottla.protocol.calls.backup`)."""
 
 from __future__ import annotations
 
@@ -26,7 +26,10 @@ from ottla.protocol.calls.call import ArgumentsT, Call
 T = TypeVar("T")
 
 WORK_MS_MAX: Final = 3_600_000
-"""How long a broker may work on a call that uses the store. A new point waits for all uploads."""
+"""How long a broker may work on a call that uses the archive's store.
+
+A new restore point waits for all uploads.
+"""
 
 
 def status(cluster: Cluster) -> BackupStatus:
@@ -116,10 +119,10 @@ def _call(
                 return error  # the broker has retried its store already
             raise
 
-    found = attempt() if broker_id is not None else cluster.retry(f"backup {call.action}", attempt)
-    if isinstance(found, ProtocolError):
-        raise found
-    return found
+    result = attempt() if broker_id is not None else cluster.retry(f"backup {call.action}", attempt)
+    if isinstance(result, ProtocolError):
+        raise result
+    return result
 
 
 def restore_progress(cluster: Cluster) -> list[TopicProgress]:
@@ -140,31 +143,31 @@ def restore_progress(cluster: Cluster) -> list[TopicProgress]:
 
 def _sums(reports: Iterable[TopicProgress]) -> list[TopicProgress]:
     sums: dict[str, TopicProgress] = {}
-    for one in reports:
-        known = sums.get(one.name)
-        sums[one.name] = (
-            one
+    for report in reports:
+        known = sums.get(report.name)
+        sums[report.name] = (
+            report
             if known is None
             else replace(
                 known,
-                is_finished=known.is_finished and one.is_finished,
-                downloaded_bytes=known.downloaded_bytes + one.downloaded_bytes,
-                total_bytes=known.total_bytes + one.total_bytes,
-                error=known.error or one.error,
-                expired=_both(known.expired, one.expired),
+                is_finished=known.is_finished and report.is_finished,
+                downloaded_bytes=known.downloaded_bytes + report.downloaded_bytes,
+                total_bytes=known.total_bytes + report.total_bytes,
+                error=known.error or report.error,
+                expired=_both(known.expired, report.expired),
             )
         )
     return [sums[name] for name in sorted(sums)]
 
 
-def _both(one: Expired | None, other: Expired | None) -> Expired | None:
-    if one is None or other is None:
-        return one or other
+def _both(first: Expired | None, second: Expired | None) -> Expired | None:
+    if first is None or second is None:
+        return first or second
     return replace(
-        one,
-        settings=tuple(dict.fromkeys(one.settings + other.settings)),
-        examined_count=one.examined_count + other.examined_count,
-        total_offsets=one.total_offsets + other.total_offsets,
-        expired_offsets=one.expired_offsets + other.expired_offsets,
-        expired_bytes=one.expired_bytes + other.expired_bytes,
+        first,
+        settings=tuple(dict.fromkeys(first.settings + second.settings)),
+        examined_count=first.examined_count + second.examined_count,
+        total_offsets=first.total_offsets + second.total_offsets,
+        expired_offsets=first.expired_offsets + second.expired_offsets,
+        expired_bytes=first.expired_bytes + second.expired_bytes,
     )

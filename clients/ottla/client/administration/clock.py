@@ -1,4 +1,4 @@
-"""The call that confirms a jump of the cluster's time."""
+"""Sends the call with which an operator confirms a jump of the controller's clock."""
 
 from __future__ import annotations
 

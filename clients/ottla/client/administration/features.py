@@ -1,5 +1,4 @@
-"""The levels of metadata.version: those that each node supports, and the finalized one
-(KIP-584)."""
+"""Describes and finalizes the levels of metadata.version (KIP-584)."""
 
 from __future__ import annotations
 
@@ -56,7 +55,10 @@ def describe_levels(cluster: Cluster) -> Mapping[int, BrokerLevels]:
         # After a failure, ask all brokers again: a broker that has stopped is absent from the new
         # metadata.
         cluster.metadata([])
-        return {one: _levels_of(cluster.connection(one), one) for one in sorted(cluster.brokers)}
+        return {
+            broker_id: _levels_of(cluster.connection(broker_id), broker_id)
+            for broker_id in sorted(cluster.brokers)
+        }
 
     return cluster.retry("describing the features of the brokers", attempt)
 
@@ -64,20 +66,20 @@ def describe_levels(cluster: Cluster) -> Mapping[int, BrokerLevels]:
 def finalized_level(cluster: Cluster) -> int:
     """Return the cluster's metadata.version, or 0 if it has none."""
     request = ApiVersionsRequest(SOFTWARE_NAME, SOFTWARE_VERSION)
-    found = cluster.retry(
+    response = cluster.retry(
         "describing the features of the cluster",
         lambda: cluster.ask(ApiKey.API_VERSIONS, request, ApiVersionsResponse),
     )
-    finalized = {one.name: one.max_version_level for one in found.finalized_features}
+    finalized = {feature.name: feature.max_version_level for feature in response.finalized_features}
     return finalized.get(METADATA_VERSION, 0)
 
 
 def _levels_of(connection: Connection, broker_id: int) -> BrokerLevels:
     request = ApiVersionsRequest(SOFTWARE_NAME, SOFTWARE_VERSION)
-    found = connection.request(ApiKey.API_VERSIONS, request, ApiVersionsResponse)
-    check_code(found.error_code, f"the features of broker {broker_id}")
-    supported = {one.name: one for one in found.supported_features}[METADATA_VERSION]
-    finalized = {one.name: one.max_version_level for one in found.finalized_features}
+    response = connection.request(ApiKey.API_VERSIONS, request, ApiVersionsResponse)
+    check_code(response.error_code, f"the features of broker {broker_id}")
+    supported = {feature.name: feature for feature in response.supported_features}[METADATA_VERSION]
+    finalized = {feature.name: feature.max_version_level for feature in response.finalized_features}
     return BrokerLevels(
         _version_of(connection, broker_id),
         supported.min_version,
@@ -88,10 +90,10 @@ def _levels_of(connection: Connection, broker_id: int) -> BrokerLevels:
 
 def _version_of(connection: Connection, broker_id: int) -> str | None:
     resource = DescribeConfigsResource(ResourceKind.BROKER, str(broker_id), ["ottla.version"])
-    found = connection.request(
+    response = connection.request(
         ApiKey.DESCRIBE_CONFIGS, DescribeConfigsRequest([resource]), DescribeConfigsResponse
     )
-    return next((one.value for result in found.results for one in result.configs), None)
+    return next((entry.value for result in response.results for entry in result.configs), None)
 
 
 def describe_controller_levels(
@@ -105,35 +107,35 @@ def describe_controller_levels(
     wanted = list(node_ids)
 
     def attempt() -> dict[int, NodeLevels]:
-        found: dict[int, NodeLevels] = {}
+        levels: dict[int, NodeLevels] = {}
         cluster.metadata([])
         for broker_id in sorted(cluster.brokers):
-            missing = [one for one in wanted if one not in found]
+            missing = [node_id for node_id in wanted if node_id not in levels]
             if not missing:
                 break
-            found |= _levels_of_controllers(cluster.connection(broker_id), missing)
-        return found
+            levels |= _levels_of_controllers(cluster.connection(broker_id), missing)
+        return levels
 
     return cluster.retry("describing the levels of the controllers", attempt)
 
 
 def _levels_of_controllers(connection: Connection, node_ids: list[int]) -> dict[int, NodeLevels]:
-    resources = [DescribeConfigsResource(ResourceKind.BROKER, str(one)) for one in node_ids]
+    resources = [DescribeConfigsResource(ResourceKind.BROKER, str(node_id)) for node_id in node_ids]
     response = connection.request(
         ApiKey.DESCRIBE_CONFIGS, DescribeConfigsRequest(resources), DescribeConfigsResponse
     )
-    found = {}
+    levels = {}
     for result in response.results:
         if result.error_code == ErrorCode.INVALID_REQUEST:
             continue  # the broker does not know this controller
         check_code(result.error_code, f"controller {result.resource_name}", result.error_message)
-        entries = {one.name: one.value or "" for one in result.configs}
-        found[int(result.resource_name)] = NodeLevels(
+        entries = {entry.name: entry.value or "" for entry in result.configs}
+        levels[int(result.resource_name)] = NodeLevels(
             entries["ottla.version"],
             int(entries["ottla.level.min"]),
             int(entries["ottla.level.max"]),
         )
-    return found
+    return levels
 
 
 def finalize_level(cluster: Cluster, level: int, timeout_ms: int, *, validate_only: bool) -> None:

@@ -48,17 +48,17 @@ def list_groups(cluster: Cluster) -> list[GroupListing]:
 
     def attempt() -> list[GroupListing]:
         cluster.metadata([])
-        found: dict[str, GroupListing] = {}
+        listings: dict[str, GroupListing] = {}
         for broker_id in sorted(cluster.brokers):
             response = cluster.connection(broker_id).request(
                 ApiKey.LIST_GROUPS, ListGroupsRequest(), ListGroupsResponse
             )
             check_code(response.error_code, f"the groups of broker {broker_id}")
             for group in response.groups:
-                found[group.group_id] = GroupListing(
+                listings[group.group_id] = GroupListing(
                     group.group_id, group.protocol_type, group.group_state, group.group_type
                 )
-        return [found[group_id] for group_id in sorted(found)]
+        return [listings[group_id] for group_id in sorted(listings)]
 
     return cluster.retry("listing the groups", attempt)
 
@@ -80,9 +80,9 @@ def describe_at(link: GroupCoordinatorLink) -> GroupDescription:
     )
     group = response.groups[0]
     if group.error_code == ErrorCode.GROUP_ID_NOT_FOUND or group.group_state == "Dead":
-        found = describe_by_type(link)
-        if found is not None:
-            return found
+        description = describe_by_type(link)
+        if description is not None:
+            return description
     link.check(group.error_code)
     # The members of Kafka Connect, for example, have assignments of another format.
     are_consumers = group.protocol_type == PROTOCOL_TYPE

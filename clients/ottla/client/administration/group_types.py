@@ -28,11 +28,11 @@ def describe_by_type(link: GroupCoordinatorLink) -> GroupDescription | None:
     """Describe the group by each type that the broker supports. Returns None if no type fits."""
     for describe in (_consumer_group, _share_group, _streams_group):
         try:
-            found = describe(link)
+            description = describe(link)
         except UnsupportedApiError:
             continue
-        if found is not None:
-            return found
+        if description is not None:
+            return description
     return None
 
 
@@ -45,13 +45,15 @@ def _consumer_group(link: GroupCoordinatorLink) -> GroupDescription | None:
     link.check(group.error_code, message=group.error_message)
     members = [
         GroupMember(
-            m.member_id,
-            m.instance_id,
-            m.client_id,
-            m.client_host,
-            tuple((t.topic_name, i) for t in m.assignment.topic_partitions for i in t.partitions),
+            member.member_id,
+            member.instance_id,
+            member.client_id,
+            member.client_host,
+            tuple(
+                (t.topic_name, i) for t in member.assignment.topic_partitions for i in t.partitions
+            ),
         )
-        for m in group.members
+        for member in group.members
     ]
     return _description(link, "consumer", group.group_state, group.assignor_name, members)
 
@@ -64,13 +66,15 @@ def _share_group(link: GroupCoordinatorLink) -> GroupDescription | None:
     link.check(group.error_code, message=group.error_message)
     members = [
         GroupMember(
-            m.member_id,
+            member.member_id,
             None,
-            m.client_id,
-            m.client_host,
-            tuple((t.topic_name, i) for t in m.assignment.topic_partitions for i in t.partitions),
+            member.client_id,
+            member.client_host,
+            tuple(
+                (t.topic_name, i) for t in member.assignment.topic_partitions for i in t.partitions
+            ),
         )
-        for m in group.members
+        for member in group.members
     ]
     return _description(link, "share", group.group_state, group.assignor_name, members)
 
@@ -83,26 +87,40 @@ def _streams_group(link: GroupCoordinatorLink) -> GroupDescription | None:
     link.check(group.error_code, message=group.error_message)
     subtopologies = None if group.topology is None else group.topology.subtopologies
     sources = {
-        one.subtopology_id: [*one.source_topics, *(t.name for t in one.repartition_source_topics)]
-        for one in subtopologies or ()
+        subtopology.subtopology_id: [
+            *subtopology.source_topics,
+            *(t.name for t in subtopology.repartition_source_topics),
+        ]
+        for subtopology in subtopologies or ()
     }
     members = []
-    for m in group.members:
+    for member in group.members:
         tasks = StreamsTasks(
-            m.process_id,
-            _tasks(m.assignment.active_tasks),
-            _tasks(m.assignment.standby_tasks),
-            _tasks(m.assignment.warmup_tasks),
+            member.process_id,
+            _tasks(member.assignment.active_tasks),
+            _tasks(member.assignment.standby_tasks),
+            _tasks(member.assignment.warmup_tasks),
         )
         read = tuple((topic, i) for name, i in tasks.active for topic in sources.get(name, ()))
         members.append(
-            GroupMember(m.member_id, m.instance_id, m.client_id, m.client_host, read, tasks)
+            GroupMember(
+                member.member_id,
+                member.instance_id,
+                member.client_id,
+                member.client_host,
+                read,
+                tasks,
+            )
         )
     return _description(link, "streams", group.group_state, group.assignor_name or "", members)
 
 
 def _tasks(ids: Iterable[TaskIds]) -> tuple[tuple[str, int], ...]:
-    return tuple(sorted((one.subtopology_id, index) for one in ids for index in one.partitions))
+    return tuple(
+        sorted(
+            (task_ids.subtopology_id, index) for task_ids in ids for index in task_ids.partitions
+        )
+    )
 
 
 def _description(

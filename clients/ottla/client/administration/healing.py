@@ -1,4 +1,4 @@
-"""The call that returns the status of healing."""
+"""Requests the status of *healing*, the replica moves that the cluster makes by itself."""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
-"""Asks whether the user's rights hide a part of a list (`ottla.protocol.extensions.hidden`).
+"""Asks a broker whether a list omits entries that the user is not authorized to see.
 
-Apache Kafka and earlier releases of Ottla do not know the question. The result is then False.
+`ottla.protocol.extensions.hidden` defines the request. Apache Kafka and earlier releases of Ottla
+do not support it. The result is then False.
 """
 
 from __future__ import annotations
@@ -37,12 +38,15 @@ def has_hidden_offsets(cluster: Cluster, group_id: str, *, is_share: bool) -> bo
 
 
 def hides(connection: Connection, listing: Listing, subject: str = "") -> bool:
-    """Ask one broker whether it hides a part of a list, without retries."""
+    """Return whether a broker omits entries of a list for this user. This does not retry."""
     return bool(ask_whether_hidden(connection, listing, subject))
 
 
 def ask_whether_hidden(connection: Connection, listing: Listing, subject: str = "") -> bool | None:
-    """Ask like `hides`, but return None if the broker does not know the question or refuses it."""
+    """Return whether a broker omits entries of a list for this user.
+
+    Returns None if the broker does not support the request or rejects it.
+    """
     question = HiddenQuestion(str(listing), subject)
     try:
         return send_call(connection, table.HIDDEN_CHECK, question, subject=f"the list of {listing}")

@@ -1,4 +1,4 @@
-"""The call that lets an isolated broker serve reads.
+"""Lets a broker serve reads although it is *isolated*, that is, cut off from its cluster.
 
 Such a broker leaves itself out of its metadata, so these functions use no `Cluster`. They connect
 to addresses directly.
@@ -21,7 +21,10 @@ from ottla.protocol.calls import table
 from ottla.protocol.calls.call import NoArguments
 
 VERDICT_MS_MAX: Final = 12_000
-"""A broker in doubt responds when it knows whether it is isolated: by default within 10 s."""
+"""The time-out of the call.
+
+A broker responds once it knows whether it is isolated, by default within 10 s.
+"""
 
 
 @contextmanager

@@ -1,4 +1,4 @@
-"""Calls to a cluster's mirror links, and the comparison of both sides."""
+"""Sends the admin calls for mirror links, and compares mirrored topics with their source."""
 
 from __future__ import annotations
 
@@ -66,9 +66,10 @@ def ask(
     connect: Callable[[], Connection] | None = None,
     retry_ms: int | None = None,
 ) -> T:
-    """Call the broker that `connect` returns, by default any broker.
+    """Send a mirror call to the broker that `connect` returns, by default to any broker.
 
-    `result` is the type that the table of calls declares for the action."""
+    `result` is the type that the table of calls declares for the action.
+    """
     call = table.CALLS[f"/mirror/{action}"]
     check(call.result == result, "a call has one type of result", call=call.name)
     if len(json.dumps(arguments, default=as_json)) > ARGUMENT_CHARACTERS_MAX:
@@ -103,12 +104,12 @@ def ask(
 
 def _in_calls(items: Sequence[T]) -> Iterator[tuple[T, ...]]:
     start = length = 0
-    for at, item in enumerate(items):
-        own = len(json.dumps([item], default=as_json))
-        if length + own > LIST_CHARACTERS_MAX:
-            yield tuple(items[start:at])
-            start, length = at, 0
-        length += own
+    for index, item in enumerate(items):
+        item_length = len(json.dumps([item], default=as_json))
+        if length + item_length > LIST_CHARACTERS_MAX:
+            yield tuple(items[start:index])
+            start, length = index, 0
+        length += item_length
     if items:
         yield tuple(items[start:])
 
@@ -118,6 +119,7 @@ def links(cluster: Cluster) -> list[Link]:
 
 
 def define(cluster: Cluster, action: str, request: LinkRequest, validate_only: bool) -> LinkPlan:
+    """Create or update a mirror link, and return its plan."""
     links(cluster)  # a broker without mirroring could log the secret as an unknown setting
     if action == Action.UPDATE and request.login is not None:
         action = Action.UPDATE_LOGIN
@@ -132,6 +134,7 @@ def change(
     validate_only: bool,
     copies_anew: bool = False,
 ) -> Link:
+    """Pause, resume or delete a mirror link, and return the link."""
     selection = Selection(name=name, topics=tuple(topics), copies_anew=copies_anew)
     return ask(cluster, Action(action), selection, Link, validate_only=validate_only)
 
@@ -146,6 +149,7 @@ def switch(
     allow_members: bool = False,
     keep_offsets: bool = False,
 ) -> SwitchReport:
+    """Promote or fail over mirrored topics. Raises SwitchError if there are obstacles."""
     request = SwitchRequest(
         name=name, topics=tuple(topics), allows_members=allow_members, keeps_offsets=keep_offsets
     )
@@ -175,15 +179,16 @@ class TopicMirror:
 
 
 def of_topic(cluster: Cluster, topic: str) -> TopicMirror | None:
+    """Return the mirror link and state of a topic, or None if it is not known to be mirrored."""
     try:
-        found = describe_configs(
+        entries = describe_configs(
             cluster, ConfigResource(ResourceKind.TOPIC, topic), [MIRROR_SETTING]
         )
     except ProtocolError as error:
         if error.code is not ErrorCode.TOPIC_AUTHORIZATION_FAILED:
             raise
         return None
-    text = next((one.value for one in found if one.name == MIRROR_SETTING), None)
+    text = next((entry.value for entry in entries if entry.name == MIRROR_SETTING), None)
     return TopicMirror(*text.split(" ", 1)) if text else None
 
 
@@ -227,65 +232,69 @@ def verify(
             cluster.pause(POLL_MS)
 
     general = Comparison() if topics else compare(())
-    known = status(cluster, name, topics).topics
-    found = Verification(
-        topic_count=len(known), differences=[*general.differences], notes=[*general.notes]
+    link_topics = status(cluster, name, topics).topics
+    verification = Verification(
+        topic_count=len(link_topics), differences=[*general.differences], notes=[*general.notes]
     )
-    found.differences += [f"{t.name} is stopped: {t.reason}" for t in known if t.state == STOPPED]
-    if not known:
-        found.differences.append("the link has no topic so far")
+    verification.differences += [
+        f"{t.name} is stopped: {t.reason}" for t in link_topics if t.state == STOPPED
+    ]
+    if not link_topics:
+        verification.differences.append("the link has no topic so far")
     ranges: list[RecordRange] = []
-    for names in _in_calls([one.name for one in known]):
+    for names in _in_calls([topic.name for topic in link_topics]):
         part = compare(names)
         ranges += part.ranges
-        found.equal_group_offsets += part.equal_group_offsets
-        found.differences += part.differences
-        found.notes += [one for one in part.notes if one not in found.notes]
-    found.partition_count = len(ranges)
-    _compare_records(cluster, ranges, found, patience_ms, on_progress)
-    _add_findings(found, status(cluster, name, topics), is_whole=not topics)
-    return found
+        verification.equal_group_offsets += part.equal_group_offsets
+        verification.differences += part.differences
+        verification.notes += [note for note in part.notes if note not in verification.notes]
+    verification.partition_count = len(ranges)
+    _compare_records(cluster, ranges, verification, patience_ms, on_progress)
+    _add_findings(verification, status(cluster, name, topics), is_whole=not topics)
+    return verification
 
 
-def _add_findings(found: Verification, latest: LinkStatus, *, is_whole: bool) -> None:
+def _add_findings(verification: Verification, latest: LinkStatus, *, is_whole: bool) -> None:
     """Add the link's own differences that the comparison has not found."""
     reported = {*latest.skipped_topics, *(t.name for t in latest.topics if t.state == STOPPED)}
-    for one in latest.differences:
-        is_of_copies = one.kind in (RECORDS, SCHEMAS)
-        if str(one) in (*found.differences, *found.notes) or (
-            is_of_copies and one.severity == NOTE
+    for difference in latest.differences:
+        is_of_copies = difference.kind in (RECORDS, SCHEMAS)
+        if str(difference) in (*verification.differences, *verification.notes) or (
+            is_of_copies and difference.severity == NOTE
         ):
             continue
         is_reported = (
-            (is_of_copies or one.kind == TOPICS) and one.names and reported >= {*one.names}
+            (is_of_copies or difference.kind == TOPICS)
+            and difference.names
+            and reported >= {*difference.names}
         )
-        if one.severity == NOTE or is_reported or not (is_whole or is_of_copies):
-            found.notes.append(str(one))
+        if difference.severity == NOTE or is_reported or not (is_whole or is_of_copies):
+            verification.notes.append(str(difference))
         else:
-            found.differences.append(str(one))
+            verification.differences.append(str(difference))
 
 
 def _compare_records(
     cluster: Cluster,
     ranges: Sequence[RecordRange],
-    found: Verification,
+    verification: Verification,
     patience_ms: int,
     on_progress: Callable[[int, int], None] | None,
 ) -> None:
-    left = [*ranges]
-    done, total = 0, sum(one.end_offset - one.start_offset for one in left)
+    remaining = [*ranges]
+    done, total = 0, sum(part.end_offset - part.start_offset for part in remaining)
     moved_ms = cluster.now_ms()
-    while left:
-        current, left, done_before = left, [], done
-        for one, step in _steps(cluster, current):
-            found.equal_records += step.equal_records
-            found.compacted_records += step.compacted_records
-            reached = one.end_offset if step.difference else min(step.next_offset, one.end_offset)
+    while remaining:
+        current, remaining, done_before = remaining, [], done
+        for part, step in _steps(cluster, current):
+            verification.equal_records += step.equal_records
+            verification.compacted_records += step.compacted_records
+            reached = part.end_offset if step.difference else min(step.next_offset, part.end_offset)
             if step.difference:
-                found.differences.append(f"{one.topic}-{one.partition}: {step.difference}")
-            elif reached < one.end_offset:
-                left.append(replace(one, start_offset=reached))
-            done += reached - one.start_offset
+                verification.differences.append(f"{part.topic}-{part.partition}: {step.difference}")
+            elif reached < part.end_offset:
+                remaining.append(replace(part, start_offset=reached))
+            done += reached - part.start_offset
             if on_progress and total:
                 on_progress(done, total)
         if done > done_before:
@@ -294,10 +303,10 @@ def _compare_records(
             break
         else:
             cluster.pause(POLL_MS)
-    found.differences += [
-        f"{one.topic}-{one.partition}: the copy lacks the offsets {one.start_offset} to "
-        f"{one.end_offset - 1}"
-        for one in left
+    verification.differences += [
+        f"{part.topic}-{part.partition}: the copy lacks the offsets {part.start_offset} to "
+        f"{part.end_offset - 1}"
+        for part in remaining
     ]
 
 
@@ -305,24 +314,26 @@ def _steps(
     cluster: Cluster, ranges: Sequence[RecordRange]
 ) -> Iterator[tuple[RecordRange, RecordComparison]]:
     """Compare the next part of each range. The ranges of a call share their round trips."""
-    cluster.retry("looking up leaders", lambda: cluster.refresh({one.topic for one in ranges}))
+    cluster.retry("looking up leaders", lambda: cluster.refresh({part.topic for part in ranges}))
     by_leader: dict[int, list[RecordRange]] = {}
-    for one in ranges:
-        known = cluster.leader(one.topic, one.partition)
+    for part in ranges:
+        known = cluster.leader(part.topic, part.partition)
         if known is not None and known.leader_id is not None:
-            by_leader.setdefault(known.leader_id, []).append(one)
+            by_leader.setdefault(known.leader_id, []).append(part)
     steps: dict[RecordRange, RecordComparison] = {}
-    for leader_id, led in by_leader.items():
+    for leader_id, leader_ranges in by_leader.items():
         # `_step` handles a leader that has moved, or whose release lacks this call.
         with contextlib.suppress(OttlaError):
             connect = partial(cluster.connection, leader_id)
-            for some in _in_calls(led):
-                asked = RecordRanges(name=some[0].name, ranges=some)
+            for chunk in _in_calls(leader_ranges):
+                request = RecordRanges(name=chunk[0].name, ranges=chunk)
                 kind = tuple[RecordComparison, ...]
-                found = ask(cluster, Action.VERIFY_RANGES, asked, kind, connect=connect, retry_ms=0)
-                steps.update(zip(some, found, strict=True))
-    for one in ranges:
-        yield one, steps.get(one) or _step(cluster, one)
+                comparisons = ask(
+                    cluster, Action.VERIFY_RANGES, request, kind, connect=connect, retry_ms=0
+                )
+                steps.update(zip(chunk, comparisons, strict=True))
+    for part in ranges:
+        yield part, steps.get(part) or _step(cluster, part)
 
 
 def _step(cluster: Cluster, part: RecordRange) -> RecordComparison:

@@ -1,4 +1,7 @@
-"""The calls that state goals and move replicas (`ottla.protocol.calls.moves`)."""
+"""Sends the admin calls that set placement goals and move replicas.
+
+`ottla.protocol.calls.moves` defines the calls.
+"""
 
 from __future__ import annotations
 
@@ -40,6 +43,7 @@ def status(cluster: Cluster) -> MoveStatus:
 
 
 def holdings(cluster: Cluster, broker_id: int) -> Holdings:
+    """Return the replicas that a broker stores."""
     arguments = Arguments(broker_id=broker_id)
     return _call(cluster, table.MOVES_HOLDINGS, arguments, validate_only=True)
 
@@ -48,15 +52,15 @@ def set_goals(
     cluster: Cluster, goals: Sequence[Goal], rate: int | None, validate_only: bool
 ) -> list[Change]:
     arguments = Arguments(goals=tuple(goals), rate=rate)
-    found = _call(cluster, table.MOVES_SET_GOALS, arguments, validate_only)
-    return [*found]
+    result = _call(cluster, table.MOVES_SET_GOALS, arguments, validate_only)
+    return [*result]
 
 
 def withdraw_goals(cluster: Cluster, topics: Sequence[str], validate_only: bool) -> list[Goal]:
-    found = _call(
+    result = _call(
         cluster, table.MOVES_WITHDRAW_GOALS, Arguments(topics=tuple(topics)), validate_only
     )
-    return [*found]
+    return [*result]
 
 
 def reassign(
@@ -69,21 +73,23 @@ def reassign(
         reassign(cluster, targets, rate, validate_only=True)
     changes: list[Change] = []
     for part in _parts([Assignment(*key, tuple(targets[key])) for key in sorted(targets)]):
-        found = _call(
+        result = _call(
             cluster, table.MOVES_REASSIGN, Arguments(partitions=part, rate=rate), validate_only
         )
-        changes += found
+        changes += result
     return changes
 
 
 def losses(cluster: Cluster, broker_id: int) -> list[Loss]:
-    found = _call(cluster, table.MOVES_GIVE_UP, Arguments(broker_id=broker_id), validate_only=True)
-    return [*found]
+    """Return the moves that wait because this broker may have the only copy of some records."""
+    result = _call(cluster, table.MOVES_GIVE_UP, Arguments(broker_id=broker_id), validate_only=True)
+    return [*result]
 
 
 def give_up(
     cluster: Cluster, broker_id: int, partitions: Sequence[TopicPartition], validate_only: bool
 ) -> None:
+    """Accept the possible loss of a broker's replicas, so that their moves end."""
     for part in _parts([Assignment(*key) for key in partitions]):
         _call(
             cluster,

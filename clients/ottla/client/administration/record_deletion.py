@@ -42,9 +42,11 @@ def deletable_ends(
     ends = {key: found.offset for key, found in latest.items() if found.offset is not None}
 
     def ask(leader_id: int, topics: ByTopic) -> None:
-        for name, found in topics.items():
-            first = list_offsets(cluster, {(name, p.index): OffsetSpec.EARLIEST for p in found})
-            offsets = {key: one.offset or 0 for key, one in first.items()}
+        for name, topic_partitions in topics.items():
+            first = list_offsets(
+                cluster, {(name, p.index): OffsetSpec.EARLIEST for p in topic_partitions}
+            )
+            offsets = {key: listed.offset or 0 for key, listed in first.items()}
             request = fetch_request(offsets, partition_bytes=1, max_wait_ms=0, min_bytes=0)
             response = cluster.connection(leader_id).request(ApiKey.FETCH, request, FetchResponse)
             check_code(response.error_code, f"topic '{name}'")
@@ -72,9 +74,13 @@ def delete_records(
         request = DeleteRecordsRequest(
             [
                 DeleteRecordsTopic(
-                    name, [DeleteRecordsPartition(p.index, before[name, p.index]) for p in found]
+                    name,
+                    [
+                        DeleteRecordsPartition(p.index, before[name, p.index])
+                        for p in topic_partitions
+                    ],
                 )
-                for name, found in topics.items()
+                for name, topic_partitions in topics.items()
             ],
             timeout_ms,
         )

@@ -38,23 +38,23 @@ def find_registry(cluster: Cluster) -> RegistryAddress:
         lost = ConnectionLostError("no broker is in the cluster at the moment")
         for node_id in random.sample(sorted(cluster.brokers), len(cluster.brokers)):
             try:
-                found = _ask(cluster, node_id)
+                result = _ask(cluster, node_id)
             except ConnectionLostError as error:
                 lost = error
                 continue
-            if isinstance(found, RegistryAddress):
-                return found
-            reason = found
+            if isinstance(result, RegistryAddress):
+                return result
+            reason = result
         if reason is None:
             raise lost
         return reason
 
-    found = cluster.retry("finding the schema registry", attempt)
-    if isinstance(found, str):
-        problem = f"the cluster offers no schema registry: {found}"
+    result = cluster.retry("finding the schema registry", attempt)
+    if isinstance(result, str):
+        problem = f"the cluster offers no schema registry: {result}"
         advice = "to use another registry, set OTTLA_SCHEMA_REGISTRY to its URL"
         raise NoRegistryError(f"{problem}; {advice}", problem=problem)
-    return found
+    return result
 
 
 def _ask(cluster: Cluster, node_id: int) -> RegistryAddress | str:

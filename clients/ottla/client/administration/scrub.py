@@ -14,7 +14,7 @@ from ottla.protocol.calls.call import Call, ResultT
 from ottla.protocol.calls.scrub import Action, Arguments, DamagedRange, ScrubStatus
 
 GIVE_UP_MS_MAX: Final = 600_000
-"""How long a broker may take to give up damage. Each replica may have to rewrite a segment."""
+"""The time-out for discarding a damaged range. Each replica may have to rewrite a segment."""
 
 
 def on_each(
@@ -35,18 +35,18 @@ def on_each(
         raise ProtocolError(
             ErrorCode.BROKER_ID_NOT_REGISTERED, f"the cluster has no broker {broker_id}"
         )
-    found = []
-    for one in brokers if broker_id is None else [broker_id]:
+    statuses = []
+    for target_id in brokers if broker_id is None else [broker_id]:
         try:
-            if one not in cluster.brokers:
+            if target_id not in cluster.brokers:
                 raise OttlaError("it is stopped or fenced")
             call = table.CALLS[f"/scrub/{Action(action)}"]
-            found.append(_call(cluster, one, call, Arguments(topic=topic), validate_only))
+            statuses.append(_call(cluster, target_id, call, Arguments(topic=topic), validate_only))
         except (ProtocolError, AuthenticationError):
             raise
         except OttlaError as error:
-            found.append(ScrubStatus(broker_id=one, error=str(error)))
-    return found
+            statuses.append(ScrubStatus(broker_id=target_id, error=str(error)))
+    return statuses
 
 
 def give_up(
@@ -59,7 +59,10 @@ def give_up(
     marker: str | None,
     validate_only: bool,
 ) -> list[DamagedRange]:
-    """Give up a damaged range. The first broker that has the damage does so for all replicas."""
+    """Accept the loss of a damaged range of offsets, and return the parts that are lost.
+
+    The first broker that has the damage discards the range on all replicas.
+    """
     arguments = Arguments(
         topic=topic, partition=partition, offset=offset, force=force, marker=marker
     )
@@ -70,9 +73,11 @@ def give_up(
             ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
             f"{topic} has no partition {partition}; its last one is {len(partitions) - 1}",
         )
-    for one in partitions:
-        if one.index == partition:
-            for broker_id in sorted(one.replicas, key=lambda replica: replica != one.leader_id):
+    for description in partitions:
+        if description.index == partition:
+            for broker_id in sorted(
+                description.replicas, key=lambda replica: replica != description.leader_id
+            ):
                 if broker_id in cluster.brokers:
                     result = _call(
                         cluster, broker_id, table.SCRUB_GIVE_UP, arguments, validate_only

@@ -52,9 +52,7 @@ _Result = TypeVar("_Result")
 
 
 def share_offsets(cluster: Cluster, group_id: str) -> dict[TopicPartition, ShareOffset]:
-    """Return the start offset and the lag of each partition that a share group has
-    subscribed to.
-    """
+    """Return the start offset and the lag of each partition of a share group."""
     request = DescribeShareGroupOffsetsRequest(
         [DescribeShareGroupOffsetsRequestGroup(group_id, None)]
     )
@@ -64,16 +62,16 @@ def share_offsets(cluster: Cluster, group_id: str) -> dict[TopicPartition, Share
             ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS, request, DescribeShareGroupOffsetsResponse
         ).groups[0]
         link.check(group.error_code, message=group.error_message)
-        found = {}
+        offsets = {}
         for topic in group.topics:
-            for one in topic.partitions:
-                partition = (topic.topic_name, one.partition_index)
-                link.check(one.error_code, partition_subject(*partition), one.error_message)
-                found[partition] = ShareOffset(
-                    one.start_offset if one.start_offset >= 0 else None,
-                    one.lag if one.lag >= 0 else None,
+            for result in topic.partitions:
+                partition = (topic.topic_name, result.partition_index)
+                link.check(result.error_code, partition_subject(*partition), result.error_message)
+                offsets[partition] = ShareOffset(
+                    result.start_offset if result.start_offset >= 0 else None,
+                    result.lag if result.lag >= 0 else None,
                 )
-        return found
+        return offsets
 
     return _at_coordinator(cluster, group_id, "reading the offsets", attempt)
 
@@ -131,9 +129,7 @@ def delete_share_offsets(cluster: Cluster, group_id: str, topics: Iterable[str])
 def records_in_flight(
     cluster: Cluster, group_id: str, partitions: Collection[TopicPartition]
 ) -> dict[TopicPartition, InFlight]:
-    """Ask each leader once for a share group's unfinished deliveries
-    (`Admin.records_in_flight`).
-    """
+    """Ask each partition leader once for a share group's unfinished deliveries."""
     topics = {topic for topic, _ in partitions}
     cluster.retry("looking up leaders", lambda: cluster.refresh(topics))
     by_leader: dict[int, list[str]] = defaultdict(list)
@@ -141,11 +137,11 @@ def records_in_flight(
         known = cluster.leader(*partition)
         if known is not None and known.leader_id is not None:
             by_leader[known.leader_id].append(entry_name(*partition))
-    found: dict[TopicPartition, InFlight] = {}
+    in_flight: dict[TopicPartition, InFlight] = {}
     for leader_id, names in by_leader.items():
-        for at in range(0, len(names), ENTRIES_PER_REQUEST_MAX):
-            some = names[at : at + ENTRIES_PER_REQUEST_MAX]
-            resource = DescribeConfigsResource(ResourceKind.GROUP, group_id, some)
+        for start in range(0, len(names), ENTRIES_PER_REQUEST_MAX):
+            chunk = names[start : start + ENTRIES_PER_REQUEST_MAX]
+            resource = DescribeConfigsResource(ResourceKind.GROUP, group_id, chunk)
             try:
                 response = cluster.connection(leader_id).request(
                     ApiKey.DESCRIBE_CONFIGS,
@@ -158,8 +154,8 @@ def records_in_flight(
             check_code(result.error_code, f"group '{group_id}'", result.error_message)
             for entry in result.configs:
                 if entry.value and (named := partition_named(entry.name)):
-                    found[named] = InFlight.decode(entry.value)
-    return found
+                    in_flight[named] = InFlight.decode(entry.value)
+    return in_flight
 
 
 def _at_coordinator(

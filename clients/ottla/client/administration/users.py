@@ -53,16 +53,16 @@ def describe_users(cluster: Cluster, names: Sequence[str] | None) -> list[UserDe
             ApiKey.DESCRIBE_USER_SCRAM_CREDENTIALS, request, DescribeUserScramCredentialsResponse
         )
         check_code(response.error_code, "users", response.error_message)
-        found = []
+        users = []
         for result in response.results:
             if result.error_code == ErrorCode.RESOURCE_NOT_FOUND:
                 continue
             check_code(result.error_code, f"user '{result.user}'", result.error_message)
             iterations = {
-                ScramMechanism(one.mechanism): one.iterations for one in result.credential_infos
+                ScramMechanism(info.mechanism): info.iterations for info in result.credential_infos
             }
-            found.append(UserDescription(result.user, iterations))
-        return sorted(found, key=lambda user: user.name)
+            users.append(UserDescription(result.user, iterations))
+        return sorted(users, key=lambda user: user.name)
 
     return cluster.retry("describing users", attempt)
 
@@ -101,10 +101,10 @@ def set_password(
 
 def delete_user(cluster: Cluster, name: str) -> None:
     """Remove a user's password for all mechanisms. Raises ProtocolError RESOURCE_NOT_FOUND."""
-    found = describe_users(cluster, [name])
-    if not found:
+    users = describe_users(cluster, [name])
+    if not users:
         raise protocol_error(ErrorCode.RESOURCE_NOT_FOUND, f"user '{name}'")
-    for mechanism in found[0].iterations:
+    for mechanism in users[0].iterations:
         request = AlterUserScramCredentialsRequest([ScramCredentialDeletion(name, mechanism)], [])
         change = Change(cluster, ErrorCode.RESOURCE_NOT_FOUND)
         _alter(cluster, change, request, "removing a user")
