@@ -9,7 +9,6 @@ from __future__ import annotations
 import weakref
 
 from storage.checkpoints.cache import Checkpoints, LogCheckpoint
-from storage.log.durability import Durability
 from storage.log.facts import LogFacts
 from storage.log.snapshots import LogSnapshots
 from storage.log.state import SharedState
@@ -25,13 +24,11 @@ class Checkpointer:
         self,
         log: SharedState,
         checkpoints: Checkpoints,
-        durability: Durability,
         snapshots: LogSnapshots,
         facts: LogFacts,
     ) -> None:
         self._log: SharedState = weakref.proxy(log)
         self._checkpoints = checkpoints
-        self._durability = durability
         self._snapshots = snapshots
         self._facts = facts
         self.noted = checkpoints.log(log.key)
@@ -43,7 +40,7 @@ class Checkpointer:
         log = self._log
         checkpoint = LogCheckpoint(
             log.recovery_point,
-            self._durability.index_point,
+            log.index_point,
             log.log_start_offset,
             log.epochs.entries,
         )
@@ -51,8 +48,7 @@ class Checkpointer:
             self.noted = checkpoint
             self._checkpoints.note_log(log.key, checkpoint)
             self._snapshots.stored.drop_old(log.recovery_point, log.segment_list.base_offsets)
-        deleted_below = min(log.deleted_below, log.log_start_offset)
-        cached = log.recorder.cached(log.log_start_offset, deleted_below, self._facts.standing)
+        cached = log.recorder.cached(log.log_start_offset, log.deleted_below, self._facts.standing)
         self._checkpoints.note_manifest(log.key, cached)
 
     def commit(self) -> None:

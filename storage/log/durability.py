@@ -1,4 +1,4 @@
-"""Tracks which part of a log is durable, and syncs the rest.
+"""Syncs a log, and raises the two points that say which part of it is durable (offsets.py).
 
 - The *recovery point*: everything below it is synced. A flush raises it. A truncation below it
   first lowers it, and does so durably if the checkpoints may hold a higher one.
@@ -20,6 +20,7 @@ from functools import partial
 
 from storage import names
 from storage.errors import DISK_FULL, NO_DESCRIPTOR, IndexesNotSaved
+from storage.log.offsets import LogOffsets
 from storage.log.snapshots import LogSnapshots
 from storage.log.state import SharedState
 from storage.segments.entries import SegmentEntry
@@ -28,23 +29,19 @@ from storage.vfs import OpenMode
 
 
 class Durability:
-    """The durable points of one log. The recovery point is a field of the log itself."""
+    """Flushes one log, and tracks which of its files and names need a sync."""
 
-    def __init__(self, log: SharedState, snapshots: LogSnapshots, index_point: int) -> None:
+    def __init__(self, log: SharedState, offsets: LogOffsets, snapshots: LogSnapshots) -> None:
         self._log: SharedState = weakref.proxy(log)
+        self._offsets: LogOffsets = weakref.proxy(offsets)
         self._snapshots = snapshots
         self._vfs = log.vfs
         self._folder = log.folder
         self._recorder = log.recorder
-        self.index_point = index_point
         self.flushed_ms = log.clock.now_ms()
-        self.truncations = 0
-        """How often the points were lowered."""
         self.names_dirty = True  # the folder's entries have changed since the last sync
         self._identity_dirty = True  # partition.metadata or the folder's own name is not synced
         self._flush_lock = threading.Lock()  # one flush at a time
-        self._point_lock = threading.Lock()  # guards the points and the number of truncations
-        self._is_truncating = False
         # Another folder whose entries must be synced before anything in this log counts as durable.
         self.sync_also: str | None = None
 
@@ -64,10 +61,10 @@ class Durability:
         active, end_offset = log.segment_list.active, log.log_end_offset
         self._snapshots.take(producers)
         log.replay.work = 0
-        if self.index_point >= end_offset:
+        if log.index_point >= end_offset:
             return lambda: None
         active.index_newest()
-        save = partial(self._save_indexes, active, active.entry, self.truncations)
+        save = partial(self._save_indexes, active, active.entry, log.truncations)
         return partial(self.flush, everything=True, then=save)
 
     def flush(
@@ -104,7 +101,7 @@ class Durability:
         """
         log = self._log
         with self._flush_lock:
-            truncations = self.truncations
+            truncations = log.truncations
             # Read the log end first: a later append may go to a segment that the list does not
             # have.
             log_end_offset = log.log_end_offset
@@ -120,11 +117,10 @@ class Durability:
                 self._sync_and_record(segments, tail, truncations)
             else:
                 self._sync_names()
-            with self._point_lock:
-                if self._is_untruncated(truncations):
-                    target = log_end_offset if everything else start
-                    log.recovery_point = max(log.recovery_point, target)
-                    self.index_point = max(self.index_point, target if closing else start)
+            target = log_end_offset if everything else start
+            self._offsets.raise_recovery_point(
+                target, index_point=target if closing else start, truncations=truncations
+            )
 
     def _save_indexes(self, segment: Segment, entry: SegmentEntry, truncations: int) -> None:
         """Raise the index point to the end of `entry` in a growing segment, after a flush. Blocks.
@@ -141,12 +137,7 @@ class Durability:
                 self._sync_and_record(segments, entry, truncations)
             else:
                 self._sync_names()
-            with self._point_lock:
-                if truncations == self.truncations and end_offset <= log.recovery_point:
-                    self.index_point = max(self.index_point, end_offset)
-
-    def _is_untruncated(self, truncations: int) -> bool:
-        return truncations == self.truncations and not self._is_truncating
+            self._offsets.raise_index_point(end_offset, truncations=truncations)
 
     def _sync_and_record(
         self, segments: list[Segment], tail: SegmentEntry, truncations: int
@@ -160,25 +151,13 @@ class Durability:
         self._sync_names()
         if not segments[-1].next_offset and not self._recorder.has_manifest:
             return  # thousands of logs without records would slow down a stop
-        is_current = partial(self._is_untruncated, truncations)
+        is_current = partial(self._offsets.is_untruncated_since, truncations)
         try:
             self._recorder.note_synced(segments, tail if has_file else None, is_current)
         except OSError as error:
             if error.errno not in DISK_FULL | NO_DESCRIPTOR:
                 raise
             raise IndexesNotSaved(error.errno, error.strerror, self._folder) from error
-
-    def lower(self, offset: int, *, is_truncating: bool = False) -> None:
-        """Lower the points to `offset`. A flush that is under way does not raise them again.
-
-        With `is_truncating`, no other flush raises them either, until the next call of `lower` ends
-        the truncation. Such a flush would count records as synced that are about to be removed.
-        """
-        with self._point_lock:
-            self.truncations += 1
-            self._is_truncating = is_truncating
-            self._log.recovery_point = min(self._log.recovery_point, offset)
-            self.index_point = min(self.index_point, offset)
 
     def _sync_names(self) -> None:
         also = self.sync_also

@@ -55,7 +55,7 @@ class Follower(SharedState, Protocol):
         self, file: QueuedFile, size: int, count: int, end_offset: int, timestamp_ms: int
     ) -> None: ...
     def submit_append(self, size: int) -> None: ...
-    def move_start(self, offset: int) -> None: ...
+    def move_start(self, offset: int, *, deleted_below: int) -> None: ...
     def roll_empty(self, timestamp_ms: int) -> None: ...
     def reset_to(self, offset: int, *, start_stays: bool = False) -> None: ...
 
@@ -77,8 +77,8 @@ def append_first(log: Follower, data: memoryview, timestamp_ms: int | None) -> N
     try:
         _append_copies(log, data, batches, timestamp_ms)
     finally:  # `_begin_with` may have reset the log
-        log.move_start(min(start_offset, log.log_end_offset))
-        log.deleted_below = min(deleted_below, log.log_start_offset)
+        start_offset = min(start_offset, log.log_end_offset)
+        log.move_start(start_offset, deleted_below=min(deleted_below, start_offset))
 
 
 def _append_copies(

@@ -1,4 +1,4 @@
-"""The log of one partition: its offsets, the batches that it accepts, and its parts.
+"""The log of one partition: the batches that it accepts, its truncations, and its parts.
 
     segment_list   the segments                                    segments/segment_list.py
     writes         the queued changes of the files                 segments/write_queue.py
@@ -13,9 +13,10 @@
     facts          what the manifest records besides segments      facts.py
     rewrites       the results of compactions and repairs          rewrites.py
 
-state.py lists what the parts share. following.py appends another log's batches, and truncating.py
-and expiry.py remove records. A part refers to its log weakly, or drops the reference in `abandon`:
-the collector never frees a cycle that existed at a `gc.freeze`.
+offsets.py owns the log's offsets and their order. state.py lists what the parts share. following.py
+appends another log's batches, and expiry.py removes old records. A part refers to its log weakly,
+or drops the reference in `abandon`: the collector never frees a cycle that existed at a
+`gc.freeze`.
 
 A method changes the memory at once, and queues the changes of the files. An append syncs nothing.
 Only what lies below `written_end_offset` survives the end of the process, so nothing above it may
@@ -23,7 +24,6 @@ be acknowledged or sent to another broker.
 
 Invariants:
 
-- `deleted_below` <= `log_start_offset` <= `log_end_offset`.
 - Everything below `recovery_point` is synced.
 - Leader epochs and producers say exactly what the batches say, the queued ones included.
 
@@ -45,7 +45,7 @@ from typing import Any
 
 from ottla.core import checked
 from ottla.core.clock import Clock
-from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 from ottla.record.batch import (
     CONTROL_BIT,
@@ -60,12 +60,13 @@ from storage.damage import examining
 from storage.damage.log_damage import LogDamage
 from storage.directories.directory import LogDirectory
 from storage.errors import DISK_FULL
-from storage.log import following, truncating
+from storage.log import following
 from storage.log.checkpointer import Checkpointer
 from storage.log.durability import Durability
 from storage.log.facts import LogFacts
 from storage.log.health import LogHealth
 from storage.log.message_rules import Prepared, apply_rules
+from storage.log.offsets import LogOffsets
 from storage.log.reader import Found, LogReader
 from storage.log.refusals import is_excused, overloaded
 from storage.log.replay_limit import BYTES_PER_BATCH, Replay
@@ -78,6 +79,8 @@ from storage.log.validation import (
     needs_records,
     validate_batch,
 )
+from storage.manifest.manifest import Manifest
+from storage.manifest.recorder import Edit
 from storage.process.buffers import lasting
 from storage.process.slicing import no_pauses
 from storage.producers.markers import Marker, is_abort, note_batch
@@ -85,12 +88,13 @@ from storage.producers.snapshots import INTERVAL_BYTES, ProducerSnapshots
 from storage.recovery.apply import recover_log
 from storage.segments.cut_files import CutFile
 from storage.segments.indexes import RELATIVE_OFFSET_MAX
-from storage.segments.locating import load_first_timestamp
+from storage.segments.locating import boundary_at, load_first_timestamp
 from storage.segments.rolling import append_limits, must_roll
 from storage.segments.segment import Segment
 from storage.segments.segment_list import Segments
 from storage.segments.slices import FRESH_MS, LogSlice
 from storage.segments.transaction_index import AbortedTransaction
+from storage.segments.truncation import sums_below
 from storage.segments.write_queue import QueuedFile, WriteQueue
 from storage.vfs import Buffer, Vfs
 
@@ -118,7 +122,7 @@ class Append:
     is_abort: bool = field(default=False, compare=False)
 
 
-class Log:
+class Log(LogOffsets):
     """The records of one partition on this broker."""
 
     def __init__(
@@ -174,18 +178,18 @@ class Log:
         )
         loaded, manifest = recovered.loaded, recovered.recorder.manifest
         self.recorder = recovered.recorder
-        self.log_start_offset = manifest.start_offset
-        self.log_end_offset = loaded.segments[-1].next_offset
-        self.written_end_offset = self.log_end_offset
-        """The files have all records below this offset. The thread that writes raises it."""
-        self.recovery_point = loaded.recovery_point
-        """Everything below this offset is synced. Only `Durability` changes it."""
-        self.deleted_below = manifest.deleted_below
-        """Everything below this offset was deleted on purpose. Only this offset lets another
-        replica delete.
-        """
+        super().__init__(
+            # The manifest is stored data, so its order is no invariant.
+            deleted_below=min(manifest.deleted_below, manifest.start_offset),
+            log_start_offset=manifest.start_offset,
+            log_end_offset=loaded.segments[-1].next_offset,
+            recovery_point=loaded.recovery_point,
+            index_point=loaded.index_point,
+        )
         self.writes = WriteQueue(
-            self, on_names_changed=self.note_names_changed, fail=self.health.write_failed
+            on_batches_written=self.raise_written_end,
+            on_names_changed=self.note_names_changed,
+            fail=self.health.write_failed,
         )
         self.segment_list = Segments(
             vfs, folder, loaded.segments, self.writes, directory.open_segments
@@ -200,10 +204,8 @@ class Log:
         """What a start after a crash would have to read."""
         self.facts = LogFacts(self, manifest)
         self.snapshots = LogSnapshots(self, ProducerSnapshots(checkpoints, self.key))
-        self.durability = Durability(self, self.snapshots, loaded.index_point)
-        self.checkpointer = Checkpointer(
-            self, checkpoints, self.durability, self.snapshots, self.facts
-        )
+        self.durability = Durability(self, offsets=self, snapshots=self.snapshots)
+        self.checkpointer = Checkpointer(self, checkpoints, self.snapshots, self.facts)
         # Drop the snapshots that recovery did not trust. Otherwise they would be trusted later,
         # when the recovery point has passed them.
         noted = self.checkpointer.noted
@@ -576,12 +578,9 @@ class Log:
         self, file: QueuedFile, size: int, count: int, end_offset: int, timestamp_ms: int
     ) -> None:
         """Raise the log end after `count` batches of `size` bytes in all."""
-        if (now_ms := self.clock.now_ms()) - self.reader.appends[0] > FRESH_MS // 2:
-            self.reader.earlier_appends, self.reader.appends = (
-                self.reader.appends,
-                (now_ms, self.log_end_offset),
-            )
-        self.log_end_offset = end_offset
+        if (now_ms := self.clock.now_ms()) - self.reader.latest_end.now_ms > FRESH_MS // 2:
+            self.reader.add_end_sample(now_ms, self.log_end_offset)
+        self.raise_log_end(end_offset)
         self.segment_list.active.modified_ms = timestamp_ms
         self.appended[self] = file.path
         if not self.replay.work:
@@ -665,7 +664,7 @@ class Log:
     def _drop_unwritten(self) -> None:
         self.writes.resume()
         with contextlib.suppress(ProtocolError):  # the log is then out of use
-            truncating.cut(self, self.written_end_offset)
+            self._cut(self.written_end_offset)
 
     # Removing records
 
@@ -680,31 +679,38 @@ class Log:
             raise ProtocolError(
                 ErrorCode.OFFSET_OUT_OF_RANGE, f"{self.name} ends at {self.log_end_offset}"
             )
-        if offset > self.deleted_below:
-            self.deleted_below = offset
-            self.on_change(self)
-        self.move_start(offset)
+        self.move_start(offset, deleted_below=offset)
 
-    def move_start(self, offset: int) -> None:
-        if offset > self.log_start_offset:
-            self.log_start_offset = offset
-            self.epochs.forget_below(offset)
-            self.on_rewritten()
+    def move_start(self, offset: int, *, deleted_below: int) -> None:
+        """Raise the log start offset and `deleted_below`, and update the parts of the log."""
+        has_moved = offset > self.log_start_offset
+        if has_moved or deleted_below > self.deleted_below:
+            self.raise_log_start(offset, deleted_below=deleted_below)
+            if has_moved:
+                self.epochs.forget_below(offset)
+                self.on_rewritten()
             self.on_change(self)
 
-    @property
-    def truncations(self) -> int:
-        """A counter that rises with every truncation. A copy of the log that was begun before is
-        then useless.
-        """
-        return self.durability.truncations
+    # A truncation follows an order that a crash cannot break. It first lowers the recovery point,
+    # durably if the checkpoints may hold a higher one, and shortens the manifest. Then it removes
+    # whole segments, the last one first, and syncs the folder. Then it cuts the segment that
+    # remains. Leader epochs and producers follow the new end.
 
     @no_pauses
     def truncate_to(self, offset: int) -> None:
         """Drop everything from `offset` on, including all of a batch or damaged range that contains
         `offset`.
         """
-        truncating.truncate_to(self, offset)
+        if offset >= self.log_end_offset:
+            return
+        oldest = self.segment_list.at(0)
+        # An empty file for removed segments begins far below the log start, so it is not kept.
+        if offset <= oldest.base_offset or (offset < oldest.next_offset and not oldest.size):
+            self.reset_to(offset if oldest.size else min(offset, self.log_start_offset))
+            return
+        self._finish_writes()
+        self._cut(offset)
+        self.submit()
 
     def reset_to(self, offset: int, *, start_stays: bool = False) -> None:
         """Drop everything, and restart the empty log at `offset`.
@@ -713,7 +719,84 @@ class Log:
         then appends a batch that reaches beyond that start, and calls `advance_log_start`. After a
         crash in between, recovery finds an empty log and lowers its start to `offset`.
         """
-        truncating.reset_to(self, offset, start_stays=start_stays)
+        self.health.check_usable()
+        if self.written_end_offset < self.log_end_offset:
+            self._finish_writes()
+        self.snapshots.stored.drop_above(-1)
+        deleted_below = self.deleted_below
+        lowest_offset = min(self.segment_list.base_offsets[0], offset)
+        self._prepare_cut(lowest_offset, durably=True, start_stays=start_stays)
+        self._record_truncation(partial(Manifest.changed, segments=()))
+        start_offset = self.log_start_offset if start_stays else offset
+        begin = partial(self.recorder.begin_anew, start_offset, deleted_below)
+        self.segment_list.begin_anew(offset, self.clock.timestamp_ms(), self.unlink_ms, begin)
+        self.note_names_changed()
+        self.end_reset(offset, deleted_below=deleted_below)
+        self.epochs.clear()
+        self._truncate_parts()
+        self.submit()
+
+    def _finish_writes(self) -> None:
+        """Run the queued writes before a truncation.
+
+        A follower truncates only if the queue is empty.
+        """
+        self.health.check_usable()
+        if len(self.writes) or self.writes.refusal is not None:
+            self.writes.run()
+            self.note_written()
+            self.write_queued()
+
+    def _cut(self, offset: int) -> None:
+        """Queue the truncation to `offset`. The caller submits the queue."""
+        try:
+            segment = self.segment_list.at(offset)
+            size, boundary = boundary_at(segment, offset)
+            self._prepare_cut(boundary)
+            sums = sums_below(segment, size, boundary)
+            content = None if sums is None else sums.content
+            self._record_truncation(partial(Manifest.truncated, offset=boundary, content=content))
+            self.segment_list.cut(segment, size, boundary, self.unlink_ms)
+            segment.checksums.replace(sums)
+        except DecodeError as error:
+            self.health.read_failed(error)
+        except OSError as error:
+            self.health.stop(f"a truncation failed: {error}")
+            self.health.disk_failed(error)
+        self.note_names_changed()
+        self.end_truncation(boundary)
+        self._truncate_parts()
+
+    def _prepare_cut(
+        self, offset: int, *, durably: bool = False, start_stays: bool = False
+    ) -> None:
+        """Lower the recovery point to `offset` before the files are cut.
+
+        Otherwise recovery would treat the replacing records as synced. With `durably`, the
+        checkpoints are always committed, and not only if they may hold a higher point. `reset_to`
+        describes `start_stays`.
+        """
+        self.begin_truncation(offset, start_stays=start_stays)
+        self.snapshots.stored.drop_above(offset)
+        if durably or self.checkpointer.may_be_noted_above(offset):
+            self.checkpointer.note()
+            self.writes.add(self.checkpointer.commit, may_repeat=True)
+
+    def _record_truncation(self, edit: Edit) -> None:
+        self.writes.add(partial(self.recorder.shorten, edit), may_repeat=True)
+
+    def _truncate_parts(self) -> None:
+        """Make the parts of the log forget what lay above the new log end."""
+        end_offset = self.log_end_offset
+        if self.rewrites.clean_offset > end_offset:
+            self.rewrites.note_clean_offset(end_offset)
+        self.epochs.truncate_to(end_offset)
+        self.skipped.truncate_to(end_offset)
+        self.reader.reset_end_samples(self.clock.now_ms(), end_offset)
+        self.on_rewritten()
+        self.snapshots.rebuild_producers()
+        self.damage.refresh()
+        self.snapshots.ask()
 
     @property
     def unlink_ms(self) -> int:

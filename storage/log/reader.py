@@ -9,7 +9,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable
 from functools import partial
-from typing import NoReturn, TypeAlias, TypeVar, TypeVarTuple
+from typing import NamedTuple, NoReturn, TypeAlias, TypeVar, TypeVarTuple
 
 from ottla.core.errors import DecodeError, ProtocolError
 from storage.damage.log_damage import LogDamage
@@ -27,6 +27,13 @@ T = TypeVar("T")
 Arguments = TypeVarTuple("Arguments")
 Found: TypeAlias = tuple[int, int, int]
 """The timestamp, offset and leader epoch of a record."""
+
+
+class LogEndSample(NamedTuple):
+    """The log end offset at a monotonic time. The batches from there on were appended later."""
+
+    now_ms: int
+    log_end_offset: int
 
 
 class LogReader:
@@ -47,8 +54,15 @@ class LogReader:
         self._epochs = epochs
         self._damage = damage
         self._health = health
-        self.appends = self.earlier_appends = damage.clock.now_ms(), segments.active.next_offset
-        """Two recent times, each with the log end at that time, for `LogSlice.is_fresh`."""
+        self.reset_end_samples(damage.clock.now_ms(), segments.active.next_offset)
+
+    def reset_end_samples(self, now_ms: int, log_end_offset: int) -> None:
+        """Forget the earlier samples of the log end, which decide `LogSlice.is_fresh`."""
+        self.latest_end = self._previous_end = LogEndSample(now_ms, log_end_offset)
+
+    def add_end_sample(self, now_ms: int, log_end_offset: int) -> None:
+        """Record the log end before an append. The two newest samples are kept."""
+        self._previous_end, self.latest_end = self.latest_end, LogEndSample(now_ms, log_end_offset)
 
     def find_slice(
         self, offset: int, max_bytes: int, end_offset: int, at_least_one: bool
@@ -67,10 +81,10 @@ class LogReader:
             if damage.loop is None:
                 damage.note_loop()
             found.origin, found.epochs = damage, self._epochs.entries
-            if found.base_offset >= self.appends[1]:
-                found.appended_ms = self.appends[0]
-            elif found.base_offset >= self.earlier_appends[1]:
-                found.appended_ms = self.earlier_appends[0]
+            if found.base_offset >= self.latest_end.log_end_offset:
+                found.appended_ms = self.latest_end.now_ms
+            elif found.base_offset >= self._previous_end.log_end_offset:
+                found.appended_ms = self._previous_end.now_ms
             if not found.is_fresh:
                 segment = self._segments.at(offset)
                 found.first_batch = segment.first_batch

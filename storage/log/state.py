@@ -1,4 +1,4 @@
-"""What the parts of a log share. `Log` documents the members."""
+"""What the parts of a log share. `Log` and `LogOffsets` document the members."""
 
 from __future__ import annotations
 
@@ -40,12 +40,18 @@ class SharedState(Protocol):
     damage: LogDamage
     deletions: Deletions
     replay: Replay
-    deleted_below: int
-    log_start_offset: int
-    log_end_offset: int
-    recovery_point: int
     on_rewritten: Callable[[], object]
 
+    @property
+    def deleted_below(self) -> int: ...
+    @property
+    def log_start_offset(self) -> int: ...
+    @property
+    def log_end_offset(self) -> int: ...
+    @property
+    def recovery_point(self) -> int: ...
+    @property
+    def index_point(self) -> int: ...
     @property
     def segments(self) -> list[Segment]: ...
     @property

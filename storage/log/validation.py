@@ -252,6 +252,8 @@ def check_run(
     try:
         run = read_run(batches, size_max, gap, BATCHES_KEPT)
         check_replicated(batches[: read_header(batches).size], expected_offset, leader_epoch, name)
+        if run.last.next_offset <= expected_offset:  # the sender's fault must not stop this log
+            raise DecodeError(f"a run from offset {expected_offset} on ends below its start")
         of_producers: list[CheckedBatch] = []
         for position in run.of_producers:
             header = read_header(batches, position)

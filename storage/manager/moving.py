@@ -59,7 +59,7 @@ def take_over(copy: Log, log: Log) -> None:
         copy.epochs.assign(leader_epoch, start_offset)
     copy.producers = log.producers
     copy.durability.sync_also = log.directory.path
-    copy.durability.lower(log.recovery_point)
+    copy.lower_recovery_point(log.recovery_point)
     # A manifest from before the move must not count as the newer one.
     if generation := log.recorder.manifest.generation:
         copy.facts.record(lambda own: replace(own, generation=max(own.generation, generation)))

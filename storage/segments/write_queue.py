@@ -21,8 +21,7 @@ from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass
 from itertools import islice
-from types import SimpleNamespace
-from typing import Final, Protocol, TypeAlias
+from typing import Final, TypeAlias
 
 from ottla.core.system.operating_system import write_back
 from storage.errors import DISK_FULL, is_shortage
@@ -185,19 +184,13 @@ _Append: TypeAlias = tuple[QueuedFile, Buffer, int]
 """The file, whole batches, and the offset after them."""
 
 
-class Progress(Protocol):
-    """The field of a log that its queue raises after each write."""
-
-    written_end_offset: int
-
-
 class WriteQueue:
     """The event loop adds steps. `run` blocks, and may be called in any thread."""
 
     __slots__ = (
         "_is_skipping",
         "_lock",
-        "_log",
+        "_on_batches_written",
         "appended_bytes",
         "counted_bytes",
         "done_bytes",
@@ -212,12 +205,13 @@ class WriteQueue:
 
     def __init__(
         self,
-        log: Progress,
         *,
+        on_batches_written: Callable[[int], object],
         on_names_changed: Callable[[], object],
         fail: Callable[[OSError], object],
     ) -> None:
-        self._log = log
+        self._on_batches_written = on_batches_written
+        """Receives the offset after the batches of each write, in the thread that wrote them."""
         self.appended_bytes = 0
         self.done_bytes = 0
         """The part of `appended_bytes` that is written or skipped."""
@@ -291,7 +285,7 @@ class WriteQueue:
     def stop(self) -> None:
         """Skip all steps from now on, and drop the references to the log."""
         self.is_stopped, self.write_back_file = True, None
-        self._log = SimpleNamespace()
+        self._on_batches_written = lambda _: None
         self.on_names_changed, self.fail = lambda: None, lambda _: None
 
     def run(self, bytes_max: int | None = None) -> None:
@@ -355,13 +349,14 @@ class WriteQueue:
         parts, size = [data], len(data)
         # The copy is one call, so the event loop cannot add a step during it.
         for step in [*islice(self.steps, 1, min(count_max, 1024))]:
-            if isinstance(step, _Step) or step[0] is not queued:
+            if isinstance(step, _Step):
                 break
-            size += len(step[1])
-            if size > JOINED_BYTES_MAX:
+            next_file, next_data, next_end_offset = step
+            size += len(next_data)
+            if next_file is not queued or size > JOINED_BYTES_MAX:
                 break
-            parts.append(step[1])
-            end_offset = step[2]
+            parts.append(next_data)
+            end_offset = next_end_offset
         written = queued.written
         self._write(queued, b"".join(parts) if len(parts) > 1 else data, end_offset)
         if self.shortage is None:
@@ -383,7 +378,7 @@ class WriteQueue:
             else:
                 queued.written += len(data)
                 queued.unwritten.popleft()
-                self._log.written_end_offset = end_offset
+                self._on_batches_written(end_offset)
                 if queued.written - queued.written_back >= WRITE_BACK_BYTES:
                     self.write_back_file = queued
         self.done_bytes += len(data)

@@ -204,9 +204,7 @@ def fill(partition: Partition, *values: bytes) -> None:
 
 def lose_start(log: Log, offset: int) -> None:
     """The log starts at `offset`, and nothing proves that the records below were deleted."""
-    deleted_below = log.deleted_below
-    log.advance_log_start(offset)
-    log.deleted_below = deleted_below
+    log.move_start(offset, deleted_below=log.deleted_below)
 
 
 class Woken:

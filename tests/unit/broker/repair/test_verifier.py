@@ -66,22 +66,22 @@ async def test_a_replica_that_lacks_the_records_too_is_released(tmp_path):
 @in_loop
 async def test_a_replica_is_needed_for_first_records_whose_deletion_is_not_recorded(tmp_path):
     async with brokers_of(tmp_path, (1, 2), level=29) as brokers:
-        brokers.log(1).log_start_offset = 6
+        brokers.log(1).raise_log_start(6, deleted_below=0)
         brokers.change(removing_replicas=(2,))
         assert await needed_by(brokers, 1) == ([2], 0, 6)
-        brokers.log(1).deleted_below = 6
+        brokers.log(1).raise_log_start(6, deleted_below=6)
         await async_wait_until(lambda: brokers.released == {2})
 
 
 @in_loop
 async def test_the_log_is_read_again_after_a_move_was_blocked(tmp_path):
     async with brokers_of(tmp_path, (1, 2), level=29, configs={"retention.ms": "-1"}) as brokers:
-        brokers.log(1).log_start_offset = 6
+        brokers.log(1).raise_log_start(6, deleted_below=0)
         whole = brokers.content(1)
         brokers.change(removing_replicas=(2,))
         await needed_by(brokers, 1)
         brokers.flip(1, 14)
-        brokers.log(1).deleted_below = 6
+        brokers.log(1).raise_log_start(6, deleted_below=6)
         await async_wait_until(lambda: brokers.released == {2})
         assert brokers.content(1) == whole
 

@@ -5,6 +5,7 @@ from types import SimpleNamespace
 
 from storage.checkpoints.cache import LogKey
 from storage.log.durability import Durability
+from storage.log.offsets import LogOffsets
 from storage.manifest.file import ManifestFile
 from storage.manifest.manifest import Manifest
 from storage.manifest.recorder import Recorder
@@ -17,12 +18,13 @@ from tests.support.waiting import SECONDS_MAX
 KEY = LogKey(b"d" * 16, b"t" * 16, 0)
 
 
-class FakeLog:
+class FakeLog(LogOffsets):
     """A log of which something changes while it is being flushed."""
 
     def __init__(self, vfs: MemoryVfs, recorder: Recorder) -> None:
-        self.log_end_offset = 10
-        self.recovery_point = 0
+        super().__init__(
+            deleted_below=0, log_start_offset=0, log_end_offset=10, recovery_point=0, index_point=0
+        )
         self.vfs, self.folder, self.clock = vfs, "/d/t-0", Disk().clock
         self.recorder = recorder
         self.health = SimpleNamespace(check_usable=lambda: None)
@@ -60,19 +62,19 @@ def made() -> tuple[Durability, FakeLog, MemoryVfs]:
         may_import=lambda: True,
     )
     log = FakeLog(vfs, recorder)
-    return Durability(log, snapshots=None, index_point=0), log, vfs
+    return Durability(log, offsets=log, snapshots=None), log, vfs
 
 
 def test_the_points_after_each_kind_of_flush() -> None:
     durability, log, _ = made()
     durability.flush(everything=False)
-    assert (log.recovery_point, durability.index_point) == (4, 4)
+    assert (log.recovery_point, log.index_point) == (4, 4)
     log.log_end_offset = 10
     durability.flush(everything=True)
-    assert (log.recovery_point, durability.index_point) == (10, 4)
+    assert (log.recovery_point, log.index_point) == (10, 4)
     log.log_end_offset = 12
     durability.flush(everything=True, closing=True)
-    assert (log.recovery_point, durability.index_point) == (12, 12)
+    assert (log.recovery_point, log.index_point) == (12, 12)
 
 
 def test_the_end_is_read_before_the_segments() -> None:
@@ -84,10 +86,10 @@ def test_the_end_is_read_before_the_segments() -> None:
 def test_a_flush_during_a_truncation_keeps_the_points_down() -> None:
     durability, log, _ = made()
     durability.flush(everything=True)
-    durability.lower(3, is_truncating=True)
+    log.lower_recovery_point(3, is_truncating=True)
     durability.flush(everything=True)
-    assert (log.recovery_point, durability.index_point) == (3, 3)
-    durability.lower(3)
+    assert (log.recovery_point, log.index_point) == (3, 3)
+    log.lower_recovery_point(3)
     log.log_end_offset = 10
     durability.flush(everything=True)
     assert log.recovery_point == 10
@@ -108,10 +110,10 @@ def test_a_truncation_during_a_flush_keeps_the_points_down() -> None:
     thread = threading.Thread(target=lambda: durability.flush(everything=True))
     thread.start()
     assert inside.wait(SECONDS_MAX)
-    durability.lower(3)
+    log.lower_recovery_point(3)
     go_on.set()
     thread.join()
-    assert (log.recovery_point, durability.index_point) == (3, 3)
+    assert (log.recovery_point, log.index_point) == (3, 3)
 
 
 def test_noting() -> None:

@@ -1,7 +1,5 @@
 from __future__ import annotations
 
-from types import SimpleNamespace
-
 import pytest
 
 from storage.config import LogConfig
@@ -48,7 +46,7 @@ def test_reads_do_not_depend_on_which_boundaries_are_remembered() -> None:
 def test_an_empty_segment_is_replaced_by_the_next() -> None:
     vfs = MemoryVfs()
     vfs.mkdirs("/t-0")
-    writes = WriteQueue(SimpleNamespace(), on_names_changed=int, fail=print)
+    writes = WriteQueue(on_batches_written=int, on_names_changed=int, fail=print)
     segments = Segments(vfs, "/t-0", [Segment.create(vfs, "/t-0", 5, created_ms=0)], writes)
     before = segments.active
     assert not segments.roll(1)

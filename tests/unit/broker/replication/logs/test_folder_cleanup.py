@@ -192,7 +192,7 @@ async def test_an_undeleted_log_has_its_records_and_its_start(away: str, name: s
 
     async with node.running() as broker:
         fill(await broker.log(), 5)
-        (await broker.log()).log_start_offset = 2
+        (await broker.log()).raise_log_start(2, deleted_below=0)
         if away in ("never", "in between"):
             node.delete()
             broker.learn()

@@ -1,0 +1,185 @@
+"""The offsets of a log. Only this module assigns them, and it checks their order.
+
+    deleted_below <= log_start_offset <= log_end_offset
+                   written_end_offset <= log_end_offset
+                       recovery_point <= log_end_offset
+
+The offsets only rise, except in a truncation or a reset. No other order holds:
+
+- A deletion of records may raise the log start offset above what is written or synced.
+- A flush may raise the recovery point above batches that a full disk has just refused. The
+  truncation that drops those batches lowers it again.
+- The checkpoints may hold the index point of a later flush than their recovery point.
+
+During an append, the writer's thread may raise `written_end_offset` before the event loop raises
+`log_end_offset`. Only the event loop compares these two, between appends.
+"""
+
+from __future__ import annotations
+
+import threading
+
+from ottla.core.checks import check
+from ottla.core.errors import InvariantError
+
+
+class LogOffsets:
+    """The offsets of one log, and all the ways in which they change.
+
+    `Log` inherits from this class, so that reading an offset of a log is a plain attribute read.
+    Any thread may read. A method runs on the event loop's thread unless it names another one, and
+    raises InvariantError if it would break the order.
+    """
+
+    def __init__(
+        self,
+        *,
+        deleted_below: int,
+        log_start_offset: int,
+        log_end_offset: int,
+        recovery_point: int,
+        index_point: int,
+    ) -> None:
+        self.deleted_below = deleted_below
+        """Everything below this offset was deleted on purpose. Only this offset lets another
+        replica delete.
+        """
+        self.log_start_offset = log_start_offset
+        """The first offset that a client may read."""
+        self.log_end_offset = log_end_offset
+        """The offset of the next record. The batches that wait in the write queue count."""
+        self.written_end_offset = log_end_offset
+        """The files have all records below this offset."""
+        self.recovery_point = recovery_point
+        """Everything below this offset is synced."""
+        self.index_point = index_point
+        """The index entries below this offset are saved and synced. It may lie within a segment."""
+        self.truncations = 0
+        """A counter that rises with every truncation. A flush or a copy of the log that began
+        before is then out of date.
+        """
+        self._is_truncating = False
+        self._point_lock = threading.Lock()  # guards the two points and the state of truncations
+        self._check_order()
+
+    # Appends and deletions
+
+    def raise_log_end(self, offset: int) -> None:
+        """Raise the log end offset, after batches were queued."""
+        if offset <= self.log_end_offset:  # `check` would cost each append a call
+            raise InvariantError(f"an append ends at {offset}, not above {self.log_end_offset}")
+        self.log_end_offset = offset
+
+    def raise_written_end(self, offset: int) -> None:
+        """Raise the written end offset, in the thread that runs the write queue."""
+        if offset < self.written_end_offset:
+            raise InvariantError(f"a write ends at {offset}, below {self.written_end_offset}")
+        self.written_end_offset = offset
+
+    def raise_log_start(self, offset: int, *, deleted_below: int) -> None:
+        """Raise the log start offset and `deleted_below`. A lower value changes nothing."""
+        check(
+            deleted_below <= offset <= self.log_end_offset,
+            "the new start of a log is out of order",
+            deleted_below=deleted_below,
+            log_start_offset=offset,
+            log_end_offset=self.log_end_offset,
+        )
+        self.log_start_offset = max(self.log_start_offset, offset)
+        self.deleted_below = max(self.deleted_below, deleted_below)
+        self._check_order()
+
+    # Flushes. Each one passes the value that `truncations` had before it read any offset.
+
+    def is_untruncated_since(self, truncations: int) -> bool:
+        """Whether no truncation has begun or ended since then, and none is under way."""
+        return truncations == self.truncations and not self._is_truncating
+
+    def raise_recovery_point(self, offset: int, *, index_point: int, truncations: int) -> None:
+        """Raise both points in the thread of a flush, unless a truncation has overlapped it.
+
+        Such a flush would count records as synced that are removed or replaced.
+        """
+        with self._point_lock:
+            if self.is_untruncated_since(truncations):
+                check(
+                    max(offset, index_point) <= self.log_end_offset,
+                    "a flush ends above the log end",
+                    recovery_point=offset,
+                    index_point=index_point,
+                    log_end_offset=self.log_end_offset,
+                )
+                self.recovery_point = max(self.recovery_point, offset)
+                self.index_point = max(self.index_point, index_point)
+
+    def raise_index_point(self, offset: int, *, truncations: int) -> None:
+        """Raise the index point in the thread of a flush, if the batches below it are synced."""
+        with self._point_lock:
+            if truncations == self.truncations and offset <= self.recovery_point:
+                self.index_point = max(self.index_point, offset)
+
+    def lower_recovery_point(self, offset: int, *, is_truncating: bool = False) -> None:
+        """Lower both points to `offset`. A flush that is under way does not raise them again.
+
+        With `is_truncating`, no later flush raises them either, until the next call.
+        """
+        with self._point_lock:
+            self.truncations += 1
+            self._is_truncating = is_truncating
+            self.recovery_point = min(self.recovery_point, offset)
+            self.index_point = min(self.index_point, offset)
+
+    # Truncations and resets
+
+    def begin_truncation(self, offset: int, *, start_stays: bool = False) -> None:
+        """Lower the points and the log start offset to `offset`, before the segments are cut.
+
+        `end_truncation` or `end_reset` follows. `Log.reset_to` describes `start_stays`.
+        """
+        self.lower_recovery_point(offset, is_truncating=True)
+        if not start_stays:
+            self._lower_log_start(offset)
+        self._check_order()
+
+    def end_truncation(self, offset: int) -> None:
+        """Lower all offsets to `offset`, after the segments were cut there."""
+        check(
+            offset <= self.log_end_offset,
+            "a truncation ends above the log end",
+            offset=offset,
+            log_end_offset=self.log_end_offset,
+        )
+        self._lower_log_start(offset)
+        self._set_log_end(offset)
+        self._check_order()
+
+    def end_reset(self, offset: int, *, deleted_below: int) -> None:
+        """Start and end the emptied log at `offset`, which may be above or below its old offsets.
+
+        `deleted_below` is the value from before `begin_truncation`.
+        """
+        self._lower_log_start(offset)
+        self._set_log_end(offset)
+        self.raise_log_start(offset, deleted_below=min(deleted_below, offset))
+
+    def _lower_log_start(self, offset: int) -> None:
+        self.deleted_below = min(self.deleted_below, offset)
+        self.log_start_offset = min(self.log_start_offset, offset)
+
+    def _set_log_end(self, offset: int) -> None:
+        check(self._is_truncating, "a truncation ends that has not begun", offset=offset)
+        # Set the end first. A flush that sees the truncation as ended must read the new end.
+        self.log_end_offset = self.written_end_offset = offset
+        self.lower_recovery_point(offset)
+
+    def _check_order(self) -> None:
+        check(
+            self.deleted_below <= self.log_start_offset <= self.log_end_offset
+            and max(self.written_end_offset, self.recovery_point) <= self.log_end_offset,
+            "the offsets of a log are out of order",
+            deleted_below=self.deleted_below,
+            log_start_offset=self.log_start_offset,
+            recovery_point=self.recovery_point,
+            written_end_offset=self.written_end_offset,
+            log_end_offset=self.log_end_offset,
+        )
