@@ -1,4 +1,4 @@
-"""What the coordinators do to restore a whole cluster (broker/archive/restore/restoring.py).
+"""The coordinators' part in the restore of a cluster (broker/archive/restore/restoring.py).
 
 `__transaction_state` is not restored as a topic: this cluster may have its own, with open
 transactions and another number of partitions. Each coordinator reads the restore point's copy, and
@@ -53,8 +53,9 @@ class RestoredCoordinators:
             offsets = await self._groups.fetch(FetchRequest(group.group_id, None))
             current = filter(self._groups.is_current, offsets)
             if any(
-                one.committed and (one.committed.offset > 0 or one.topic not in restored_topics)
-                for one in current
+                fetched.committed
+                and (fetched.committed.offset > 0 or fetched.topic not in restored_topics)
+                for fetched in current
             ):
                 found.append(group.group_id)
         return found
@@ -101,16 +102,20 @@ async def read_outcomes(store: Store, manifest: Manifest) -> dict[str, StoredTra
     Ids in a damaged partition are left out. Raises StoreError if the archive cannot be read.
     """
     found: dict[str, StoredTransaction] = {}
-    topic = next((one for one in manifest.topics if one.name == TRANSACTIONS), None)
+    topic = next(
+        (candidate for candidate in manifest.topics if candidate.name == TRANSACTIONS), None
+    )
     for partition in topic.partitions if topic else ():
         try:
             found |= await _read(store, partition)
         except (DamagedObject, DecodeError) as error:
             logger.warning("some transactional ids are not restored: %s", error)
 
-    def settle() -> dict[str, StoredTransaction]:
-        partitions = (one for topic in manifest.topics for one in topic.partitions)
-        aborted = {one.producer_id for part in partitions for one in part.open_transactions}
+    def resolve_all() -> dict[str, StoredTransaction]:
+        partitions = (partition for topic in manifest.topics for partition in topic.partitions)
+        aborted = {
+            transaction.producer_id for part in partitions for transaction in part.open_transactions
+        }
         is_complete = not any(topic.is_partial and topic.is_backed_up for topic in manifest.topics)
         # A manifest that became a partial point later does not list itself.
         is_complete &= not any(
@@ -125,7 +130,7 @@ async def read_outcomes(store: Store, manifest: Manifest) -> dict[str, StoredTra
             for name, stored in paced(found.items())
         }
 
-    return await Work(settle)
+    return await Work(resolve_all)
 
 
 async def _read(store: Store, partition: Partition) -> dict[str, StoredTransaction]:
@@ -133,8 +138,8 @@ async def _read(store: Store, partition: Partition) -> dict[str, StoredTransacti
 
     def replay(data: bytes) -> None:
         for position, header in iter_headers(data):
-            for one in iter_records(data, position, header):
-                if one.key and (record := records.decode(one.key, one.value)):
+            for log_record in iter_records(data, position, header):
+                if log_record.key and (record := records.decode(log_record.key, log_record.value)):
                     found.pop(record.transactional_id, None)
                     if record.transaction is not None:
                         found[record.transactional_id] = record.transaction

@@ -1,1 +1,1 @@
-"""Follows another cluster, and keeps its offsets (README.md)."""
+"""Mirrors the topics of another cluster, with unchanged offsets (README.md)."""

@@ -26,6 +26,8 @@ PART_TOPICS_MAX: Final = 200
 
 @dataclass(frozen=True, slots=True)
 class NewMirror:
+    """A mirrored topic to create."""
+
     name: str
     source_topic_id: Uuid
     partition_count: int
@@ -44,6 +46,8 @@ class NewMirror:
 
 @dataclass(frozen=True, slots=True)
 class Followed:
+    """A change of the partition count or the settings of a mirrored topic."""
+
     topic_id: Uuid
     partition_count: int = 0
     configs: Mapping[str, str] | None = None
@@ -86,7 +90,7 @@ class MirrorAdmin:
         """
         message = pb.ChangeMirror(
             link=None if link is None else mirror_link_message(link),
-            topics=await Work(lambda: [mirrored_topic_message(one) for one in paced(topics)]),
+            topics=await Work(lambda: [mirrored_topic_message(topic) for topic in paced(topics)]),
             leader_epoch_min=leader_epoch_min,
             retained_topic_ids=retained,
         )
@@ -103,16 +107,18 @@ class MirrorAdmin:
                 replaced_topic_id=part[0].replaces or b"",
                 aside_name=part[0].aside_name,
             )
-            for one in part:
+            for new_topic in part:
                 message.creation.topics.add(
-                    name=one.name,
+                    name=new_topic.name,
                     topic_id=random_uuid(self._rng),
-                    partition_count=one.partition_count,
-                    replication_factor=one.replication_factor,
-                    configs=one.configs,
+                    partition_count=new_topic.partition_count,
+                    replication_factor=new_topic.replication_factor,
+                    configs=new_topic.configs,
                 )
                 message.sources.add(
-                    topic_id=one.source_topic_id, leader_epoch=one.leader_epoch, notes=one.notes
+                    topic_id=new_topic.source_topic_id,
+                    leader_epoch=new_topic.leader_epoch,
+                    notes=new_topic.notes,
                 )
             result = await self._execute(pb.Command(create_mirrored_topics=message))
             errors.update((topic.name, error) for topic, error in _refused(result))
@@ -123,13 +129,13 @@ class MirrorAdmin:
         errors: dict[Uuid, ProtocolError] = {}
         for start in range(0, len(topics), PART_TOPICS_MAX):
             message = pb.FollowTopics()
-            for one in topics[start : start + PART_TOPICS_MAX]:
+            for change in topics[start : start + PART_TOPICS_MAX]:
                 message.topics.add(
-                    topic_id=one.topic_id,
-                    partition_count=one.partition_count,
-                    leader_epoch=one.leader_epoch,
-                    has_configs=one.configs is not None,
-                    configs=one.configs,
+                    topic_id=change.topic_id,
+                    partition_count=change.partition_count,
+                    leader_epoch=change.leader_epoch,
+                    has_configs=change.configs is not None,
+                    configs=change.configs,
                 )
             result = await self._execute(pb.Command(follow_topics=message))
             errors.update((topic.topic_id, error) for topic, error in _refused(result))

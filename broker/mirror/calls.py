@@ -57,7 +57,7 @@ async def together(*coroutines: Coroutine[Any, Any, Any]) -> list[Any]:
 
     Each may pause, and the first error cancels the others.
     """
-    tasks = [asyncio.ensure_future(run_coroutine(one)) for one in coroutines]
+    tasks = [asyncio.ensure_future(run_coroutine(coroutine)) for coroutine in coroutines]
     try:
         return await asyncio.gather(*tasks)
     finally:

@@ -1,4 +1,4 @@
-"""Turns an administrator's request into a link, and a link into what users may see. Pure."""
+"""Builds a link from an administrator's request, and describes it without secrets. Pure."""
 
 from __future__ import annotations
 
@@ -130,7 +130,7 @@ def _certificates(text: str, what: str) -> str:
     found = _CERTIFICATE.findall(text)
     if text and not found:
         raise _invalid(f"the {what} must be text in PEM: brokers read no file for a mirror")
-    return "".join(f"{one}\n" for one in found)
+    return "".join(f"{certificate}\n" for certificate in found)
 
 
 def _with_secret(security: MirrorSecurity, secret: str) -> MirrorSecurity:

@@ -1,4 +1,4 @@
-"""Collects what differs between a cluster and its source, and words the remedies. Pure."""
+"""Collects what differs between a cluster and its source, and builds the remedies. Pure."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ class Differences:
 
 
 def as_notes(kind: str, sentences: Iterable[str]) -> list[Difference]:
-    return [Difference(kind=kind, severity=NOTE, text=one) for one in sentences]
+    return [Difference(kind=kind, severity=NOTE, text=sentence) for sentence in sentences]
 
 
 def with_option(link: MirrorLink, *words: str) -> str:
@@ -91,7 +91,7 @@ def _exclusions(option: str, stored: Sequence[str], names: Sequence[str]) -> lis
 
 
 def deleting_groups(names: Sequence[str]) -> str:
-    some = names[:SHOWN_NAMES_MAX]
-    if any(name.startswith("-") for name in some):  # no option may be added after `--`
-        return f"`ottla group delete -- {shlex.join(some)}`"
-    return sentence_command("group", "delete", *some)
+    shown_names = names[:SHOWN_NAMES_MAX]
+    if any(name.startswith("-") for name in shown_names):  # no option may be added after `--`
+        return f"`ottla group delete -- {shlex.join(shown_names)}`"
+    return sentence_command("group", "delete", *shown_names)

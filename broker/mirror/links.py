@@ -95,7 +95,9 @@ class Links:
             for name in ("bootstrap", "security", "topics", "excluded_topics", "syncs_schemas")
         ):
             plan = await self._plan(link)
-        changed = await self._change(call, link.name, lambda now: changed_link(now, request))
+        changed = await self._change(
+            call, link.name, lambda current: changed_link(current, request)
+        )
         return replace(plan, link=changed)
 
     async def _pause(self, call: AdminCall) -> Link:
@@ -119,7 +121,7 @@ class Links:
                     "only stopped topics are copied anew: name them with --topic",
                 )
             await self._copy_anew(self._context.link(name), stopped, call.is_trial)
-        elif unchecked := [topic for topic, one in stopped.items() if one.reason == UNFINISHED]:
+        elif unchecked := [topic for topic, copy in stopped.items() if copy.reason == UNFINISHED]:
             # The copier misses extra records here if the source has deleted those offsets.
             raise ProtocolError(
                 ErrorCode.INVALID_REQUEST,
@@ -128,7 +130,7 @@ class Links:
             )
         elif stopped and not call.is_trial:
             resumed = [
-                replace(one, state=MirrorState.MIRRORING, reason="") for one in stopped.values()
+                replace(copy, state=MirrorState.MIRRORING, reason="") for copy in stopped.values()
             ]
             await self._context.admin.change_topics(resumed)
         return await self._change(call, name, lambda link: replace(link, is_paused=False))
@@ -162,7 +164,7 @@ class Links:
 
     def _topics(self, link_name: str) -> dict[str, MirroredTopic]:
         state = self._context.state
-        return {state.topics[one.topic_id].name: one for one in state.topics_of_link(link_name)}
+        return {state.topics[copy.topic_id].name: copy for copy in state.topics_of_link(link_name)}
 
     def _stopped(self, link_name: str, names: Sequence[str]) -> Iterator[tuple[str, MirroredTopic]]:
         """Yield the stopped topics among `names`.
@@ -198,13 +200,13 @@ class Links:
         )
         if faults:
             raise ProtocolError(ErrorCode.INVALID_REQUEST, "; ".join(sentences(faults)))
-        for one in planned:
-            topic_id = stopped[one.name].topic_id
-            aside_name = stopped_name(one.name, topic_id)
-            await protect_aside(self._context, one.name, aside_name)
-            new = replace(one, replaces=topic_id, aside_name=aside_name)
+        for mirror_topic in planned:
+            topic_id = stopped[mirror_topic.name].topic_id
+            aside_name = stopped_name(mirror_topic.name, topic_id)
+            await protect_aside(self._context, mirror_topic.name, aside_name)
+            new = replace(mirror_topic, replaces=topic_id, aside_name=aside_name)
             if refused := await self._context.admin.create_topics(link.name, [new]):
-                raise refused[one.name]
+                raise refused[mirror_topic.name]
 
     async def _plan(self, link: MirrorLink) -> LinkPlan:
         with _asking_source():
@@ -265,4 +267,4 @@ def _copies(cluster: Cluster) -> set[str]:
         statuses = [mirror.status(cluster, link.name, ()) for link in mirror.links(cluster)]
     except OttlaError:
         return set()
-    return {one.name for status in statuses for one in status.topics if one.state != PROMOTED}
+    return {topic.name for status in statuses for topic in status.topics if topic.state != PROMOTED}

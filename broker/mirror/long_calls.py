@@ -31,6 +31,8 @@ class _Call:
 
 
 class LongCalls:
+    """Runs long actions by key, so that a repeated call waits for the same work."""
+
     def __init__(self) -> None:
         self._calls: dict[Hashable, _Call] = {}
 

@@ -33,19 +33,21 @@ class Reservations:
         """When each link's source was last listed, and the source's topics, by link name."""
 
     async def names_among(self, names: Collection[str]) -> set[str]:
-        asked_ms, reserved = self._context.clock.now_ms(), set[str]()
+        requested_ms, reserved = self._context.clock.now_ms(), set[str]()
         links = self._context.state.mirror_links
-        self._listings = {name: one for name, one in self._listings.items() if name in links}
-        for link in [one for one in links.values() if not one.is_promoted]:
+        self._listings = {
+            name: listing for name, listing in self._listings.items() if name in links
+        }
+        for link in [link for link in links.values() if not link.is_promoted]:
             if any(map(link.selects_topic, names)):
                 async with self._lock:
-                    listed = await self._topics(link, asked_ms)
+                    listed = await self._topics(link, requested_ms)
                 reserved.update(filter(link.selects_topic, listed.intersection(names)))
         return reserved
 
-    async def _topics(self, link: MirrorLink, asked_ms: int) -> frozenset[str]:
-        listed_ms, names = self._listings.get(link.name, (asked_ms - FRESH_MS, frozenset()))
-        if asked_ms - listed_ms >= FRESH_MS:
+    async def _topics(self, link: MirrorLink, requested_ms: int) -> frozenset[str]:
+        listed_ms, names = self._listings.get(link.name, (requested_ms - FRESH_MS, frozenset()))
+        if requested_ms - listed_ms >= FRESH_MS:
             source = Source(link, LISTING_MS_MAX)
             with contextlib.closing(source), contextlib.suppress(SourceError, TimeoutError):
                 async with asyncio.timeout(LISTING_MS_MAX / 1000):

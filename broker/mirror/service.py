@@ -1,4 +1,4 @@
-"""Everything that a broker does for mirrors."""
+"""Assembles a broker's mirror components, and runs their tasks for each link."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ class MirrorService:
                     await asyncio.wait(ended)
                     continue
                 for key in wanted - running.keys():
-                    tasks = [partial(one, key[0]) for one in self._link_tasks]
+                    tasks = [partial(link_task, key[0]) for link_task in self._link_tasks]
                     running[key] = group.create_task(_run_all(tasks))
                 await self.context.changed(60_000)
 
@@ -82,14 +82,14 @@ async def _run_all(tasks: Iterable[Callable[[], Awaitable[None]]]) -> None:
 
 
 async def _keep_running(task: Callable[[], Awaitable[None]]) -> None:
-    own = asyncio.current_task()
-    assert own is not None
+    current_task = asyncio.current_task()
+    assert current_task is not None
     while True:
         try:
             # A separate task makes `cancelling` count only cancellations from outside.
             await asyncio.ensure_future(task())
         except Exception:
             logger.exception("a task of the mirror failed, and begins again")
-        if own.cancelling():
+        if current_task.cancelling():
             return
         await asyncio.sleep(RESTART_MS / 1000)

@@ -1,4 +1,4 @@
-"""The one way to talk to the source of a link: `ottla.client` in a thread, limited to reading.
+"""The read-only client for a link's source cluster. It runs `ottla.client` in a thread.
 
 A source may be far away. A function therefore asks all brokers at once (`Cluster.for_brokers`), and
 sends many requests before it waits (`Connection.request_all`).
@@ -89,8 +89,8 @@ class Source:
 
     def fits(self, link: MirrorLink) -> bool:
         """Return whether `link` still has this source's address and credentials."""
-        mine = self._link
-        return (mine.bootstrap, mine.security, mine.source_cluster_id) == (
+        current = self._link
+        return (current.bootstrap, current.security, current.source_cluster_id) == (
             link.bootstrap,
             link.security,
             link.source_cluster_id,
@@ -278,7 +278,9 @@ class _SourceCluster(Cluster):
         No request is in flight between calls, so a readable connection has ended.
         """
         known = [self._control, *self._connections.values()]
-        idle = [one for one in known if one is not None and not one.closed]
+        idle = [
+            connection for connection in known if connection is not None and not connection.closed
+        ]
         if not idle:
             return
         # If no descriptor is free for the check, keep the connections.
@@ -305,11 +307,14 @@ class _SourceCluster(Cluster):
                 futures = [threads.submit(function, item) for item in items]
         finally:
             self._has_threads = False
-        return [one.result() for one in futures]
+        return [future.result() for future in futures]
 
     def _find_addresses(self, node_ids: Iterable[int]) -> None:
         """Refresh the metadata if a broker has no connection: its address may have changed."""
-        if any(one is None or one.closed for one in map(self._connections.get, node_ids)):
+        if any(
+            connection is None or connection.closed
+            for connection in map(self._connections.get, node_ids)
+        ):
             self.metadata([])
 
     def _connect(self, address: Address, step_ms: int) -> Connection:

@@ -1,4 +1,4 @@
-"""The sockets of a source. They carry only reading requests, and only silence times out.
+"""The sockets to a source. They allow only reads, and time out only if no bytes arrive.
 
 The limit to reading applies to the bytes of each request, so it holds for every function of the
 client. FindCoordinator does not count as reading, because it makes a cluster create an internal
@@ -90,7 +90,7 @@ class Sockets:
 
     def __init__(self, link_name: str) -> None:
         self.is_closed = False
-        self.line = _lines.setdefault(link_name, _Line())
+        self.traffic = _lines.setdefault(link_name, _Line())
         self.response_bytes = FIRST_RESPONSE_BYTES
         """The largest response that is not expected to be slow."""
         self._lock = threading.Lock()
@@ -123,10 +123,10 @@ class Sockets:
     def close(self) -> None:
         with self._lock:
             self.is_closed = True
-            for one in self._open:
+            for open_socket in self._open:
                 with contextlib.suppress(OSError):
                     # The method of a TLS socket would let the other thread send in plain text.
-                    socket.socket.shutdown(one, socket.SHUT_RDWR)
+                    socket.socket.shutdown(open_socket, socket.SHUT_RDWR)
 
 
 class ReadingNetwork(SocketNetwork):
@@ -141,7 +141,7 @@ class ReadingNetwork(SocketNetwork):
         except UnicodeError as error:
             raise socket.gaierror from error
         except TimeoutError:
-            if 2 * timeout_ms > QUEUED_MS_MAX or not self._sockets.line.was_busy(timeout_ms):
+            if 2 * timeout_ms > QUEUED_MS_MAX or not self._sockets.traffic.was_busy(timeout_ms):
                 raise
         return self.connect(host, port, 2 * timeout_ms)
 
@@ -178,7 +178,7 @@ class _ReadingTransport(SocketTransport):
 
         A slow network would otherwise never deliver a large response.
         """
-        sockets, line = self._sockets, self._sockets.line
+        sockets, traffic = self._sockets, self._sockets.traffic
         data = bytearray(size)
         view, first_seconds, seconds = memoryview(data), math.inf, 0.0
         while view:
@@ -187,8 +187,8 @@ class _ReadingTransport(SocketTransport):
             view, now_seconds = view[count:], monotonic()
             first_seconds = min(first_seconds, now_seconds)
             if (seconds := now_seconds - first_seconds) > SLOW_SECONDS:
-                line.slow_bytes += count
-                line.arrived_seconds = now_seconds
+                traffic.slow_bytes += count
+                traffic.arrived_seconds = now_seconds
         sockets.note_response(size, seconds)
         return data
 
@@ -199,7 +199,9 @@ class _ReadingTransport(SocketTransport):
                 return operation()
             except TimeoutError:
                 waited_ms += self._timeout_ms
-                if waited_ms >= QUEUED_MS_MAX or not self._sockets.line.was_busy(self._timeout_ms):
+                if waited_ms >= QUEUED_MS_MAX or not self._sockets.traffic.was_busy(
+                    self._timeout_ms
+                ):
                     raise
 
 

@@ -81,15 +81,15 @@ def in_doubt(part: TopicStatus, reason: str) -> TopicStatus:
 
 def summed(parts: Sequence[TopicStatus]) -> TopicStatus:
     """Sum one or more parts of a topic. A value is unknown if it is unknown in any part."""
-    lags, times = [one.lag_records for one in parts], [one.lag_ms for one in parts]
+    lags, times = [part.lag_records for part in parts], [part.lag_ms for part in parts]
     return replace(
         parts[0],
-        partition_count=sum(one.partition_count for one in parts),
+        partition_count=sum(part.partition_count for part in parts),
         lag_records=None if None in lags else sum(filter(None, lags)),
         lag_ms=None if None in times else max(filter(None, times), default=0),
-        total_records=None if None in lags else sum(one.total_records or 0 for one in parts),
-        is_first_copy=any(one.is_first_copy for one in parts),
-        reason=next((one.reason for one in parts if one.reason), ""),
+        total_records=None if None in lags else sum(part.total_records or 0 for part in parts),
+        is_first_copy=any(part.is_first_copy for part in parts),
+        reason=next((part.reason for part in parts if part.reason), ""),
     )
 
 
@@ -108,7 +108,7 @@ def of_topic(
         return replace(stored, reason=reason, remedy=remedy)
     if stored.state == PROMOTED:
         return replace(stored, reason="")
-    if sum(one.partition_count for one in parts) != stored.partition_count:
+    if sum(part.partition_count for part in parts) != stored.partition_count:
         if stored.reason:
             return stored
         reason = "not every partition has a leader here that reports"
@@ -120,13 +120,17 @@ def of_topic(
 
 
 def with_differences(
-    status: LinkStatus, of_link: Sequence[Difference], schemas_topic: str
+    status: LinkStatus, link_differences: Sequence[Difference], schemas_topic: str
 ) -> LinkStatus:
     """Return the status with one list of the link's own differences and those of its topics."""
-    problems = tuple(str(one) for one in of_link if one.severity == PROBLEM)
-    differences = [*of_link, *_of_copies(status.copies, problems, schemas_topic)]
-    differences.sort(key=lambda one: (PROBLEM, WARNING, NOTE).index(one.severity))
-    notes = tuple(str(one) for one in of_link if one.severity != PROBLEM)
+    problems = tuple(
+        str(difference) for difference in link_differences if difference.severity == PROBLEM
+    )
+    differences = [*link_differences, *_of_copies(status.copies, problems, schemas_topic)]
+    differences.sort(key=lambda difference: (PROBLEM, WARNING, NOTE).index(difference.severity))
+    notes = tuple(
+        str(difference) for difference in link_differences if difference.severity != PROBLEM
+    )
     return replace(status, differences=tuple(differences), problems=problems, notes=notes)
 
 
@@ -134,12 +138,12 @@ def _of_copies(
     copies: Sequence[TopicStatus], known: Collection[str], schemas_topic: str
 ) -> Iterator[Difference]:
     failing, behind = defaultdict(list), {kind: Differences(kind) for kind in (RECORDS, SCHEMAS)}
-    for one in copies:
-        kind = SCHEMAS if one.name == schemas_topic else RECORDS
-        if one.reason and one.reason not in known:
-            failing[kind, one.reason, one.remedy].append(one.name)
-        elif one.lag_records != 0:
-            behind[kind].add(f"The latest {kind} may be missing in {{}}.", one.name)
+    for copy in copies:
+        kind = SCHEMAS if copy.name == schemas_topic else RECORDS
+        if copy.reason and copy.reason not in known:
+            failing[kind, copy.reason, copy.remedy].append(copy.name)
+        elif copy.lag_records != 0:
+            behind[kind].add(f"The latest {kind} may be missing in {{}}.", copy.name)
     for (kind, reason, remedy), names in failing.items():
         text = f"{names[0] if len(names) == 1 else named('topic', names)}: {reason}"
         yield Difference(
@@ -161,8 +165,8 @@ def shown_to(call: AdminCall, status: LinkStatus) -> LinkStatus:
 
     Sentences and clients can name any topic or group, so they need the right to see all.
     """
-    topics = tuple(one for one in status.topics if call.may_see(one.name))
-    groups = [one.name for one in status.clients or () if one.kind == "group"]
+    topics = tuple(topic for topic in status.topics if call.may_see(topic.name))
+    groups = [client.name for client in status.clients or () if client.kind == "group"]
     groups += _names(status, OFFSETS)
     if (
         len(topics) == len(status.topics)
@@ -180,7 +184,12 @@ def shown_to(call: AdminCall, status: LinkStatus) -> LinkStatus:
 
 
 def _names(status: LinkStatus, kind: str) -> list[str]:
-    return [name for one in status.differences if one.kind == kind for name in one.names]
+    return [
+        name
+        for difference in status.differences
+        if difference.kind == kind
+        for name in difference.names
+    ]
 
 
 def problems_of(
@@ -192,14 +201,14 @@ def problems_of(
     """
     name = status.link.name
     step = inspection_step("{} shows more", "mirror", "status", name)
-    if stopped := [one for one in status.topics if one.state == STOPPED]:
-        topics = named("topic", [one.name for one in stopped])
+    if stopped := [topic for topic in status.topics if topic.state == STOPPED]:
+        topics = named("topic", [topic.name for topic in stopped])
         cause = f"the mirror '{name}' has stopped {topics}: {stopped[0].reason}"
         yield Problem.with_steps(
             ProblemKind.MIRROR_STOPPED, cause, *_stopped_steps(name, stopped[0])
         )
-    following = [one for one in status.copies if one.state != STOPPED]
-    lag_ms = max((one.lag_ms or 0 for one in following), default=0)
+    following = [copy for copy in status.copies if copy.state != STOPPED]
+    lag_ms = max((copy.lag_ms or 0 for copy in following), default=0)
     severities = (WARNING, PROBLEM) if is_lasting else (WARNING,)
     if status.link.is_paused and following:
         cause, step = "is paused", command_step("{} continues it", "mirror", "resume", name)
@@ -211,9 +220,9 @@ def problems_of(
         cause = f"cannot copy {named('topic', status.skipped_topics)}"
     elif is_lasting and (names := doubtful_topics(status)):
         cause = f"does not follow {named('topic', names)} at present"
-    elif kinds := {one.kind for one in status.differences if one.severity in severities} - {
-        RECORDS
-    }:
+    elif kinds := {
+        difference.kind for difference in status.differences if difference.severity in severities
+    } - {RECORDS}:
         # Omit the names: more users may read a node's problems than its groups and rights.
         cause = f"differs from its source in {', '.join(sorted(kinds))}"
     else:
@@ -228,8 +237,8 @@ def _stopped_steps(link: str, topic: TopicStatus) -> list[Step]:
     if topic.reason == DELETED:
         return [failover]
     text = "{} sets the copy aside and restarts"
-    anew = command_step(text, "mirror", "resume", *choice, "--copy-anew")
-    return [anew.only_if("to follow the source again"), failover.only_if("otherwise")]
+    recopy = command_step(text, "mirror", "resume", *choice, "--copy-anew")
+    return [recopy.only_if("to follow the source again"), failover.only_if("otherwise")]
 
 
 def not_running(name: str) -> Problem:
@@ -240,7 +249,7 @@ def not_running(name: str) -> Problem:
 
 def doubtful_topics(status: LinkStatus) -> list[str]:
     return [
-        one.name
-        for one in status.copies
-        if one.state != STOPPED and (one.lag_records is None or one.reason)
+        copy.name
+        for copy in status.copies
+        if copy.state != STOPPED and (copy.lag_records is None or copy.reason)
     ]

@@ -63,7 +63,7 @@ class Group(ABC):
 
     @abstractmethod
     def shorten_sessions(self, by_ms: int, spared: Container[str]) -> None:
-        """Move the end of each session closer, except for the member ids in `spared`."""
+        """Make each session expire `by_ms` earlier, except for the member ids in `spared`."""
 
     @property
     def assigned_timestamp_ms(self) -> int | None:
@@ -133,7 +133,7 @@ class Group(ABC):
     def partitions_of(
         self, member_id: str, name_of: Callable[[Uuid], str | None]
     ) -> Sequence[tuple[str, int]]:
-        """Return (topic, partition) of all that a member reads and commits, as tools see it."""
+        """Return (topic, partition) for each partition that is assigned to a member."""
         return ()
 
     def describe(self) -> GroupDescription:

@@ -129,8 +129,10 @@ class GroupCoordinator:
         metadata.subscribe(self._on_metadata)
 
     def _new_machine(self, index: int) -> GroupMachine:
-        most = min(self._settings.record_bytes_max, record_bytes_max(self._metadata.state, TOPIC))
-        settings = replace(self._settings, record_bytes_max=most)
+        bytes_max = min(
+            self._settings.record_bytes_max, record_bytes_max(self._metadata.state, TOPIC)
+        )
+        settings = replace(self._settings, record_bytes_max=bytes_max)
         return GroupMachine(
             settings,
             self.topics_view,
@@ -201,7 +203,7 @@ class GroupCoordinator:
         )
 
     def ask(self, request: KindRequest[ResultT]) -> asyncio.Future[ResultT]:
-        """Send a request that only one kind of groups supports."""
+        """Submit a request that only one type of group supports, such as ConsumerGroupHeartbeat."""
         try:
             request.check()
         except ProtocolError as error:
@@ -237,7 +239,7 @@ class GroupCoordinator:
         )
 
     def copy_offsets(self, group_id: str, copies: Sequence[OffsetCopy]) -> asyncio.Future[bool]:
-        """Store offsets from a mirror's source. The result is False if the group keeps its own."""
+        """Store offsets from a mirror's source. The result is False if local commits differ."""
         return self._submit(
             group_id,
             lambda m, ticket, turn: m.copy_offsets(group_id, copies, ticket, turn),
@@ -277,7 +279,7 @@ class GroupCoordinator:
         They become valid when the transaction is committed.
         """
         index = self._index_of(request.group_id)
-        if index is not None and self.runtime.is_ending(index, producer_id):
+        if index is not None and self.runtime.has_pending_marker(index, producer_id):
             # The caller found the transaction open, but these offsets would follow its marker.
             return refusal(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, "a transaction is ending")
         return self._submit(
@@ -360,11 +362,11 @@ class GroupCoordinator:
     def _group_configs(self, group_id: str) -> Mapping[str, str]:
         """Return the group's own settings, and the group defaults that were set at run time."""
         state = self._metadata.state
-        of_broker = state.dynamic_broker_configs(self._node_id)
+        broker_configs = state.dynamic_broker_configs(self._node_id)
         defaults = {
-            config.name.removeprefix("group."): of_broker[config.name]
+            config.name.removeprefix("group."): broker_configs[config.name]
             for config in ASSIGNMENT_INTERVALS.values()
-            if config.name in of_broker
+            if config.name in broker_configs
         }
         return {**defaults, **state.configs.get((GROUP, group_id), {})}
 
@@ -412,11 +414,11 @@ class GroupCoordinator:
         if has_other_topics or delta.acls or delta.mirrors:
             self._view = None
             self._view_version += 1
-        if gone := {i: name for i, name in delta.deleted.items() if not self._may_be_used(i)}:
-            self._forget_topics(gone, just_now=True)
+        if removed := {i: name for i, name in delta.deleted.items() if not self._may_be_used(i)}:
+            self._forget_topics(removed, just_now=True)
         if delta.purged:
             self._forget_topics(delta.purged, just_now=False)
-        if len(gone) < len(delta.deleted) or delta.purged or delta.undeleted or delta.snapshot:
+        if len(removed) < len(delta.deleted) or delta.purged or delta.undeleted or delta.snapshot:
             self._move_offsets(delta)
 
     def _may_be_used(self, topic_id: Uuid) -> bool:
@@ -484,6 +486,8 @@ def _is_moved(error: BaseException) -> bool:
 
 
 def _only_if_known(group_id: str, decide: Decide) -> Decide:
+    """Wrap `decide`, so that it creates no group while the broker is short of memory."""
+
     def run(machine: GroupMachine, ticket: Ticket, turn: Turn[Any]) -> None:
         if not machine.has_group(group_id):
             budget.check_growth("groups")

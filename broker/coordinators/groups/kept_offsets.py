@@ -52,7 +52,7 @@ def plan_moves(
         names = set()
     moves = Moves(is_waiting=_may_need_moves(pending, view, names))
     written: dict[tuple[str, str, int], CommittedOffset] = {}
-    left: list[tuple[str, str, int]] = []
+    vacated: list[tuple[str, str, int]] = []
     for group_id, name, index, committed in _offsets(store, names):
         topic_id = committed.topic_id
         if topic_id == NIL_UUID:
@@ -65,15 +65,15 @@ def plan_moves(
             moves.is_waiting = True
             continue
         if target is not None:
-            there = store.of_group(group_id).get(target, {}).get(index)
-            there = written.get((group_id, target, index), there)
+            existing = store.of_group(group_id).get(target, {}).get(index)
+            existing = written.get((group_id, target, index), existing)
             moved = replace(committed, topic_id=topic_id, expire_timestamp_ms=None)
-            if there is None or _replaces(moved, there, target):
+            if existing is None or _replaces(moved, existing, target):
                 written[group_id, target, index] = moved
         if (name, index) in in_transactions:  # a tombstone would delete those offsets too
             moves.is_waiting = True
         else:
-            left.append((group_id, name, index))
+            vacated.append((group_id, name, index))
     # If only the first batches are written, no offset is overwritten or deleted without a copy.
     for is_deleted in (True, False):
         moves.records += [
@@ -81,7 +81,7 @@ def plan_moves(
             for key, moved in paced(written.items())
             if is_deleted_name(key[1]) == is_deleted
         ]
-    moves.records += [OffsetRecord(*key, None) for key in paced(left) if key not in written]
+    moves.records += [OffsetRecord(*key, None) for key in paced(vacated) if key not in written]
     return moves
 
 
@@ -101,12 +101,12 @@ def _name_of(view: TopicsView, topic_id: Uuid) -> str | None:
     return view.names.get(topic_id)
 
 
-def _replaces(moved: CommittedOffset, there: CommittedOffset, target: str) -> bool:
+def _replaces(moved: CommittedOffset, existing: CommittedOffset, target: str) -> bool:
     """Return whether a moved offset replaces the offset that is stored under `target`.
 
     If both belong to one topic, the offset under the name that clients use is the newer.
     """
-    return there.topic_id != moved.topic_id or (is_deleted_name(target) and there != moved)
+    return existing.topic_id != moved.topic_id or (is_deleted_name(target) and existing != moved)
 
 
 def _may_need_moves(

@@ -1,4 +1,4 @@
-"""The interface that each kind of groups implements: how it is stored, and how it decides.
+"""The interface of a group kind (classic, consumer, share, streams): records and requests.
 
 A kind consists of a folder with its `Group`, its records and its `GroupKind`, and of one line in
 all_kinds.py. A decision receives a request, a ticket and a turn. It appends records and responses
@@ -84,7 +84,7 @@ class RecordFormat(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Surroundings:
-    """The state that the kinds of one partition of __consumer_offsets share."""
+    """The state that all `GroupKind` objects of one partition of __consumer_offsets share."""
 
     settings: GroupSettings
     topics: Callable[[], TopicsView]
@@ -115,7 +115,7 @@ class Surroundings:
 
 
 class GroupKind(ABC, Generic[GroupT]):
-    """The decisions of one kind, for one partition of __consumer_offsets."""
+    """Handles the requests for one type of group, in one partition of __consumer_offsets."""
 
     name: ClassVar[str]
     """The name of the kind in ListGroups. It equals `kind` of its groups and records."""

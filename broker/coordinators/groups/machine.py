@@ -61,7 +61,7 @@ OFFSETS_PER_TURN: Final = 5_000
 
 
 class _Moves(Enum):
-    """The moves of offsets whose topics were deleted or undeleted (kept_offsets.py)."""
+    """Whether offsets of deleted or undeleted topics must be renamed (kept_offsets.py)."""
 
     DONE = auto()
     MISSED = auto()
@@ -214,7 +214,7 @@ class GroupMachine:
         self._decided(request.group_id, turn)
 
     def ask(self, request: KindRequest[Any], ticket: Ticket, turn: Turn[Record]) -> None:
-        """Decide a request that only one kind supports."""
+        """Handle a request that only one type of group supports, such as a share heartbeat."""
         if type(request) not in self._requests:
             self._add_kinds(all_kinds())
         self._requests[type(request)](request, ticket, turn)
@@ -333,8 +333,8 @@ class GroupMachine:
 
     def stored_topics(self) -> set[tuple[str, Uuid]]:
         """Return (name, id) of the topics that `forget_topics` can remove."""
-        of_groups = {topic for group in self.groups.values() for topic in group.stored_topics()}
-        return self.offsets.topic_ids() | of_groups
+        group_topics = {topic for group in self.groups.values() for topic in group.stored_topics()}
+        return self.offsets.topic_ids() | group_topics
 
     # ---- tools
 
@@ -428,12 +428,12 @@ class GroupMachine:
             self.move_offsets(turn)
             return
         now_ms = turn.moment.now_ms
-        looked_at: list[str] = []
-        while len(looked_at) < GROUPS_PER_TURN:
+        checked_ids: list[str] = []
+        while len(checked_ids) < GROUPS_PER_TURN:
             group_id = self._deadlines.pop_due(now_ms)
             if group_id is None:
                 break
-            looked_at.append(group_id)
+            checked_ids.append(group_id)
             pause()
             group = self.groups.get(group_id)
             if group is not None:
@@ -443,7 +443,7 @@ class GroupMachine:
                     del self.groups[group_id]
         # Wake the groups only after the loop. Until its records are replayed, a group may still
         # seem to be due.
-        for group_id in looked_at:
+        for group_id in checked_ids:
             group = self.groups.get(group_id)
             if group is not None:
                 self._surroundings.wake(group)
@@ -480,15 +480,15 @@ class GroupMachine:
 
     def _sweep_some(self, turn: Turn[Record]) -> None:
         """Apply retention to some of the groups. A new round starts every check interval."""
-        looked_at = 0
+        checked_count = 0
         now_ms = turn.moment.now_ms
         for group_id in self._sweep.part(self._group_ids, GROUPS_PER_TURN, now_ms):
             group = self._find(group_id)
             if group is None or self.pending.of_group(group_id):
                 continue  # the group is gone, or a transaction uses it
             spared = self.mirrored.renew(group_id, turn) if self._has_mirrors() else ()
-            looked_at += expire_group(group, self.offsets, turn, self._settings, spared)
-            if looked_at > OFFSETS_PER_TURN:
+            checked_count += expire_group(group, self.offsets, turn, self._settings, spared)
+            if checked_count > OFFSETS_PER_TURN:
                 break
 
     def _group_ids(self) -> list[str]:

@@ -62,7 +62,7 @@ class MirroredOffsets:
         Raises COORDINATOR_LOAD_IN_PROGRESS if a topic is not mirrored in that period.
         """
         view, timestamp_ms = self._topics(), turn.moment.timestamp_ms
-        if any(view.mirror_periods.get(one.topic) != one.period for one in copies):
+        if any(view.mirror_periods.get(copy.topic) != copy.period for copy in copies):
             raise ProtocolError(
                 ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, "the state of a mirrored topic has changed"
             )
@@ -71,30 +71,30 @@ class MirroredOffsets:
         in_use = group.topics_in_use()
         stored, is_equal = self._store.of_group(group.group_id), True
         pending = self._pending.of_group(group.group_id)
-        for one in paced(copies):
-            topic_id = view.topics[one.topic][0]
-            new = old = stored.get(one.topic, {}).get(one.partition)
+        for copy in paced(copies):
+            topic_id = view.topics[copy.topic][0]
+            new = old = stored.get(copy.topic, {}).get(copy.partition)
             if old is not None and old.topic_id != topic_id:
                 new = old = None
-            is_pending = (one.topic, one.partition) in pending
-            is_read = in_use is None or one.topic in in_use
-            if is_pending or is_read or (old is not None and old.mirror_period == one.period):
-                is_equal &= old is not None and old.offset == one.offset
+            is_pending = (copy.topic, copy.partition) in pending
+            is_read = in_use is None or copy.topic in in_use
+            if is_pending or is_read or (old is not None and old.mirror_period == copy.period):
+                is_equal &= old is not None and old.offset == copy.offset
             else:
-                offset = one.capped(None if old is None else old.offset)
-                if old is None or (old.offset, old.metadata) != (offset, one.metadata):
+                offset = copy.capped(None if old is None else old.offset)
+                if old is None or (old.offset, old.metadata) != (offset, copy.metadata):
                     # A leader epoch of the source means nothing here.
-                    new = CommittedOffset(offset, -1, one.metadata, timestamp_ms, None, topic_id)
+                    new = CommittedOffset(offset, -1, copy.metadata, timestamp_ms, None, topic_id)
             if new is not None and not is_pending:
                 new = self._renewed(new, timestamp_ms)
                 if new is not old:
-                    turn.append(OffsetRecord(group.group_id, one.topic, one.partition, new))
+                    turn.append(OffsetRecord(group.group_id, copy.topic, copy.partition, new))
         return is_equal
 
     def mark_commits(self, turn: Turn[Record]) -> None:
         """Add the period to a client's commits. An idle consumer's repeated commit gets none."""
         view = self._topics()
-        for at, record in enumerate(paced(turn.records)):
+        for position, record in enumerate(paced(turn.records)):
             if not isinstance(record, OffsetRecord) or record.committed is None:
                 continue
             if (period := view.mirror_periods.get(record.topic)) is None:
@@ -108,7 +108,7 @@ class MirroredOffsets:
                 expire_timestamp_ms=None,
                 topic_id=view.topics[record.topic][0],
             )
-            turn.records[at] = replace(record, committed=marked)
+            turn.records[position] = replace(record, committed=marked)
 
     def confirm(self, topics: Iterable[str], turn: Turn[Record]) -> None:
         """Note that the link has copied all offsets that the source has in `topics`."""

@@ -77,7 +77,7 @@ class OffsetStore:
 def append_offsets(
     request: CommitRequest, turn: Turn[Record], settings: GroupSettings
 ) -> list[ErrorCode]:
-    """Append the offsets of a commit that `committers` has allowed.
+    """Append the offsets of a commit that `check_committer` has allowed.
 
     Returns a code for each offset, in order: NONE or OFFSET_METADATA_TOO_LARGE."""
     timestamp_ms = turn.moment.timestamp_ms
@@ -171,7 +171,7 @@ def forget_topics(
 def renew_restored(
     store: OffsetStore, topics: Mapping[str, tuple[Uuid, int]], turn: Turn[Record]
 ) -> None:
-    """Begin the retention of all offsets anew, and delete those of topics that were not restored.
+    """Restart the retention of all offsets, and delete those of topics that were not restored.
 
     `topics` has the id and the number of partitions of each topic, by name.
     """
@@ -244,21 +244,21 @@ def expire_group(
     """
     group_id = group.group_id
     in_use = group.topics_in_use()
-    looked_at = kept = 0
+    checked_count = kept_count = 0
     for topic, partitions in store.of_group(group_id).items():
         for partition, committed in paced(partitions.items()):
-            looked_at += 1
+            checked_count += 1
             is_used = in_use is None or topic in in_use or topic in spared or is_deleted_name(topic)
             if not is_used and _is_expired(
                 committed, group, turn.moment.expiry_timestamp_ms, settings
             ):
                 turn.append(OffsetRecord(group_id, topic, partition, None))
             else:
-                kept += 1
-    if group.is_unused and not kept:
+                kept_count += 1
+    if group.is_unused and not kept_count:
         turn.records += group.tombstones()
         turn.note(f"group {group_id} is deleted: it is empty and has no offsets")
-    return looked_at
+    return checked_count
 
 
 def _is_expired(

@@ -65,10 +65,10 @@ class PendingOffsets:
 
     def end(self, producer_id: int) -> list[tuple[int, OffsetRecord]]:
         """Remove and return offsets of a producer's transaction. Repeat this while it `is_open`."""
-        rest = self._records.pop(producer_id, {})
-        records = {key: rest.pop(key) for key in [*islice(rest, ENDED_MAX)]}
-        if rest:
-            self._records[producer_id] = rest
+        remaining = self._records.pop(producer_id, {})
+        records = {key: remaining.pop(key) for key in [*islice(remaining, ENDED_MAX)]}
+        if remaining:
+            self._records[producer_id] = remaining
         for group_id, key in records:
             partitions = self._producers_of[group_id]
             partitions[key].discard(producer_id)

@@ -1,4 +1,4 @@
-"""The lag of the groups that a broker coordinates, by the rule in ottla/core/health/lag.py."""
+"""Computes the lag of the groups that a broker coordinates (ottla/core/health/lag.py)."""
 
 from __future__ import annotations
 
@@ -36,9 +36,9 @@ def group_positions(
                 if topic is None:
                     continue
                 offsets = owned.get(name, {}) | {
-                    index: one.offset
-                    for index, one in committed.get(name, {}).items()
-                    if one.topic_id in (NIL_UUID, topic.topic_id) and one.offset >= 0
+                    index: stored.offset
+                    for index, stored in committed.get(name, {}).items()
+                    if stored.topic_id in (NIL_UUID, topic.topic_id) and stored.offset >= 0
                 }
                 count = len(topic.partitions)
                 existing = [
@@ -56,12 +56,12 @@ def partition_lag(
     Without an offset, the whole log counts.
     """
     offset = offset or 0
-    if (here := _in_sync(replicas, topic, index)) is not None:
+    if (replica := _in_sync(replicas, topic, index)) is not None:
         return lag_of(
             offset,
-            here.consumer_view.start_offset,
-            here.high_watermark,
-            here.consumer_view.skipped_offsets,
+            replica.consumer_view.start_offset,
+            replica.high_watermark,
+            replica.consumer_view.skipped_offsets,
         )
     report = remote.report(topic, index)
     return None if report is None else lag_of(offset, *report)
@@ -74,11 +74,11 @@ def log_bounds(
 
     They come from the local replica if it is in sync, or else from the leader's last report.
     """
-    here = _in_sync(replicas, topic, index)
+    replica = _in_sync(replicas, topic, index)
     return (
         remote.bounds(topic, index)
-        if here is None
-        else (here.consumer_view.start_offset, here.high_watermark)
+        if replica is None
+        else (replica.consumer_view.start_offset, replica.high_watermark)
     )
 
 

@@ -1,4 +1,4 @@
-"""Delays errors that make a member give up its place, until this broker has proved its role.
+"""Delays errors that end a membership, until the broker proves that it is the coordinator.
 
 A coordinator may have been fenced without knowing it. It then does not know members that joined
 since, or generations and epochs that other coordinators started. Its errors would make a healthy
@@ -38,7 +38,7 @@ _COST_THE_PLACE: Final = frozenset(
 
 
 def proven(decide: Decide) -> Decide:
-    """Wrap `decide`, so that such errors wait until this broker has proved that it coordinates."""
+    """Wrap `decide`, so that an error that ends a membership waits until `PROOF` is committed."""
 
     def run(machine: GroupMachine, ticket: Ticket, turn: Turn[Any]) -> None:
         try:

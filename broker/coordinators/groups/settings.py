@@ -242,32 +242,32 @@ class GroupSettings(StreamsSettings):
         session_ms = int(configs.get(SESSION_TIMEOUT_MS, self.consumer_session_timeout_ms))
         heartbeat_ms = int(configs.get(HEARTBEAT_INTERVAL_MS, self.consumer_heartbeat_interval_ms))
 
-        def own(name: str, default: int, low: int, high: int) -> int:
+        def clamped_value(name: str, default: int, low: int, high: int) -> int:
             return min(max(int(configs[name]), low), high) if name in configs else default
 
         return replace(
             self,
             consumer_session_timeout_ms=session_ms,
             consumer_heartbeat_interval_ms=heartbeat_ms,
-            consumer_assignment_interval_ms=own(
+            consumer_assignment_interval_ms=clamped_value(
                 ASSIGNMENT_INTERVAL_MS,
                 self.consumer_assignment_interval_ms,
                 self.consumer_min_assignment_interval_ms,
                 self.consumer_max_assignment_interval_ms,
             ),
-            share_assignment_interval_ms=own(
+            share_assignment_interval_ms=clamped_value(
                 SHARE_ASSIGNMENT_INTERVAL_MS,
                 self.share_assignment_interval_ms,
                 self.share_min_assignment_interval_ms,
                 self.share_max_assignment_interval_ms,
             ),
-            share_session_timeout_ms=own(
+            share_session_timeout_ms=clamped_value(
                 SHARE_SESSION_TIMEOUT_MS,
                 self.share_session_timeout_ms,
                 self.share_min_session_timeout_ms,
                 self.share_max_session_timeout_ms,
             ),
-            share_heartbeat_interval_ms=own(
+            share_heartbeat_interval_ms=clamped_value(
                 SHARE_HEARTBEAT_INTERVAL_MS,
                 self.share_heartbeat_interval_ms,
                 self.share_min_heartbeat_interval_ms,

@@ -126,34 +126,34 @@ class StreamsSettings:
     def streams_rules(self, configs: Mapping[str, str]) -> StreamsRules:
         """Apply a group's own settings, within this broker's bounds."""
 
-        def own(name: str, default: int, least: int = 0, most: int = INT_MAX) -> int:
+        def clamped_value(name: str, default: int, least: int = 0, most: int = INT_MAX) -> int:
             return max(least, min(int(configs[name]), most)) if name in configs else default
 
         tags = configs.get(group_configs.STREAMS_RACK_AWARE_ASSIGNMENT_TAGS)
         return StreamsRules(
-            own(
+            clamped_value(
                 group_configs.STREAMS_SESSION_TIMEOUT_MS,
                 self.streams_session_timeout_ms,
                 self.streams_min_session_timeout_ms,
                 self.streams_max_session_timeout_ms,
             ),
-            own(
+            clamped_value(
                 group_configs.STREAMS_HEARTBEAT_INTERVAL_MS,
                 self.streams_heartbeat_interval_ms,
                 self.streams_min_heartbeat_interval_ms,
                 self.streams_max_heartbeat_interval_ms,
             ),
-            own(
+            clamped_value(
                 group_configs.STREAMS_ASSIGNMENT_INTERVAL_MS,
                 self.streams_assignment_interval_ms,
                 self.streams_min_assignment_interval_ms,
                 self.streams_max_assignment_interval_ms,
             ),
-            own(
+            clamped_value(
                 group_configs.STREAMS_INITIAL_REBALANCE_DELAY_MS,
                 self.streams_initial_rebalance_delay_ms,
             ),
-            own(
+            clamped_value(
                 group_configs.STREAMS_NUM_STANDBY_REPLICAS,
                 self.streams_num_standby_replicas,
                 most=self.streams_max_standby_replicas,

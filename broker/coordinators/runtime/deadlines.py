@@ -18,7 +18,7 @@ def earlier(one_ms: int | None, other_ms: int | None) -> int | None:
 
 
 class Deadlines(Generic[KeyT]):
-    """Which key is due next, and when. All times are monotonic ms.
+    """A priority queue of keys by deadline. All times are monotonic ms.
 
     The entry of a key may be earlier than its true deadline, but never later. Code that postpones a
     deadline therefore does not update the heap, which matters for heartbeats: they do so thousands
@@ -71,7 +71,7 @@ class Deadlines(Generic[KeyT]):
 
 
 class Sweep:
-    """Rounds over all keys. A round begins `interval_ms` after the end of the previous one."""
+    """A periodic scan of all keys. A round begins `interval_ms` after the previous one ends."""
 
     __slots__ = ("_interval_ms", "_left", "due_ms")
 

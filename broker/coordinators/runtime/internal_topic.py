@@ -153,7 +153,9 @@ class InternalTopic:
             lacking = max(lacking, 1)
         if not cordoned or lacking <= 0:
             return
-        live_first = sorted(cordoned, key=lambda one: (not state.is_active(one), one))
+        live_first = sorted(
+            cordoned, key=lambda broker_id: (not state.is_active(broker_id), broker_id)
+        )
         yield Problem.with_steps(
             ProblemKind.INTERNAL_TOPIC_MISSING,
             f"clients wait for {self.name}, which could not be created: too few brokers remain, "

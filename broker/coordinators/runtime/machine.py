@@ -44,14 +44,17 @@ class Moment:
     def expiry_timestamp_ms(self) -> int:
         """The wall time with which the expiry of stored state is decided.
 
-        It is never unconfirmed.
+        It never exceeds the time that the cluster has confirmed.
         """
         return self.timestamp_ms - self.unconfirmed_ms
 
 
 @dataclass(slots=True)
 class Turn(Generic[RecordT]):
-    """The effects of one decision, in the order in which they are carried out."""
+    """Collects the effects of handling one request or deadline: records, responses and metrics.
+
+    The runtime applies them in the order of the numbered fields.
+    """
 
     moment: Moment
     records: list[RecordT] = field(default_factory=list)
@@ -79,6 +82,7 @@ class Turn(Generic[RecordT]):
         self.responses.append((ticket, result))
 
     def note(self, text: str) -> None:
+        """Add a line for the node's log."""
         self.notes.append(text)
 
     def count(self, what: str, label: str = "", number: int = 1) -> None:

@@ -71,13 +71,13 @@ def _pass_result(
 
 
 def _settle(response: asyncio.Future[ResponseT], convert: Callable[[], ResponseT]) -> None:
-    settle: Callable[[], None]
+    complete: Callable[[], None]
     try:
-        settle = partial(response.set_result, convert())
+        complete = partial(response.set_result, convert())
     except Exception as error:
-        settle = partial(response.set_exception, error)
+        complete = partial(response.set_exception, error)
     if not response.done():  # The response may have been cancelled during a pause.
-        settle()
+        complete()
 
 
 def refusal(code: ErrorCode, message: str) -> asyncio.Future[Any]:
@@ -90,7 +90,7 @@ def refusal(code: ErrorCode, message: str) -> asyncio.Future[Any]:
 def outcomes_of(
     keys: Sequence[KeyT], submit: Callable[[KeyT], asyncio.Future[ResultT]]
 ) -> AsyncIterator[tuple[KeyT, ResultT | ProtocolError]]:
-    """Yield each key with the result of its request, or with its error.
+    """Submit a request for each key, and yield each key with its result or its error.
 
     The first `REQUESTS_MAX` requests are submitted before this returns, and each further one when
     an earlier one is done. Members' heartbeats therefore never wait behind all of them.
@@ -98,14 +98,14 @@ def outcomes_of(
     futures = deque(submit(key) for key in paced(keys[:REQUESTS_MAX]))
 
     async def outcomes() -> AsyncIterator[tuple[KeyT, ResultT | ProtocolError]]:
-        for following, key in enumerate(keys, REQUESTS_MAX):
+        for next_position, key in enumerate(keys, REQUESTS_MAX):
             outcome: ResultT | ProtocolError
             try:
                 outcome = await futures.popleft()
             except ProtocolError as error:
                 outcome = error.with_traceback(None)
-            if following < len(keys):
-                futures.append(submit(keys[following]))
+            if next_position < len(keys):
+                futures.append(submit(keys[next_position]))
             pause()
             yield key, outcome
 

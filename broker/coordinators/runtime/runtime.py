@@ -34,8 +34,8 @@ LOADS_MAX: Final = 4
 """The most shards that load at once. More would not be faster on one core, but need more memory."""
 _WARNINGS_AT_FIRST: Final = 10
 _WARNING_EVERY: Final = 120
-"""After the first warnings, only every so many failed loads are logged. A damaged batch can wait
-for days, and then leaves a line every ten minutes.
+"""The number of failed loads per warning, after the first warnings. A damaged batch can wait for
+days, and then causes a warning every ten minutes.
 """
 _FAR_MS: Final = 2**62
 
@@ -127,7 +127,7 @@ class CoordinatorRuntime(Generic[MachineT]):
         shard = self._shards.get(index)
         return shard is not None and shard.is_busy
 
-    def is_ending(self, index: int, producer_id: int) -> bool:
+    def has_pending_marker(self, index: int, producer_id: int) -> bool:
         """Whether a marker of the producer waits for the busy shard, and is not in the log yet."""
         shard = self._shards.get(index)
         return shard is not None and producer_id in shard.ending_producers
@@ -205,8 +205,10 @@ class CoordinatorRuntime(Generic[MachineT]):
         return due
 
     def _missed(self, due: list[Shard[MachineT]], now_ms: int) -> list[int]:
-        others = (one for one in self._shards.values() if one not in due and not one.is_busy)
-        return [one.index for one in others if (one.next_deadline() or _FAR_MS) <= now_ms]
+        others = (
+            shard for shard in self._shards.values() if shard not in due and not shard.is_busy
+        )
+        return [shard.index for shard in others if (shard.next_deadline() or _FAR_MS) <= now_ms]
 
     def _on_step(self, shard: Shard[MachineT]) -> None:
         self._schedule(shard)

@@ -140,7 +140,7 @@ class TopicSettings:
         if name == SHARE_STATE_TOPIC and not topic.internal:
             return {}
         min_isr = self._share_min_isr if name == SHARE_STATE_TOPIC else self._min_isr
-        own = state.configs.get((TOPIC, name), {})
+        topic_configs = state.configs.get((TOPIC, name), {})
         # A setting stays, so it must not depend on a move, which may still be cancelled.
         wanted = settings_of(name, len(topic.partitions[0].original_replicas), min_isr)
-        return {key: value for key, value in wanted.items() if key not in own}
+        return {key: value for key, value in wanted.items() if key not in topic_configs}

@@ -234,17 +234,21 @@ class Admissions:
         origin: BatchOrigin,
         attempts: int = 1,
     ) -> None:
-        where: TopicPartition = (partition.topic, partition.index)
+        topic_partition: TopicPartition = (partition.topic, partition.index)
         response = self._gate.admit(
             origin.transactional_id,
             origin.producer_id,
             origin.producer_epoch,
-            [where],
+            [topic_partition],
             verify_only=not origin.is_implicit,
         )
 
         def on_response(done: asyncio.Future[dict[TopicPartition, ErrorCode]]) -> None:
-            code = ErrorCode.COORDINATOR_NOT_AVAILABLE if done.cancelled() else done.result()[where]
+            code = (
+                ErrorCode.COORDINATOR_NOT_AVAILABLE
+                if done.cancelled()
+                else done.result()[topic_partition]
+            )
             is_admitted = partition.admissions.is_admitted(admission)
             partition.admissions.end(admission)
             if code is ErrorCode.NONE and not is_admitted:

@@ -18,7 +18,7 @@ requests.
 
 
 class Backlog:
-    """The completions of one broker.
+    """Tracks the transactions whose markers this broker is writing (*completions*).
 
     A completion is *active* during its first attempt, and *stalled* if a partition was unavailable.
     Stalled ones delay nobody, so an outage of one partition does not stop the transactions of the
@@ -64,7 +64,7 @@ class Backlog:
                 self._caught_up.set()
 
     async def wait(self, delay_ms_max: int = DELAY_MS_MAX) -> bool:
-        """Wait while the markers are behind. Returns False if they still are."""
+        """Wait until the backlog is below `BEHIND_COUNT`. Returns False after a time-out."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(min(delay_ms_max, DELAY_MS_MAX) / 1000):
                 while self.is_behind:

@@ -184,12 +184,14 @@ class TransactionChannel:
         self, request: AdmitRequest, partitions: tuple[TopicPartition, ...]
     ) -> dict[TopicPartition, ErrorCode]:
         coordinator = self.coordinator
-        where = None if coordinator is None else coordinator.partition_of(request.transactional_id)
-        if coordinator is None or where is None or where.leader_id is None:
+        state_partition = (
+            None if coordinator is None else coordinator.partition_of(request.transactional_id)
+        )
+        if coordinator is None or state_partition is None or state_partition.leader_id is None:
             raise ProtocolError(
                 ErrorCode.COORDINATOR_NOT_AVAILABLE, "the transaction's partition has no leader"
             )
-        if where.leader_id == self._node_id:
+        if state_partition.leader_id == self._node_id:
             codes = await coordinator.admit(
                 request.transactional_id,
                 request.producer_id,
@@ -200,7 +202,7 @@ class TransactionChannel:
             return dict(zip(partitions, codes, strict=True))
         if request.producer_epoch < 0:  # the call would fail, as if the broker were down
             raise ProtocolError(ErrorCode.INVALID_PRODUCER_EPOCH, "the producer has no epoch")
-        leader_id = where.leader_id
+        leader_id = state_partition.leader_id
         request.receiver_id = leader_id
         response = await self._call(
             leader_id, lambda stub: stub.Admit(request, timeout=ADMIT_SECONDS_MAX)

@@ -79,7 +79,7 @@ def decide_end(
         _prepare(current, request, ticket, turn, bumps=bumps)
     elif state.is_prepared:
         raise ProtocolError(ErrorCode.CONCURRENT_TRANSACTIONS, "the transaction is being completed")
-    elif state is done and (is_retry or not bumps) and not current.is_spent:
+    elif state is done and (is_retry or not bumps) and not current.has_fencing_epoch:
         turn.respond(ticket, identity_of(current))
     elif bumps and not request.is_commit and _may_abort_nothing(current, is_retry=is_retry):
         # No partition was added, or a request to add one failed. The new epoch makes sure that no
@@ -107,7 +107,9 @@ def _may_abort_nothing(stored: StoredTransaction, *, is_retry: bool) -> bool:
     another id."""
     if not stored.state.is_idle:
         return False
-    return not is_retry or (stored.is_spent and stored.state is TransactionState.COMPLETE_ABORT)
+    return not is_retry or (
+        stored.has_fencing_epoch and stored.state is TransactionState.COMPLETE_ABORT
+    )
 
 
 def _prepare(

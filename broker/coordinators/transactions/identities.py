@@ -29,8 +29,9 @@ from ottla.core.errors import ErrorCode, ProtocolError
 
 
 def identity_of(stored: StoredTransaction) -> ProducerIdentity:
-    """Return the latest identity that the producer received or, in PREPARE_*, that of
-    the markers.
+    """Return the stored producer id and epoch.
+
+    In PREPARE_*, they are those of the markers. Otherwise they are the last that the producer got.
     """
     return ProducerIdentity(stored.producer_id, stored.producer_epoch)
 

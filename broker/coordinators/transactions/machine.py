@@ -46,7 +46,7 @@ _FOR_GOOD: Final = frozenset(
 
 @contextmanager
 def _proven(turn: Turn[Record]) -> Iterator[None]:
-    """Append PROOF if the result ends a producer for good; see `TransactionMachine`."""
+    """Append `PROOF` if the result is fatal for the producer; see `TransactionMachine`."""
     try:
         yield
     except ProtocolError as error:
@@ -200,7 +200,10 @@ class TransactionMachine:
     # ---- restores
 
     def adopt(self, ticket: Ticket, turn: Turn[Record], *, new: Sequence[Record]) -> None:
-        """Append restored ids that are not in use here, and the mark. Their expiry begins anew."""
+        """Append the restored transactional ids that are not in use, and the restore mark.
+
+        The expiry time of each id restarts.
+        """
         for record in new:
             if record.transaction is None:
                 turn.append(record)
@@ -231,7 +234,7 @@ class TransactionMachine:
         return bool(self._unclaimed)
 
     def claim(self, ticket: Ticket, turn: Turn[Record]) -> None:
-        """Respond with a list of Prepared: the transactions to complete. Later calls omit them."""
+        """Respond with the prepared transactions that need markers. Later calls omit them."""
         turn.respond(ticket, [Prepared(name, self.transactions[name]) for name in self._unclaimed])
         self._unclaimed.clear()
 
@@ -259,11 +262,11 @@ class TransactionMachine:
         """Complete a transaction whose markers are all committed. The result is False if it has
         changed since `done` was read."""
         stored = self.transactions.get(done.transactional_id)
-        is_news = stored == done.transaction
-        if stored is not None and is_news:
+        is_unchanged = stored == done.transaction
+        if stored is not None and is_unchanged:
             finished = complete(stored, turn.moment.timestamp_ms)
             turn.append(Record(done.transactional_id, finished))
-        turn.respond(ticket, is_news)
+        turn.respond(ticket, is_unchanged)
 
     # ---- tools
 

@@ -46,7 +46,7 @@ class StateSource(Protocol):
 
 
 class _Outbox:
-    """The markers that wait for one broker. One call is under way at a time.
+    """Queues the markers for one broker, and sends them with one call at a time.
 
     One task sends them, and a response releases all its writers at once. A lock would release one
     writer in each turn of the loop, while a busy broker acknowledges hundreds of commits in a turn.

@@ -72,7 +72,7 @@ def decide_init(
     if expected is not None and not is_next:
         if not may_go_on_from(stored, expected):
             raise not_the_producer(stored, expected)
-        if not stored.is_spent:
+        if not stored.has_fencing_epoch:
             _start(stored, identity_of(stored), request, ticket, turn)
             return
     if not stored.is_exhausted:

@@ -77,7 +77,7 @@ class StoredTransaction:
         return self.producer_epoch >= EPOCH_GIVEN_MAX
 
     @property
-    def is_spent(self) -> bool:
+    def has_fencing_epoch(self) -> bool:
         """Whether the epoch is the one that only fences, which no producer may use."""
         return self.producer_epoch > EPOCH_GIVEN_MAX
 

@@ -26,7 +26,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 
 
 def settled(stored: StoredTransaction, *, is_whole: bool, is_final: bool) -> StoredTransaction:
-    """Return the outcome of an id in a restore point. With a spent epoch, no commit is confirmed.
+    """Return the outcome of an id in a restore point. With `EPOCH_MAX`, no commit is confirmed.
 
     `is_whole` means that the restore aborts no record of this producer, and lacks no partition.
     `is_final` means that the cluster stopped at the point, and completed its decided commits.
@@ -43,7 +43,7 @@ def settled(stored: StoredTransaction, *, is_whole: bool, is_final: bool) -> Sto
 
 
 def is_repeated_commit(stored: StoredTransaction, request: EndRequest) -> bool:
-    is_committed = stored.state is TransactionState.COMPLETE_COMMIT and not stored.is_spent
+    is_committed = stored.state is TransactionState.COMPLETE_COMMIT and not stored.has_fencing_epoch
     if not (request.is_commit and is_committed):
         return False
     if stored.client_version >= VERSION_BUMPING:

@@ -59,18 +59,18 @@ class TransactionService(TransactionsServicer):
         for marker in request.markers:
             await self._check_epoch(marker.producer_epoch, context)
         # All markers are appended before the first wait, so one round of replication serves all.
-        codes = await asyncio.gather(*(self._write(asked) for asked in request.markers))
+        codes = await asyncio.gather(*(self._write(message) for message in request.markers))
         return WriteMarkersResponse(codes=codes)
 
-    async def _write(self, asked: Marker) -> PartitionCodes:
+    async def _write(self, message: Marker) -> PartitionCodes:
         marker = TransactionMarker(
-            asked.producer_id,
-            asked.producer_epoch,
-            asked.coordinator_epoch,
-            is_commit=asked.is_commit,
-            is_bumped=asked.is_bumped,
+            message.producer_id,
+            message.producer_epoch,
+            message.coordinator_epoch,
+            is_commit=message.is_commit,
+            is_bumped=message.is_bumped,
         )
-        partitions = [(p.topic, p.partition) for p in asked.partitions]
+        partitions = [(p.topic, p.partition) for p in message.partitions]
         codes = await self._writer.write(marker, partitions)
         return PartitionCodes(codes=[int(codes[p]) for p in partitions])
 

@@ -130,7 +130,7 @@ class TransactionCoordinator:
         replicas.add_leadership_listener(self._on_leadership)
 
     async def run(self) -> None:
-        """Load, keep time and write markers until cancelled."""
+        """Load partitions, apply time-outs and write markers until cancelled."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self.runtime.run())
             tasks.create_task(self._complete_all())

@@ -63,11 +63,14 @@ def compare(
     With `is_compacted`, a record that only one side has is no difference. This can take long, so
     call it in a thread. Raises DecodeError if a batch is damaged.
     """
-    theirs, source_end = _with_records(source, start_offset, end_offset)
-    ours, copy_end = _with_records(copy, start_offset, end_offset)
+    source_batches, source_end = _with_records(source, start_offset, end_offset)
+    copy_batches, copy_end = _with_records(copy, start_offset, end_offset)
     offsets, equal = range(start_offset, min(end_offset, source_end, copy_end)), 0
-    while theirs or ours:
-        sides = sorted(filter(None, (theirs, ours)), key=lambda side: side[0].header.base_offset)
+    while source_batches or copy_batches:
+        sides = sorted(
+            filter(None, (source_batches, copy_batches)),
+            key=lambda side: side[0].header.base_offset,
+        )
         first = sides[0].popleft()
         if first.header.base_offset >= offsets.stop:
             break
@@ -108,9 +111,13 @@ def _compare_pair(
     if first.content == second.content:
         common = min(header.next_offset, offsets.stop) - max(header.base_offset, offsets.start)
         return min(header.record_count, common), None
-    one, other = first.records(offsets), second.records(offsets)
-    compared = sorted(one.keys() & other.keys() if is_compacted else one.keys() | other.keys())
+    first_records, second_records = first.records(offsets), second.records(offsets)
+    compared = sorted(
+        first_records.keys() & second_records.keys()
+        if is_compacted
+        else first_records.keys() | second_records.keys()
+    )
     for count, offset in enumerate(compared):
-        if one.get(offset) != other.get(offset):
+        if first_records.get(offset) != second_records.get(offset):
             return count, offset
     return len(compared), None

@@ -175,7 +175,7 @@ class Copier:
         self._due.discard(partition)
 
     def _due_copies(self) -> list[tuple[PartitionCopy, MirroredTopic]]:
-        return [self._copies[one] for one in self._due if one in self._copies]
+        return [self._copies[partition] for partition in self._due if partition in self._copies]
 
     async def _store_stops(self) -> None:
         stopped = {

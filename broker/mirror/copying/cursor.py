@@ -54,11 +54,13 @@ class Append:
 
 @dataclass(frozen=True, slots=True)
 class FillGap:
-    """The source has no batch between the copy's end and its own."""
+    """Append empty batches, because the source has none between the copy's end and its own."""
 
 
 @dataclass(frozen=True, slots=True)
 class Wait:
+    """Fetch again later, and report `problem` meanwhile."""
+
     problem: str
 
 

@@ -96,6 +96,8 @@ class LinkLimits:
 
 
 class _Asked(NamedTuple):
+    """One partition of a Fetch request to the source."""
+
     copy: PartitionCopy
     topic: tuple[str, bytes]
     request: FetchPartition
@@ -178,29 +180,29 @@ class Fetcher:
         if recent >= limits.share_bytes:
             return interval_ms / 4
         self._idle = IdlePeriod(began_ms)
-        asked, is_urgent = await self._ask(began_ms)
-        if not asked:
+        fetches, is_urgent = await self._ask(began_ms)
+        if not fetches:
             return interval_ms if is_urgent else _IDLE_MS
-        poll_ms = min(max(WAIT_MS_MAX, 2 * len(asked)), POLL_MS_MAX)
+        poll_ms = min(max(WAIT_MS_MAX, 2 * len(fetches)), POLL_MS_MAX)
         bytes_max = min(limits.response_bytes, self._source.response_bytes)
         request = FetchRequest(max_wait_ms=poll_ms, min_bytes=1, max_bytes=bytes_max)
         if is_urgent or self._session_id:
             request.max_wait_ms, request.min_bytes = TIERED_WAIT_MS, 0
-        elif any(one.copy.may_read_tiered for one in asked):
+        elif any(fetch.copy.may_read_tiered for fetch in fetches):
             request.max_wait_ms = TIERED_WAIT_MS
-        found, quota_ms = await self._source.call(self._exchange, asked, request)
+        responses, quota_ms = await self._source.call(self._exchange, fetches, request)
         self._idle.confirmed_ms = self._clock.now_ms()
-        size = await self._apply(asked, found, bytes_max, is_throttled=quota_ms > 0)
+        size = await self._apply(fetches, responses, bytes_max, is_throttled=quota_ms > 0)
         self._was_idle = (
             not (size or quota_ms or is_urgent)
-            and len(found) == len(self.routes)
+            and len(responses) == len(self.routes)
             and all(copy.is_complete for copy in self.routes)
         )
         if self._was_idle and self._session_id and not self._idle.is_over:
             quota_ms = await self._wait_for_change(poll_ms)
         left_ms = 0
         if size < COMPARED_BYTES:
-            if not (is_urgent or any(one.cannot_wait for one in asked)):
+            if not (is_urgent or any(fetch.cannot_wait for fetch in fetches)):
                 interval_ms = max(interval_ms, STEADY_INTERVAL_MS)
             left_ms, self._all_due_ms = began_ms + interval_ms - self._clock.now_ms(), began_ms
         elif self._all_due_ms == began_ms:  # this request named all partitions
@@ -228,7 +230,7 @@ class Fetcher:
 
     async def _ask(self, now_ms: int) -> tuple[list[_Asked], bool]:
         """Return the partitions to fetch, and whether one of them needs another request soon."""
-        asked: list[_Asked] = []
+        fetches: list[_Asked] = []
         is_urgent = False
 
         def add(copy: PartitionCopy) -> None:
@@ -239,30 +241,30 @@ class Fetcher:
             is_urgent |= is_busy or not copy.is_verified
             if not is_busy:
                 topic = copy.partition.topic, route.topic_id
-                asked.append(_Asked(copy, topic, copy.request(route.leader_epoch)))
+                fetches.append(_Asked(copy, topic, copy.request(route.leader_epoch)))
 
         if now_ms < self._all_due_ms and len(self.routes) > BACKLOG_PARTITIONS_MAX:
             behind = (copy for copy in self.routes if copy.has_backlog)
             await for_each(islice(behind, BACKLOG_PARTITIONS_MAX), add)
-        if not asked:
+        if not fetches:
             self._all_due_ms = now_ms
             await for_each(self.routes, add)
-        return asked, is_urgent
+        return fetches, is_urgent
 
     async def _apply(
         self,
-        asked: Sequence[_Asked],
-        found: dict[TopicPartition, PartitionData],
+        fetches: Sequence[_Asked],
+        responses: dict[TopicPartition, PartitionData],
         bytes_max: int,
         *,
         is_throttled: bool,
     ) -> int:
         size = 0
-        for number, (copy, (name, _), request) in enumerate(asked, 1):
+        for number, (copy, (name, _), request) in enumerate(fetches, 1):
             if number % _PARTITIONS_PER_TURN == 0:
                 await asyncio.sleep(0)
-            if (data := found.get((name, request.partition))) is None:
-                if not (found or is_throttled):
+            if (data := responses.get((name, request.partition))) is None:
+                if not (responses or is_throttled):
                     self._fail(copy, "the source's response to a fetch has no partitions")
                 continue
             if data.error_code not in (ErrorCode.NONE, ErrorCode.OFFSET_OUT_OF_RANGE):
@@ -313,7 +315,7 @@ class Fetcher:
         return response
 
     def _exchange(
-        self, cluster: Cluster, asked: Sequence[_Asked], request: FetchRequest
+        self, cluster: Cluster, fetches: Sequence[_Asked], request: FetchRequest
     ) -> tuple[dict[TopicPartition, PartitionData], int]:
         """Send a full request, in the source's thread.
 
@@ -321,16 +323,16 @@ class Fetcher:
         """
         connection = self._take_connection(cluster)
         topics = [
-            FetchTopic(name, topic_id, [one.request for one in run])
-            for (name, topic_id), run in groupby(asked, lambda one: one.topic)
+            FetchTopic(name, topic_id, [fetch.request for fetch in run])
+            for (name, topic_id), run in groupby(fetches, lambda fetch: fetch.topic)
         ]
         names = {topic.topic_id: topic.topic for topic in topics}
         # With ids, no response can come from a topic that was recreated under the same name.
         has_ids = all(map(any, names)) and connection.serves(ApiKey.FETCH, _TOPIC_ID_VERSION)
         has_last_epochs = connection.serves(ApiKey.FETCH, _LAST_EPOCH_VERSION)
-        for one in asked:
-            one.request.current_leader_epoch = cluster.fencing_epoch(
-                one.request.current_leader_epoch
+        for fetch in fetches:
+            fetch.request.current_leader_epoch = cluster.fencing_epoch(
+                fetch.request.current_leader_epoch
             )
         request.topics = topics if has_last_epochs else [*map(_without_last_epochs, topics)]
         request.session_id, self._session_id = self._session_id, 0  # this closes the session
@@ -341,22 +343,22 @@ class Fetcher:
         response = connection.receive(sent, FetchResponse)
         check_code(response.error_code, "a fetch")
         self._session_id = response.session_id
-        found = {
+        responses = {
             (topic.topic or names.get(topic.topic_id, ""), data.partition_index): data
             for topic in response.responses
             for data in topic.partitions
         }
-        add_starts(connection, topics, found)
+        add_starts(connection, topics, responses)
         if not has_last_epochs:
-            add_divergences(connection, topics, found)
+            add_divergences(connection, topics, responses)
         self._connection = connection
-        return found, response.throttle_time_ms
+        return responses, response.throttle_time_ms
 
 
 def _without_last_epochs(topic: FetchTopic) -> FetchTopic:
     partitions = [
-        one if one.last_fetched_epoch < 0 else replace(one, last_fetched_epoch=-1)
-        for one in topic.partitions
+        partition if partition.last_fetched_epoch < 0 else replace(partition, last_fetched_epoch=-1)
+        for partition in topic.partitions
     ]
     return replace(topic, partitions=partitions)
 

@@ -1,6 +1,6 @@
-"""Adds to a Fetch response what it does not report, with one request for all its partitions.
+"""Adds missing log start offsets and diverging epochs to a source's Fetch response.
 
-The functions run in the source's thread. `asked` are the topics of the fetch.
+The functions run in the source's thread. `fetch_topics` are the topics of the fetch.
 """
 
 from __future__ import annotations
@@ -31,15 +31,17 @@ from ottla.protocol.messages.offset_for_leader_epoch_response import OffsetForLe
 Found: TypeAlias = Mapping[TopicPartition, PartitionData]
 
 
-def add_starts(connection: Connection, asked: Sequence[FetchTopic], found: Found) -> None:
+def add_starts(connection: Connection, fetch_topics: Sequence[FetchTopic], found: Found) -> None:
     """Add the log start offset, which a response with OFFSET_OUT_OF_RANGE does not report."""
     topics: dict[str, ListOffsetsTopic] = {}
     refused: dict[TopicPartition, PartitionData] = {}
-    for name, one in _with_code(ErrorCode.OFFSET_OUT_OF_RANGE, asked, found):
-        refused[name, one.partition] = found[name, one.partition]
-        refused[name, one.partition].error_code = ErrorCode.OFFSET_NOT_AVAILABLE
+    for name, requested in _with_code(ErrorCode.OFFSET_OUT_OF_RANGE, fetch_topics, found):
+        refused[name, requested.partition] = found[name, requested.partition]
+        refused[name, requested.partition].error_code = ErrorCode.OFFSET_NOT_AVAILABLE
         topics.setdefault(name, ListOffsetsTopic(name)).partitions.append(
-            ListOffsetsPartition(one.partition, one.current_leader_epoch, OffsetSpec.EARLIEST)
+            ListOffsetsPartition(
+                requested.partition, requested.current_leader_epoch, OffsetSpec.EARLIEST
+            )
         )
     if not topics:
         return
@@ -52,7 +54,9 @@ def add_starts(connection: Connection, asked: Sequence[FetchTopic], found: Found
                 data.log_start_offset = listed.offset
 
 
-def add_divergences(connection: Connection, asked: Sequence[FetchTopic], found: Found) -> None:
+def add_divergences(
+    connection: Connection, fetch_topics: Sequence[FetchTopic], found: Found
+) -> None:
     """Add the diverging epochs, which Fetch does not report before Kafka 2.7.
 
     This uses OffsetForLeaderEpoch. Before Kafka 2.3, that request needs the right ClusterAction.
@@ -61,12 +65,14 @@ def add_divergences(connection: Connection, asked: Sequence[FetchTopic], found: 
     key = ApiKey.OFFSET_FOR_LEADER_EPOCH
     topics: dict[str, OffsetForLeaderTopic] = {}
     offsets: dict[TopicPartition, int] = {}
-    for name, one in _with_code(ErrorCode.NONE, asked, found):
-        if one.last_fetched_epoch >= 0:
-            offsets[name, one.partition] = one.fetch_offset
+    for name, requested in _with_code(ErrorCode.NONE, fetch_topics, found):
+        if requested.last_fetched_epoch >= 0:
+            offsets[name, requested.partition] = requested.fetch_offset
             topics.setdefault(name, OffsetForLeaderTopic(name)).partitions.append(
                 OffsetForLeaderPartition(
-                    one.partition, one.current_leader_epoch, one.last_fetched_epoch
+                    requested.partition,
+                    requested.current_leader_epoch,
+                    requested.last_fetched_epoch,
                 )
             )
     if not (topics and connection.serves(key, 2)):
@@ -83,10 +89,10 @@ def add_divergences(connection: Connection, asked: Sequence[FetchTopic], found: 
 
 
 def _with_code(
-    code: ErrorCode, asked: Sequence[FetchTopic], found: Found
+    code: ErrorCode, fetch_topics: Sequence[FetchTopic], found: Found
 ) -> Iterator[tuple[str, FetchPartition]]:
-    for topic in asked:
-        for one in topic.partitions:
-            data = found.get((topic.topic, one.partition))
+    for topic in fetch_topics:
+        for partition in topic.partitions:
+            data = found.get((topic.topic, partition.partition))
             if data is not None and data.error_code == code:
-                yield topic.topic, one
+                yield topic.topic, partition

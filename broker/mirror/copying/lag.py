@@ -1,4 +1,4 @@
-"""How far a copy is behind in time, and whether the source's compaction has overtaken it. Pure.
+"""Measures a copy's lag in time, and detects that it may have missed tombstones. Pure.
 
 A source removes a tombstone or a transaction marker `delete.retention.ms` after the records that it
 concerns. A copy that has those records must reach it within that time. Otherwise the copy keeps
@@ -33,12 +33,13 @@ class Lag:
         self._first_pass_ms = now_ms
 
     def note(self, *, position: int, source_end: int, now_ms: int) -> None:
+        """Add a sample of the copy's position and the source's end, and update `complete_ms`."""
         samples = self._samples
         while samples and samples[-1][0] >= source_end:
             samples.pop()
         if len(samples) == _SAMPLES_MAX:  # drop the sample whose neighbours are closest in time
             inner = range(1, _SAMPLES_MAX - 1)
-            del samples[min(inner, key=lambda at: samples[at + 1][1] - samples[at - 1][1])]
+            del samples[min(inner, key=lambda index: samples[index + 1][1] - samples[index - 1][1])]
         samples.append((source_end, now_ms))
         while samples and samples[0][0] <= position:
             self.complete_ms = samples.pop(0)[1]
@@ -46,6 +47,7 @@ class Lag:
             self._first_pass_ms = None
 
     def may_miss_deletions(self, delete_retention_ms: int, now_ms: int) -> bool:
+        """Whether the source may have removed tombstones that the copy has not reached."""
         began_ms = self._first_pass_ms
         if began_ms is not None and now_ms - began_ms <= max(delete_retention_ms, FIRST_PASS_MS):
             return False

@@ -53,6 +53,8 @@ _APPENDS_KEPT: Final = 16
 
 @dataclass(frozen=True, slots=True)
 class CopyReport:
+    """The progress of one mirrored partition, as its leader reports it."""
+
     topic: str
     topic_id: Uuid
     index: int
@@ -103,7 +105,7 @@ class IdlePeriod:
 
 
 class PartitionCopy:
-    """Performs what the partition's cursor decides. A failure here concerns only this partition.
+    """Copies one partition, as its `Cursor` decides. A failure affects only this partition.
 
     `may_copy` reads the metadata, in the same turn of the event loop as each append. The log has
     only records that were copied after `since_timestamp_ms`, which is 0 if that is unknown.
@@ -200,7 +202,7 @@ class PartitionCopy:
         if not self._appends or not self.partition.is_leader:
             return 0
         first, last = self.partition.high_watermark, self.partition.log_end_offset
-        self._appends = [one for one in self._appends if first < one[0] <= last]
+        self._appends = [append for append in self._appends if first < append[0] <= last]
         return sum(size for _, size, ms in self._appends if since_ms is None or ms >= since_ms)
 
     @property

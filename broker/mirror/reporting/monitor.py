@@ -49,6 +49,8 @@ _CONFIRM: Final = "status.confirm"
 
 
 class Monitor:
+    """Collects each link's status from the partition leaders, and derives its problems."""
+
     def __init__(
         self,
         context: MirrorContext,
@@ -76,14 +78,14 @@ class Monitor:
     async def run(self, name: str) -> None:
         """Collect the link's status and problems until cancelled."""
         clock = self._context.clock
-        sound_ms = run_ms = clock.now_ms()
+        healthy_ms = run_ms = clock.now_ms()
         try:
             while True:
-                is_lasting = clock.now_ms() - sound_ms > DOUBT_MS_MAX
+                is_lasting = clock.now_ms() - healthy_ms > DOUBT_MS_MAX
                 try:
                     found = self.latest[name] = await run_coroutine(self._collect(name))
                     if not (found.problems or status.doubtful_topics(found)):
-                        sound_ms = clock.now_ms() + _rest_ms(found) - INTERVAL_MS
+                        healthy_ms = clock.now_ms() + _rest_ms(found) - INTERVAL_MS
                     if not found.is_syncing:
                         run_ms = clock.now_ms()
                     error = self._runners.of(name).error
@@ -103,17 +105,19 @@ class Monitor:
 
         If the link compares no rights, any such denial counts.
         """
-        only_here = {
+        denied_locally = {
             name
             for difference in found.differences
             if difference.text.startswith(DENIED_ONLY_HERE)
             for name in difference.names
         }
-        if not only_here and (found.link.syncs_rights or not self._context.has_authorizer):
+        if not denied_locally and (found.link.syncs_rights or not self._context.has_authorizer):
             return
         denials = filter(stops_all_writes, self._context.state.acls)
-        own = [acl for acl in denials if acl.name in only_here or not found.link.syncs_rights]
-        if denial := write_denial(own, sorted(copy.name for copy in found.copies)):
+        local_denials = [
+            acl for acl in denials if acl.name in denied_locally or not found.link.syncs_rights
+        ]
+        if denial := write_denial(local_denials, sorted(copy.name for copy in found.copies)):
             cause = f"producers would fail after a switch of the mirror '{found.link.name}'"
             yield Problem.with_steps(ProblemKind.MIRROR_BEHIND, f"{cause}: {denial[0]}", denial[1])
 
@@ -125,27 +129,31 @@ class Monitor:
         found = status.shown_to(call, replace(from_json(LinkStatus, parsed), topics=topics))
         if not (names := set(wanted.topics)):
             return found
-        if unknown := names - {one.name for one in found.topics}:
+        if unknown := names - {topic.name for topic in found.topics}:
             raise no_such_topic(wanted.name, min(unknown))
-        selected = tuple(one for one in found.topics if one.name in names)
-        differences = tuple(one for one in found.differences if status.concerns(one, names))
+        selected = tuple(topic for topic in found.topics if topic.name in names)
+        differences = tuple(
+            difference for difference in found.differences if status.concerns(difference, names)
+        )
         clients = found.clients
         if clients:
-            clients = tuple(one for one in clients if not one.topics or names & {*one.topics})
+            clients = tuple(
+                client for client in clients if not client.topics or names & {*client.topics}
+            )
         return replace(found, topics=selected, differences=differences, clients=clients)
 
     async def _with_clients(self, name: str) -> LinkStatus:
         clients = await self._runners.of(name).clients()
         late = [
-            Difference(kind=LINK, severity=PROBLEM, text=one.cause, remedy=one.remedy)
-            for one in self._late_writes.problems(name)
+            Difference(kind=LINK, severity=PROBLEM, text=problem.cause, remedy=problem.remedy)
+            for problem in self._late_writes.problems(name)
         ]
         if self._late_writes.is_reversed(name):  # the source's copies would look like clients
-            clients = clients and tuple(one for one in clients if one.members)
+            clients = clients and tuple(client for client in clients if client.members)
             late += as_notes(LINK, ["The link is reversed: the source follows this cluster."])
         else:
-            for one in differences_at_failover(self._context.link(name)):
-                late += as_notes(one.kind, [f"At the failover: {one.text}"])
+            for difference in differences_at_failover(self._context.link(name)):
+                late += as_notes(difference.kind, [f"At the failover: {difference.text}"])
         return replace(await self._collect(name, late, confirms=True), clients=clients)
 
     async def differences(self, name: str, topics: Sequence[str]) -> list[Difference]:
@@ -154,7 +162,9 @@ class Monitor:
         Raises ProtocolError.
         """
         found = await self._collect(name)
-        return [one for one in found.differences if status.concerns(one, topics)]
+        return [
+            difference for difference in found.differences if status.concerns(difference, topics)
+        ]
 
     async def _collect(
         self, name: str, after_switch: Sequence[Difference] = (), *, confirms: bool = False
@@ -165,7 +175,7 @@ class Monitor:
         """
         context = self._context
 
-        async def ask(broker_id: int) -> Sequence[TopicStatus]:
+        async def fetch_from_broker(broker_id: int) -> Sequence[TopicStatus]:
             doubt = ""
             if confirms:
                 with contextlib.suppress(ProtocolError):  # Ottla 0.5 does not know the call
@@ -174,11 +184,13 @@ class Monitor:
                 found = _decoded(await context.call(broker_id, _OF_LEADER, name, LEADER_MS_MAX))
             except ProtocolError:  # the lag of its partitions is then unknown
                 return []
-            return [status.in_doubt(one, doubt) for one in found] if doubt else found
+            return (
+                [status.in_doubt(topic_status, doubt) for topic_status in found] if doubt else found
+            )
 
         live = [i for i, broker in context.state.brokers.items() if not broker.fenced]
         parts = defaultdict(list)
-        for reported in await together(*map(ask, live)):
+        for reported in await together(*map(fetch_from_broker, live)):
             for part in reported:
                 parts[part.name].append(part)
         link, runner, topics = context.link(name), self._runners.of(name), []
@@ -195,16 +207,16 @@ class Monitor:
                 )
         found = LinkStatus(
             link=described(link),
-            topics=tuple(sorted(topics, key=lambda one: one.name)),
+            topics=tuple(sorted(topics, key=lambda topic_status: topic_status.name)),
             skipped_topics=tuple(sorted(runner.skipped)),
             is_syncing=runner.is_syncing,
         )
-        of_link = [*after_switch, *runner.differences()]
-        return status.with_differences(found, of_link, context.schemas_topic)
+        link_differences = [*after_switch, *runner.differences()]
+        return status.with_differences(found, link_differences, context.schemas_topic)
 
     async def _confirm(self, name: str) -> str:
         parts = await self._of_leader(name)
-        if all(one.lag_records is None or one.is_first_copy for one in parts):
+        if all(part.lag_records is None or part.is_first_copy for part in parts):
             return ""  # nobody could mistake these copies for complete
         return await self._copier.confirm(name)
 
@@ -213,13 +225,13 @@ class Monitor:
         for report in paced(self._copier.reports(name)):
             if (copy := self._context.state.mirrored_topics.get(report.topic_id)) is not None:
                 parts[report.topic].append(status.of_partition(report, copy.since_timestamp_ms))
-        return [status.summed(some) for some in paced(parts.values())]
+        return [status.summed(topic_parts) for topic_parts in paced(parts.values())]
 
 
 def _rest_ms(found: LinkStatus | None) -> int:
     if found is None or found.problems or not found.has_caught_up(0):
         return INTERVAL_MS
-    count = sum(one.partition_count for one in found.topics)
+    count = sum(topic.partition_count for topic in found.topics)
     return max(INTERVAL_MS, min(count * IDLE_MS_PER_PARTITION, IDLE_MS_MAX))
 
 
@@ -232,4 +244,4 @@ def no_such_topic(link: str, topic: str) -> ProtocolError:
 
 
 def _decoded(parsed: Sequence[Any]) -> tuple[TopicStatus, ...]:
-    return tuple(from_json(TopicStatus, one) for one in paced(parsed))
+    return tuple(from_json(TopicStatus, item) for item in paced(parsed))

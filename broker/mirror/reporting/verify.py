@@ -1,6 +1,6 @@
 """Compares a link's topics with the source. The client holds the position, and each call is short.
 
-Both sides are read anew, so the result does not depend on what the link believes it has copied.
+Both sides are read again, so the result does not depend on what the link believes it has copied.
 """
 
 from __future__ import annotations
@@ -52,6 +52,8 @@ _OFFSETS: Final = "verify.offsets"
 
 
 class Verifier:
+    """Serves `ottla mirror verify`, which compares topics, offsets and records with the source."""
+
     def __init__(self, context: MirrorContext) -> None:
         self._context = context
         self._calls = asyncio.Semaphore(CALLS_MAX)
@@ -101,19 +103,21 @@ class Verifier:
         differences: list[str] = []
         keys: list[TopicPartition] = []
         async with self._opened(link) as source:
-            theirs = (await source.confirmed_topics(wanted.topics or None)).found
+            source_topics = (await source.confirmed_topics(wanted.topics or None)).found
             if not wanted.topics:
                 return await self._compare_lists(link, source)
-            settings = await source.call(topics.read_settings, [*theirs])
+            settings = await source.call(topics.read_settings, [*source_topics])
             for name in paced(wanted.topics):
                 copy = self._copy(link, name)
-                if name not in theirs or topics.is_recreated(copy, theirs[name]):
+                if name not in source_topics or topics.is_recreated(copy, source_topics[name]):
                     differences.append(f"{name}: the source has deleted it, or hides it")
                     continue
-                found = self._differences(copy, theirs[name], settings[name], notes)
-                differences += [f"{name}: {one}" for one in found]
+                found = self._differences(copy, source_topics[name], settings[name], notes)
+                differences += [f"{name}: {difference}" for difference in found]
                 count = len(self._context.state.topics[copy.topic_id].partitions)
-                keys += [(name, one.index) for one in theirs[name].partitions[:count]]
+                keys += [
+                    (name, partition.index) for partition in source_topics[name].partitions[:count]
+                ]
             starts = await source.offsets(keys, OffsetSpec.EARLIEST)
             ends = await source.offsets(keys)
             groups = Comparison(notes=("The link copies no offsets of groups.",))
@@ -147,7 +151,7 @@ class Verifier:
             for name, code in found.errors.items()
             if link.selects_topic(name) and code is not ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
         }
-        copies = {state.topics[one.topic_id].name for one in state.topics_of_link(link.name)}
+        copies = {state.topics[copy.topic_id].name for copy in state.topics_of_link(link.name)}
         missing = [
             f"{name}: the link selects it, but has no copy" for name in sorted(selected - copies)
         ]
@@ -155,32 +159,42 @@ class Verifier:
             [] if link.is_promoted else await compare_clients(self._context, link, source, copies)
         )
         return Comparison(
-            differences=(*missing, *(str(one) for one in others if one.severity != NOTE)),
-            notes=tuple(str(one) for one in others if one.severity == NOTE),
+            differences=(
+                *missing,
+                *(str(difference) for difference in others if difference.severity != NOTE),
+            ),
+            notes=tuple(str(difference) for difference in others if difference.severity == NOTE),
         )
 
     def _differences(
         self,
         copy: MirroredTopic,
-        theirs: TopicDescription,
+        source_topic: TopicDescription,
         settings: topics.SourceSettings | str,
         notes: Notes,
     ) -> Iterator[str]:
         state, is_promoted = self._context.state, copy.state is MirrorState.PROMOTED
-        here, there = len(state.topics[copy.topic_id].partitions), len(theirs.partitions)
-        if here < there or (here > there and not is_promoted):
-            yield f"the number of partitions is {there} at the source, and {here} here"
+        local_count, source_count = (
+            len(state.topics[copy.topic_id].partitions),
+            len(source_topic.partitions),
+        )
+        if local_count < source_count or (local_count > source_count and not is_promoted):
+            yield (
+                f"the number of partitions is {source_count} at the source, and {local_count} here"
+            )
         if is_promoted:
-            notes.add("The settings of promoted topics are not compared: {}.", theirs.name)
+            notes.add("The settings of promoted topics are not compared: {}.", source_topic.name)
         elif isinstance(settings, str):
             yield settings
         else:
             defaults = topics.local_defaults(self._context)
-            due = topics.followed_settings(theirs.name, settings, defaults, notes)
-            own = state.configs.get((TOPIC, theirs.name), {})
-            for key in sorted(filter(is_followed, {*due, *own})):
-                if due.get(key) != own.get(key):
-                    values = due.get(key, "not set"), own.get(key, "not set")
+            expected_configs = topics.followed_settings(
+                source_topic.name, settings, defaults, notes
+            )
+            local_configs = state.configs.get((TOPIC, source_topic.name), {})
+            for key in sorted(filter(is_followed, {*expected_configs, *local_configs})):
+                if expected_configs.get(key) != local_configs.get(key):
+                    values = expected_configs.get(key, "not set"), local_configs.get(key, "not set")
                     yield f"{key} is {values[0]} at the source, and {values[1]} here"
 
     async def _compare_groups(
@@ -188,35 +202,35 @@ class Verifier:
     ) -> Comparison:
         """Compare the offsets of groups.
 
-        One that differs is read again, to see if it still moves.
+        An offset that differs is read again, to find out whether its group is still consuming.
         """
         names = {name for name, _ in keys}
-        promoted = {one for one in names if self._copy(link, one).state is MirrorState.PROMOTED}
-        first, ours, forbidden = await self._both_sides(link, source, keys)
-        unequal = [key for key in first if ours.get(key) != first[key]]
-        equal, theirs = len(first) - len(unequal), first
+        promoted = {name for name in names if self._copy(link, name).state is MirrorState.PROMOTED}
+        first, local_offsets, forbidden = await self._both_sides(link, source, keys)
+        unequal = [key for key in first if local_offsets.get(key) != first[key]]
+        equal, source_offsets = len(first) - len(unequal), first
         if unequal:
             await asyncio.sleep(GROUP_ROUND_SECONDS)
-            theirs, ours, forbidden = await self._both_sides(link, source, keys)
+            source_offsets, local_offsets, forbidden = await self._both_sides(link, source, keys)
         moving, differences = set(), {}
-        for key in paced(filter(theirs.__contains__, unequal)):
+        for key in paced(filter(source_offsets.__contains__, unequal)):
             group_id, topic, index = key
-            here, there = ours.get(key), theirs[key]
-            if here in (first[key], there):
+            local_offset, source_offset = local_offsets.get(key), source_offsets[key]
+            if local_offset in (first[key], source_offset):
                 equal += 1
                 continue
-            if here is None:
+            if local_offset is None:
                 is_moving = False
             elif topic in promoted:
-                is_moving = here > there
+                is_moving = local_offset > source_offset
             else:
-                is_moving = first[key] < there and here < there
+                is_moving = first[key] < source_offset and local_offset < source_offset
             if is_moving:
                 moving.add(group_id)
             else:
                 differences[group_id, topic] = (
-                    f"{topic}-{index}: the offset of group '{group_id}' is {there} at the source, "
-                    f"and {'missing' if here is None else here} here"
+                    f"{topic}-{index}: the offset of group '{group_id}' is {source_offset} "
+                    f"at the source, and {'missing' if local_offset is None else local_offset} here"
                 )
         notes = await source.call(note_hidden_groups)
         may_hide = bool(notes)
@@ -226,8 +240,12 @@ class Verifier:
                 f"{listed(sorted(moving))}."
             )
         copies = names - promoted
-        unpaired = {group_id for group_id, name, _ in ours.keys() - theirs if name in copies}
-        hidden = {one for one in unpaired if may_hide and link.selects_group(one)}
+        unpaired = {
+            group_id
+            for group_id, name, _ in local_offsets.keys() - source_offsets
+            if name in copies
+        }
+        hidden = {group_id for group_id in unpaired if may_hide and link.selects_group(group_id)}
         if extra := unpaired - hidden - forbidden:
             notes.append(
                 "These groups have offsets here that the link excludes, or that the source lacks: "
@@ -251,11 +269,11 @@ class Verifier:
         if failures := {*found.faults}.difference(map(why_forbidden, found.forbidden)):
             raise SourceError(ErrorCode.COORDINATOR_NOT_AVAILABLE, min(failures))
         ends = await source.offsets(keys)
-        theirs: Offsets = {}
-        ours: Offsets = {}
+        source_offsets: Offsets = {}
+        local_offsets: Offsets = {}
         for group_id, commits in found.offsets.items():
             for key in paced(commits.keys() & ends.keys()):
-                theirs[group_id, key[0], key[1]] = min(commits[key][0], ends[key])
+                source_offsets[group_id, key[0], key[1]] = min(commits[key][0], ends[key])
         are_shares: dict[str, bool] = {}
         for broker_id in [i for i, broker in context.state.brokers.items() if broker.active]:
             are_shares |= await context.call(broker_id, _GROUPS)
@@ -267,17 +285,19 @@ class Verifier:
             if owner.leader_id is None:
                 raise ProtocolError(ErrorCode.COORDINATOR_NOT_AVAILABLE, "a coordinator is down")
             rows = await context.call(owner.leader_id, _OFFSETS, (group_id, are_shares[group_id]))
-            ours.update({(group_id, topic, index): offset for topic, index, offset in rows})
+            local_offsets.update(
+                {(group_id, topic, index): offset for topic, index, offset in rows}
+            )
 
         group_ids = [*are_shares]
-        for at in range(0, len(group_ids), GROUPS_AT_ONCE):
-            await asyncio.gather(*map(read, group_ids[at : at + GROUPS_AT_ONCE]))
-        return theirs, ours, found.forbidden
+        for start in range(0, len(group_ids), GROUPS_AT_ONCE):
+            await asyncio.gather(*map(read, group_ids[start : start + GROUPS_AT_ONCE]))
+        return source_offsets, local_offsets, found.forbidden
 
     async def _groups(self, _: Any) -> dict[str, bool]:
         """Return for each group of this coordinator whether it is a share group."""
         groups = await self._context.groups.list_groups()
-        return {one.group_id: one.protocol_type == "share" for one in groups}
+        return {group.group_id: group.protocol_type == "share" for group in groups}
 
     async def _of_group(self, arguments: Any) -> list[tuple[str, int, int]]:
         """Return a group's offsets as (topic, partition, offset).
@@ -289,10 +309,10 @@ class Verifier:
             if is_share:
                 states = await context.share_groups.open().read_states(group_id, lambda *_: True)
                 return [
-                    (topic.name, key.index, one.start_offset)
-                    for key, one in states.items()
+                    (topic.name, key.index, state.start_offset)
+                    for key, state in states.items()
                     if (topic := context.state.topics.get(key.topic_id))
-                    and one.start_offset is not None
+                    and state.start_offset is not None
                 ]
             offsets = await context.groups.fetch(OffsetsRequest(group_id, None))
         except ProtocolError as error:
@@ -301,5 +321,7 @@ class Verifier:
             return []
         current = filter(context.groups.is_current, offsets)
         return [
-            (one.topic, one.partition, one.committed.offset) for one in current if one.committed
+            (fetched.topic, fetched.partition, fetched.committed.offset)
+            for fetched in current
+            if fetched.committed
         ]

@@ -56,27 +56,36 @@ class Range:
         return self.result.next_offset < self._end and not self.result.difference
 
     def begin(self, source_start: int, source_end: int) -> None:
-        offset, own, difference = max(self.result.next_offset, source_start), self._own, ""
+        offset, local_offsets, difference = (
+            max(self.result.next_offset, source_start),
+            self._own,
+            "",
+        )
         if self._is_promoted:
-            offset = max(offset, own.start)
-        elif own.stop > source_end:
+            offset = max(offset, local_offsets.start)
+        elif local_offsets.stop > source_end:
             difference = (
-                f"the log ends at offset {source_end} at the source, and at {own.stop} here"
+                f"the log ends at offset {source_end} at the source, "
+                f"and at {local_offsets.stop} here"
             )
-        elif own.start > offset:
-            difference = f"the source has offset {offset}, but the copy starts at {own.start}"
+        elif local_offsets.start > offset:
+            difference = (
+                f"the source has offset {offset}, but the copy starts at {local_offsets.start}"
+            )
         self._end = min(self._end, source_end)
         self.result = RecordComparison(next_offset=offset, difference=difference)
 
-    async def advance(self, theirs: bytes | None, size: int) -> None:
-        """Compare the source's batches `theirs` with the local log, and advance the result.
+    async def advance(self, source_data: bytes | None, size: int) -> None:
+        """Compare the source's batches with the local log, and advance the result.
 
-        `theirs` is None if the source's start has moved. The next call finds the new start.
+        `source_data` is None if the source's start has moved. The next call finds the new start.
         """
         before, offset = self.result, self.result.next_offset
-        if theirs is not None and (ours := await self._read(offset, size)) is not None:
+        if source_data is not None and (local_data := await self._read(offset, size)) is not None:
             is_compacted = self._partition.usable_log.config.compacts
-            step = await asyncio.to_thread(_compared, theirs, ours, offset, self._end, is_compacted)
+            step = await asyncio.to_thread(
+                _compared, source_data, local_data, offset, self._end, is_compacted
+            )
             self.result = replace(
                 step,
                 equal_records=before.equal_records + step.equal_records,
@@ -98,36 +107,40 @@ async def compare_records(
     source: Source, ranges: Sequence[Range], bytes_per_second: int, clock: Clock
 ) -> list[RecordComparison]:
     """Compare the ranges with the source for about STEP_MS. Raises ProtocolError."""
-    by_key = {one.key: one for one in ranges}
+    by_key = {record_range.key: record_range for record_range in ranges}
     starts = await source.offsets(by_key, OffsetSpec.EARLIEST)
     ends = await source.offsets(by_key)
-    for key, one in by_key.items():
-        one.begin(starts[key], ends[key])
+    for key, record_range in by_key.items():
+        record_range.begin(starts[key], ends[key])
     size, until_ms = min(READ_BYTES, bytes_per_second or READ_BYTES), clock.now_ms() + STEP_MS
-    while offsets := {key: one.result.next_offset for key, one in by_key.items() if one.is_open}:
+    while offsets := {
+        key: record_range.result.next_offset
+        for key, record_range in by_key.items()
+        if record_range.is_open
+    }:
         fetched = await source.call(_fetch, offsets, size)
-        for key, theirs in fetched.items():
-            await by_key[key].advance(theirs, size)
+        for key, source_data in fetched.items():
+            await by_key[key].advance(source_data, size)
         if bytes_per_second:
-            total = sum(len(one or b"") for one in fetched.values())
+            total = sum(len(data or b"") for data in fetched.values())
             await asyncio.sleep(min(total / bytes_per_second, THROTTLE_SECONDS_MAX))
         if clock.now_ms() >= until_ms:
             break
-    return [one.result for one in ranges]
+    return [record_range.result for record_range in ranges]
 
 
 def _compared(
-    theirs: bytes, ours: bytes, offset: int, end: int, is_compacted: bool
+    source_data: bytes, local_data: bytes, offset: int, end: int, is_compacted: bool
 ) -> RecordComparison:
     """Compare one read of each side.
 
     An empty read counts as a gap, since compaction can leave no batch before a log's end. It proves
     no difference at the source, since a slow source sends no batch either.
     """
-    source, copy = (data or fill_gap(offset, end, 0) for data in (theirs, ours))
+    source, copy = (data or fill_gap(offset, end, 0) for data in (source_data, local_data))
     try:
         found = compare(source, copy, offset, end, is_compacted=is_compacted)
-        alone = sum(
+        unmatched_count = sum(
             compare(data, data, offset, found.end_offset, is_compacted=True).equal_records
             - found.equal_records
             for data in (source, copy)
@@ -135,12 +148,12 @@ def _compared(
         )
     except DecodeError as error:
         return RecordComparison(next_offset=offset, difference=f"one side is damaged: {error}")
-    if found.difference is not None and not theirs:
+    if found.difference is not None and not source_data:
         return RecordComparison(next_offset=offset)
     return RecordComparison(
         next_offset=found.end_offset,
         equal_records=found.equal_records,
-        compacted_records=alone,
+        compacted_records=unmatched_count,
         difference=""
         if found.difference is None
         else f"the first record that differs has offset {found.difference}",
@@ -156,8 +169,12 @@ def _fetch(
     """
     found: dict[TopicPartition, bytes | None] = {}
 
-    def ask(leader_id: int, topics: ByTopic) -> None:
-        keys = [(name, one.index) for name, partitions in topics.items() for one in partitions]
+    def fetch_from_leader(leader_id: int, topics: ByTopic) -> None:
+        keys = [
+            (name, partition.index)
+            for name, partitions in topics.items()
+            for partition in partitions
+        ]
         request = fetch_request(
             {key: offsets[key] for key in keys},
             partition_bytes=bytes_max,
@@ -181,5 +198,5 @@ def _fetch(
                 found[key] = records
                 is_first = False
 
-    ask_leaders(cluster, "reading records", offsets, found, ask)
+    ask_leaders(cluster, "reading records", offsets, found, fetch_from_leader)
     return found

@@ -1,4 +1,4 @@
-"""Opens copies for writes as they are, and records what they may lack (switch_state.py).
+"""Fails over: opens copies for writes without waiting for the source (switch_state.py).
 
 The ends and the open transactions are stored before any marker is written, so the report is the
 same after a crash at any step. A topic whose partitions are not available delays no other for long.
@@ -82,18 +82,20 @@ class Failover:
         if not (unfinished := self._unfinished()):
             return {}
         measured, faults = await self._measured(unfinished, wait_ms, is_final=True)
-        changed = [one for name, one in measured.items() if one != unfinished[name]]
+        changed = [topic for name, topic in measured.items() if topic != unfinished[name]]
         retained = [
-            one.topic_id for one in paced(changed) if note_of(one).former_retention_ms is not None
+            topic.topic_id
+            for topic in paced(changed)
+            if note_of(topic).former_retention_ms is not None
         ]
         await store(context, changed, retained=retained)
-        ready = {name: one for name, one in self._unfinished().items() if name in measured}
-        _, more = await self._tails.wait(
+        ready = {name: topic for name, topic in self._unfinished().items() if name in measured}
+        _, abort_faults = await self._tails.wait(
             self._request.name, ready, unaborted, wait_ms, aborting=ready.values()
         )
-        done = ready.keys() - {name for name, _ in more}
+        done = ready.keys() - {name for name, _ in abort_faults}
         await store(context, (replace(ready[name], state=MirrorState.PROMOTED) for name in done))
-        return faults | more
+        return faults | abort_faults
 
     def _topics(self, *states: MirrorState) -> dict[str, MirroredTopic]:
         request = self._request
@@ -101,20 +103,22 @@ class Failover:
 
     def _unfinished(self) -> dict[str, MirroredTopic]:
         return {
-            n: one for n, one in self._topics(MirrorState.PROMOTING).items() if NOTE in one.notes
+            n: topic
+            for n, topic in self._topics(MirrorState.PROMOTING).items()
+            if NOTE in topic.notes
         }
 
     def _begun(self) -> dict[str, MirroredTopic]:
         """Return the first state to store for each topic whose failover has not begun."""
         begun = {}
-        for name, one in paced(self._topics(MirrorState.MIRRORING, MirrorState.STOPPED).items()):
+        for name, topic in paced(self._topics(MirrorState.MIRRORING, MirrorState.STOPPED).items()):
             note = PromotedTopic(
                 name=name,
-                source_topic_id=one.source_topic_id.hex(),
+                source_topic_id=topic.source_topic_id.hex(),
                 is_failover=True,
-                stop_reason=cause_of(one),
+                stop_reason=cause_of(topic),
             )
-            begun[name] = noted(one, MirrorState.PROMOTING, note)
+            begun[name] = noted(topic, MirrorState.PROMOTING, note)
         return begun
 
     async def _ask_source(self, source: Source) -> tuple[str, ...]:
@@ -131,7 +135,9 @@ class Failover:
         self, topics: Mapping[str, MirroredTopic], wait_ms: int, *, is_final: bool
     ) -> tuple[dict[str, MirroredTopic], Faults]:
         """Return the topics whose ends are known, with the ends in their notes, and the faults."""
-        measured = {name: one for name, one in paced(topics.items()) if note_of(one).end_offsets}
+        measured = {
+            name: topic for name, topic in paced(topics.items()) if note_of(topic).end_offsets
+        }
         names = topics.keys() - measured.keys()
         fault_of = uncommitted if is_final else lambda tail: ""
         tails, faults = await self._tails.wait(self._request.name, names, fault_of, wait_ms)
@@ -145,8 +151,8 @@ class Failover:
         defaults, timestamp_ms = local_defaults(context), context.clock.timestamp_ms()
         for name in paced(names - {name for name, _ in faults}):
             note = with_tails(note_of(topics[name]), by_topic[name], doubtful_ms)
-            own = context.state.configs.get((TOPIC, name), {})
-            config = LogConfig.from_topic_configs({**defaults, **own})
+            topic_configs = context.state.configs.get((TOPIC, name), {})
+            config = LogConfig.from_topic_configs({**defaults, **topic_configs})
             if _is_outdated(note, by_topic[name], config, timestamp_ms):
                 note = replace(note, former_retention_ms=config.retention_ms)
             measured[name] = noted(topics[name], MirrorState.PROMOTING, note)
@@ -158,7 +164,7 @@ def with_tails(note: PromotedTopic, tails: Sequence[Tail], doubtful_ms: int) -> 
 
     A transaction that ended after `doubtful_ms` may have parts that never arrived.
     """
-    ended = sorted((one for tail in tails for one in tail.ended), reverse=True)
+    ended = sorted((transaction for tail in tails for transaction in tail.ended), reverse=True)
     doubtful = {producer_id: None for seen_ms, producer_id in ended if seen_ms >= doubtful_ms}
     return replace(
         note,
@@ -166,12 +172,13 @@ def with_tails(note: PromotedTopic, tails: Sequence[Tail], doubtful_ms: int) -> 
         source_end_offsets=tuple(tail.source_end_offset for tail in tails),
         complete_timestamp_ms=_complete_ms(tails) or None,
         aborted_count=sum(tail.open_count for tail in tails),
-        aborted=tuple(one for tail in tails for one in tail.open)[:PRODUCERS_MAX],
+        aborted=tuple(transaction for tail in tails for transaction in tail.open)[:PRODUCERS_MAX],
         doubtful_producer_ids=tuple(doubtful)[:PRODUCERS_MAX],
     )
 
 
 def unaborted(tail: Tail) -> str:
+    """Return why the log is not final: an open transaction or uncommitted records, or ""."""
     return "a transaction is still open" if tail.open_count else uncommitted(tail)
 
 
@@ -183,7 +190,7 @@ def _is_outdated(
     Retention resumes when the topic opens. It could delete most records of what may be the only
     copy, before a consumer can read them.
     """
-    times = [one.complete_timestamp_ms for one in tails if one.start_offset < one.end_offset]
+    times = [tail.complete_timestamp_ms for tail in tails if tail.start_offset < tail.end_offset]
     if not times or not config.deletes or config.retention_ms is None:
         return False
     return bool(note.stop_reason) or timestamp_ms - max(times) > config.retention_ms / 2

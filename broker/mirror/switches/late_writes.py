@@ -41,9 +41,11 @@ INTERVAL_MS: Final = 3_000
 
 @dataclass(frozen=True, slots=True)
 class Finding:
+    """The result of one check of a link's source after a promotion, failover or reversal."""
+
     late_records: Mapping[str, int] = field(default_factory=dict)
     """How many offsets the source has beyond the promotion, by topic."""
-    is_split: bool = False
+    is_split_brain: bool = False
     """Whether the source of a link that has failed over responds, and does not follow."""
     is_reversed: bool = False
     is_overtaken: bool = False
@@ -55,6 +57,8 @@ class Finding:
 
 
 class LateWrites:
+    """Checks the source of each switched link periodically, and reports problems."""
+
     def __init__(self, context: MirrorContext) -> None:
         self._context = context
         self._findings: dict[str, Finding] = {}
@@ -95,7 +99,7 @@ class LateWrites:
                 f"has {count:,} record{'' if count == 1 else 's'} beyond the switch in "
                 f"{named('topic', sorted(found.late_records))}, which this cluster lacks"
             )
-        elif found.is_split:
+        elif found.is_split_brain:
             cause = "runs after the failover, so both clusters accept writes"
         else:
             return
@@ -130,11 +134,11 @@ class LateWrites:
             elif link.generation and not link.is_promoted:
                 found = replace(found, is_circular=await self._is_circular(link, source))
         except SourceError:
-            found = replace(before, is_split=False, is_circular=False, is_overtaken=False)
+            found = replace(before, is_split_brain=False, is_circular=False, is_overtaken=False)
         self._findings[link.name] = found
         if (
             found.late_records.keys() - before.late_records.keys()
-            or found.is_split > before.is_split
+            or found.is_split_brain > before.is_split_brain
             or found.is_overtaken > before.is_overtaken
             or found.is_circular > before.is_circular
             or found.uncopied - before.uncopied
@@ -166,7 +170,9 @@ def read_logs(
 ) -> tuple[SourceTopics, dict[TopicPartition, range]]:
     """Return the topics, and the offset ranges of the partitions whose leaders respond."""
     topics = read_topics(cluster, names)
-    partitions = [(t.name, one.index) for t in topics.found.values() for one in t.partitions]
+    partitions = [
+        (t.name, partition.index) for t in topics.found.values() for partition in t.partitions
+    ]
     return topics, bounds_of(cluster, partitions)[0]
 
 
@@ -182,11 +188,11 @@ def late_records(
     `ids` are the topic ids at the source. All records of a recreated topic are late.
     """
     common = {
-        (one.name, index): end if source_end is None else min(end, source_end)
-        for one in topics
-        if one.source_topic_id in ("", ids.get(one.name))
+        (topic.name, index): end if source_end is None else min(end, source_end)
+        for topic in topics
+        if topic.source_topic_id in ("", ids.get(topic.name))
         for index, (end, source_end) in enumerate(
-            zip(one.end_offsets, one.source_end_offsets, strict=True)
+            zip(topic.end_offsets, topic.source_end_offsets, strict=True)
         )
     }
     late: Counter[str] = Counter()
@@ -207,7 +213,7 @@ def _is_rolled_back(other: LinkPromotion, link: MirrorLink, cluster_id: str) -> 
 def _find(
     cluster: Cluster, link: MirrorLink, topics: Sequence[PromotedTopic], cluster_id: str
 ) -> Finding:
-    listed, logs = read_logs(cluster, [one.name for one in topics])
+    listed, logs = read_logs(cluster, [topic.name for topic in topics])
     if not listed.found:
         return Finding()
     # Check this after reading the logs, because the logs of a source that follows grow too. Kafka
@@ -225,5 +231,7 @@ def _find(
             if is_later and other.link.source_cluster_id == cluster_id:
                 return Finding(is_overtaken=True)
     ids = {name: topic.topic_id.hex() for name, topic in listed.found.items()}
-    has_failed_over = any(one.is_failover and one.name in ids for one in topics)
-    return Finding(late_records(topics, ids, logs), is_split=link.is_promoted and has_failed_over)
+    has_failed_over = any(topic.is_failover and topic.name in ids for topic in topics)
+    return Finding(
+        late_records(topics, ids, logs), is_split_brain=link.is_promoted and has_failed_over
+    )

@@ -94,7 +94,7 @@ class Promotion:
         notes: list[str] = []
 
         @contextlib.contextmanager
-        def collected() -> Iterator[None]:
+        def collect_obstacles() -> Iterator[None]:
             """Let a dry run continue after an obstacle, so that it names the others too."""
             try:
                 yield
@@ -103,14 +103,14 @@ class Promotion:
                     raise
                 obstacles.extend(refused.args)
 
-        with collected():
+        with collect_obstacles():
             await self._check_source(first)
         is_idle = not obstacles
-        with collected():
+        with collect_obstacles():
             notes += self._check_members(first, active)
         # The copies and the offsets of a source that still changes cannot be compared.
         if is_idle:
-            with collected():
+            with collect_obstacles():
                 await self._check_copies(
                     partial(_undrained, self._link.name, first), while_copying=not is_trial
                 )
@@ -122,7 +122,7 @@ class Promotion:
             obstacles += (str(d) for d in differences if (d.kind, d.severity) == (TOPICS, PROBLEM))
         refuse(obstacles)
         notes += self._omissions(first)
-        topics = tuple(_promoted(name, one, first) for name, one in self._copies.items())
+        topics = tuple(_promoted(name, copy, first) for name, copy in self._copies.items())
         if not is_trial:
             await self._open(first, topics)
         return SwitchReport(topics=topics, notes=tuple(notes), differences=differences)
@@ -133,9 +133,9 @@ class Promotion:
             raise Refused(f"the mirror is paused; run 'ottla mirror resume {name}' first")
         topics = chosen(self._context.state, name, self._request.topics)
         refuse(
-            f"topic '{topic}' is {one.state}: {one.reason or 'its failover has not ended'}; 'ottla "
-            f"mirror failover {name} --topic {topic}' opens it as it is"
-            for topic, one in in_state(topics, MirrorState.STOPPED, MirrorState.PROMOTING).items()
+            f"topic '{topic}' is {copy.state}: {copy.reason or 'its failover has not ended'}; "
+            f"'ottla mirror failover {name} --topic {topic}' opens it as it is"
+            for topic, copy in in_state(topics, MirrorState.STOPPED, MirrorState.PROMOTING).items()
         )
         self._copies = in_state(topics, MirrorState.MIRRORING)
         return await sample(self._link, self._source, self._group_source, self._copies)
@@ -189,12 +189,12 @@ class Promotion:
         """
         if not self._request.allows_members:
             refuse(
-                f"group '{one.name}' has members at the source that may still commit; stop "
-                f"{consumers(one)}, or add --allow-members if they have ended without leaving"
-                for one in groups
-                if self._link.selects_group(one.name) and not has_read_all(one, first)
+                f"group '{group.name}' has members at the source that may still commit; stop "
+                f"{consumers(group)}, or add --allow-members if they have ended without leaving"
+                for group in groups
+                if self._link.selects_group(group.name) and not has_read_all(group, first)
             )
-        names = [one.name for one in groups if one.topics]
+        names = [group.name for group in groups if group.topics]
         return [f"The source still has members of {named('group', names)}."] if names else []
 
     def _check_kept(self, groups: list[str]) -> list[str]:
@@ -264,10 +264,10 @@ class Promotion:
             raise ProtocolError(ErrorCode.NOT_CONTROLLER, "another broker runs the mirror")
         await self._check_source(first)
         await self._check_copies(partial(_unequal, first))
-        originals = [first.topics.found[one] for one in self._copies]
+        originals = [first.topics.found[topic_name] for topic_name in self._copies]
         await store(
             context,
-            (noted(frozen[one.name], MirrorState.PROMOTED, one) for one in topics),
+            (noted(frozen[topic.name], MirrorState.PROMOTED, topic) for topic in topics),
             link=None if self._request.topics else switched(context.link(name)),
             leader_epoch_min=first_leader_epoch(originals),
         )
@@ -276,12 +276,12 @@ class Promotion:
 async def undo(context: MirrorContext, link_name: str) -> None:
     """Let the topics of a refused or interrupted promotion mirror again."""
     frozen = _frozen(context, link_name).values()
-    await store(context, (replace(one, state=MirrorState.MIRRORING) for one in frozen))
+    await store(context, (replace(topic, state=MirrorState.MIRRORING) for topic in frozen))
 
 
 def _frozen(context: MirrorContext, link_name: str) -> dict[str, MirroredTopic]:
     promoting = in_state(chosen(context.state, link_name), MirrorState.PROMOTING)
-    return {name: one for name, one in promoting.items() if NOTE not in one.notes}
+    return {name: topic for name, topic in promoting.items() if NOTE not in topic.notes}
 
 
 def _undrained(link_name: str, first: Sample, tail: Tail) -> str:

@@ -171,7 +171,7 @@ class Reversal:
             if diverged and not sets_aside:
                 return self._report(stopped, diverged, sets_aside)
             await self._set_aside(diverged, stopped)
-            await self._continue({n: one for n, one in stopped.items() if n not in diverged})
+            await self._continue({n: topic for n, topic in stopped.items() if n not in diverged})
         refuse(
             f"topic '{name}' has just stopped; try again"
             for name in self._topics(MirrorState.STOPPED)
@@ -202,21 +202,23 @@ class Reversal:
         # The other link may have copied a topic before it excluded it. Such a topic is followed.
         added = {*excluded}.difference(other.link.excluded_topics).union(self._excluded)
         self._copies = {
-            one.name: one
-            for one in other.topics
-            if context.state.is_mirrored(context.state.topic_ids.get(one.name, b""))
-            or not any(fnmatchcase(one.name, pattern) for pattern in added)
+            promoted.name: promoted
+            for promoted in other.topics
+            if context.state.is_mirrored(context.state.topic_ids.get(promoted.name, b""))
+            or not any(fnmatchcase(promoted.name, pattern) for pattern in added)
         }
         self._originals = {
             name: topic
             for name, topic in found.found.items()
             if name in self._copies or is_selected(context, link, topic)
         }
-        partitions = [(n, one.index) for n, t in self._originals.items() for one in t.partitions]
+        partitions = [
+            (n, partition.index) for n, t in self._originals.items() for partition in t.partitions
+        ]
         self._starts = await self._source.offsets(partitions, OffsetSpec.EARLIEST)
 
     def _undecided_rights(self) -> list[str]:
-        """Return an obstacle for each right that can neither stay nor be taken for revoked."""
+        """Return an obstacle for each local ACL that was never copied and would open new topics."""
         return [
             f"this right was never copied, and would open more here than in the other cluster: "
             f"{right}; leave those topics out with --exclude-topic, or remove the right here"
@@ -227,7 +229,7 @@ class Reversal:
 
     def _topics(self, *states: MirrorState) -> dict[str, MirroredTopic]:
         topics = in_state(chosen(self._context.state, self._link.name), *states)
-        return {name: one for name, one in topics.items() if name in self._originals}
+        return {name: topic for name, topic in topics.items() if name in self._originals}
 
     def _adopted(self) -> dict[str, MirroredTopic]:
         """Return the first state to store for each topic that both clusters have."""
@@ -258,8 +260,8 @@ class Reversal:
         deleted since.
         """
         opened = in_state(chosen(self._context.state, self._link.name), MirrorState.PROMOTED)
-        lacking = (one for name, one in opened.items() if name not in self._originals)
-        return [replace(one, notes={**one.notes, LEFT_BEHIND: ""}) for one in lacking]
+        lacking = (topic for name, topic in opened.items() if name not in self._originals)
+        return [replace(topic, notes={**topic.notes, LEFT_BEHIND: ""}) for topic in lacking]
 
     async def _diverged(
         self, topics: Mapping[str, MirroredTopic], *, is_final: bool
@@ -281,10 +283,10 @@ class Reversal:
         timestamp_ms = self._context.clock.timestamp_ms()
         incomplete = await self._source.call(_kept_below, later, timestamp_ms) if later else set()
         diverged, taken = {}, {*self._context.state.topic_ids, *self._originals}
-        for name, one in topics.items():
-            reason = cause_of(one)
+        for name, topic in topics.items():
+            reason = cause_of(topic)
             if reason == UNFINISHED:
-                reason = divergence(self._copies.get(name), one.topic_id.hex(), ends[name])
+                reason = divergence(self._copies.get(name), topic.topic_id.hex(), ends[name])
             starts = (self._starts.get((name, index), 0) for index in itertools.count())
             # The copier would find this too, but only after it has trimmed the other partitions.
             if any(0 < end < start for end, start in zip(ends[name], starts, strict=False)):
@@ -313,12 +315,12 @@ class Reversal:
         refuse(sentences(faults))
         replacements = [
             replace(
-                one,
-                replaces=stopped[one.name].topic_id,
-                aside_name=diverged[one.name].aside_name,
-                notes={SET_ASIDE: json.dumps(as_json(diverged[one.name]))},
+                mirror,
+                replaces=stopped[mirror.name].topic_id,
+                aside_name=diverged[mirror.name].aside_name,
+                notes={SET_ASIDE: json.dumps(as_json(diverged[mirror.name]))},
             )
-            for one in planned
+            for mirror in planned
         ]
         for topic in diverged.values():
             await protect_aside(context, topic.name, topic.aside_name)
@@ -328,7 +330,7 @@ class Reversal:
     async def _continue(self, topics: Mapping[str, MirroredTopic]) -> None:
         context = self._context
 
-        def uncompared(tail: Tail) -> str:
+        def verification_fault(tail: Tail) -> str:
             stored = context.state.mirrored_topics.get(adopted[tail.topic].topic_id)
             if tail.is_verified or stored is None or stored.state is MirrorState.STOPPED:
                 return ""
@@ -337,13 +339,15 @@ class Reversal:
                 or f"the logs are still compared; see 'ottla mirror status {self._link.name}'"
             )
 
-        resumed = (replace(one, state=MirrorState.MIRRORING, reason="") for one in topics.values())
+        resumed = (
+            replace(topic, state=MirrorState.MIRRORING, reason="") for topic in topics.values()
+        )
         await store(context, resumed)
         adopted = {
-            n: one for n, one in self._topics(MirrorState.MIRRORING).items() if one.is_adopted
+            n: topic for n, topic in self._topics(MirrorState.MIRRORING).items() if topic.is_adopted
         }
         _, faults = await self._tails.wait(
-            self._link.name, adopted, uncompared, 2 * LEADERS_MS_MAX, while_copying=True
+            self._link.name, adopted, verification_fault, 2 * LEADERS_MS_MAX, while_copying=True
         )
         refuse(sentences(faults))
 
@@ -351,24 +355,28 @@ class Reversal:
         self, waiting: Collection[str], diverged: Mapping[str, DivergedTopic], sets_aside: bool
     ) -> ReverseReport:
         context, following = self._context, self._topics(MirrorState.MIRRORING)
-        continued = {*waiting, *(name for name, one in following.items() if one.is_adopted)}
+        continued = {*waiting, *(name for name, topic in following.items() if topic.is_adopted)}
         earlier = [
-            json.loads(one.notes[SET_ASIDE]) for one in following.values() if SET_ASIDE in one.notes
+            json.loads(topic.notes[SET_ASIDE])
+            for topic in following.values()
+            if SET_ASIDE in topic.notes
         ]
         obstacles = [
-            f"topic '{one.name}' has diverged: {one.reason}; --set-aside keeps it as "
-            f"'{one.aside_name}', and copies it anew"
-            for one in diverged.values()
+            f"topic '{topic.name}' has diverged: {topic.reason}; --set-aside keeps it as "
+            f"'{topic.aside_name}', and copies it anew"
+            for topic in diverged.values()
             if not sets_aside
         ]
         others = context.state.topic_ids.keys() - {*self._originals, *INTERNAL_TOPICS}
-        own = [
+        local_only = [
             name
             for name in sorted(others - {context.audit_topic})
             if self._link.selects_topic(name) and not name.startswith(ASIDE_PREFIX)
         ]
-        note = f"The other cluster lacks {named('topic', own)}. They do not become read-only."
-        notes = [note] if own else []
+        note = (
+            f"The other cluster lacks {named('topic', local_only)}. They do not become read-only."
+        )
+        notes = [note] if local_only else []
         names = sorted(continued - diverged.keys())
         trimmed = {name: count for name in names if (count := self._trimmed.get(name))}
         if trimmed:
@@ -376,7 +384,7 @@ class Reversal:
                 f"The other cluster has deleted the oldest records of {named('topic', [*trimmed])}"
                 f". The reversal deletes them here too: up to {sum(trimmed.values()):,}."
             )
-        aside = (*(from_json(DivergedTopic, one) for one in earlier), *diverged.values())
+        aside = (*(from_json(DivergedTopic, parsed) for parsed in earlier), *diverged.values())
         decided = (change for change in self._changes if not change.text.startswith(WOULD_OPEN))
         changes = (*decided, *opened_aside(context, aside))
         return ReverseReport(
@@ -404,7 +412,9 @@ def _kept_below(
     wanted = {key: since_ms.get(key[0], OffsetSpec.EARLIEST) for key in starts}
     found = list_offsets(cluster, wanted, IsolationLevel.READ_UNCOMMITTED)
     return {
-        key[0] for key, one in found.items() if one.offset is not None and one.offset < starts[key]
+        key[0]
+        for key, listed_offset in found.items()
+        if listed_offset.offset is not None and listed_offset.offset < starts[key]
     }
 
 

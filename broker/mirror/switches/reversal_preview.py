@@ -34,16 +34,19 @@ async def preview_changes(
         elif link.revision and state.topic_ids[name] not in state.mirrored_topics:
             text = "These topics were created in this cluster, and become read-only too: {}."
             found.add(text, name, severity=WARNING, remedy=remedy)
-    of_clients = await compare_clients(context, link, source, topics, is_reversal=True)
-    return [*found, *(one for one in of_clients if one.severity != NOTE)]
+    client_differences = await compare_clients(context, link, source, topics, is_reversal=True)
+    return [
+        *found,
+        *(difference for difference in client_differences if difference.severity != NOTE),
+    ]
 
 
 def opened_aside(context: MirrorContext, topics: Iterable[DivergedTopic]) -> Differences:
     found, acls = Differences(RIGHTS), [*context.state.acls]
-    for one in paced(topics):
+    for topic in paced(topics):
         found.add(
             "These rights cover the new name of a diverged topic, but not its former name: {}.",
-            *map(str, rights_gained_aside(acls, one.name, one.aside_name)),
+            *map(str, rights_gained_aside(acls, topic.name, topic.aside_name)),
             severity=WARNING,
             remedy="Deny those users the prefix 'diverged-' here.",
         )

@@ -26,6 +26,8 @@ from ottla.protocol.calls.mirror import SourceClient
 
 @dataclass(frozen=True, slots=True)
 class Sample:
+    """The source's topics, end offsets and group offsets at one moment."""
+
     topics: SourceTopics
     """All topics of the source. The other fields cover only the chosen topics."""
     groups: SourceGroups
@@ -47,7 +49,9 @@ async def sample(
 async def _logs(source: Source, names: Collection[str]) -> Sample:
     topics = await source.confirmed_topics()
     found = [topics.found[name] for name in names if name in topics.found]
-    partitions = [(topic.name, one.index) for topic in found for one in topic.partitions]
+    partitions = [
+        (topic.name, partition.index) for topic in found for partition in topic.partitions
+    ]
     stable_offsets = await source.offsets(partitions, isolation=IsolationLevel.READ_COMMITTED)
     return Sample(topics, SourceGroups(), stable_offsets, await source.offsets(partitions))
 
@@ -81,7 +85,7 @@ def movements(before: Sample, after: Sample, clients: Sequence[SourceClient] = (
     if faults := after.groups.faults or before.groups.faults:
         yield f"the offsets of groups are not final: {faults[0]}; try again when that has changed"
         return
-    groups = {one.name: one for one in clients if one.kind == "group"}
+    groups = {client.name: client for client in clients if client.kind == "group"}
     for group_id, commits in sorted(after.groups.offsets.items()):
         if commits != before.groups.offsets.get(group_id):
             yield (
@@ -112,7 +116,7 @@ def consumers(group: SourceClient | None) -> str:
 
 def _producers(clients: Sequence[SourceClient], topics: set[str]) -> str:
     names: list[str] = []
-    for client in sorted(clients, key=lambda one: one.idle_ms or 0):
+    for client in sorted(clients, key=lambda client: client.idle_ms or 0):
         if client.kind != "producer" or topics.isdisjoint(client.topics):
             continue
         if client.name:

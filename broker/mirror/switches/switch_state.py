@@ -1,4 +1,4 @@
-"""What the controller stores about a switch, so that any broker can continue it.
+"""Stores the progress of a promotion or failover, so that any broker can continue it.
 
 state        note of the topic     meaning                        a new runner
 promoting    none                  a promotion's last check       lets it mirror again
@@ -51,7 +51,7 @@ def chosen(
 
     Raises INVALID_REQUEST if the link lacks one of them.
     """
-    topics = {state.topics[one.topic_id].name: one for one in state.topics_of_link(link_name)}
+    topics = {state.topics[topic.topic_id].name: topic for topic in state.topics_of_link(link_name)}
     for name in names:
         if name not in topics:
             raise ProtocolError(
@@ -63,7 +63,7 @@ def chosen(
 
 
 def in_state(topics: Mapping[str, MirroredTopic], *states: MirrorState) -> dict[str, MirroredTopic]:
-    return {name: one for name, one in topics.items() if one.state in states}
+    return {name: topic for name, topic in topics.items() if topic.state in states}
 
 
 def cause_of(topic: MirroredTopic) -> str:
@@ -84,7 +84,7 @@ def note_of(topic: MirroredTopic) -> PromotedTopic:
 
 def promoted(topics: Mapping[str, MirroredTopic]) -> tuple[PromotedTopic, ...]:
     opened = in_state(topics, MirrorState.PROMOTED).values()
-    return tuple(note_of(one) for one in paced(opened) if NOTE in one.notes)
+    return tuple(note_of(topic) for topic in paced(opened) if NOTE in topic.notes)
 
 
 def switched(link: MirrorLink, differences: Sequence[Difference] = ()) -> MirrorLink:

@@ -78,6 +78,8 @@ _SWITCH: Final = "switching.switch"
 
 
 class Switching:
+    """Runs the promotions, failovers and reversals of mirror links."""
+
     def __init__(
         self,
         context: MirrorContext,
@@ -110,7 +112,7 @@ class Switching:
         try:
             while True:
                 topics = context.state.topics_of_link(name)
-                if any(one.state is MirrorState.PROMOTING for one in topics):
+                if any(topic.state is MirrorState.PROMOTING for topic in topics):
                     with contextlib.suppress(ProtocolError):  # the next round repeats it
                         async with lock:
                             await undo(context, name)
@@ -133,9 +135,9 @@ class Switching:
 
         CallPendingError cannot report that, because an error loses its class between brokers.
         """
-        asked = arguments[0], from_json(SwitchRequest, arguments[1]), arguments[2]
+        call_key = arguments[0], from_json(SwitchRequest, arguments[1]), arguments[2]
         try:
-            return await self._calls.result(asked, partial(self._in_turn, *asked))
+            return await self._calls.result(call_key, partial(self._in_turn, *call_key))
         except CallPendingError:
             if len(arguments) < 4:  # a broker of 0.5.0 passes the error on to its client
                 raise
@@ -155,7 +157,7 @@ class Switching:
     async def _switch(self, action: str, request: SwitchRequest, is_trial: bool) -> SwitchReport:
         context, name = self._context, request.name
         # The report includes topics of earlier switches, which this one does not check.
-        late = [f"At present, {one.cause}." for one in self._late_writes.problems(name)]
+        late = [f"At present, {problem.cause}." for problem in self._late_writes.problems(name)]
         await undo(context, name)
         earlier = in_state(chosen(context.state, name, request.topics), MirrorState.PROMOTED)
         if self._is_done(request):
@@ -176,23 +178,23 @@ class Switching:
         if not obstacles and not is_trial:
             if not self._is_done(request):
                 raise ProtocolError(ErrorCode.REQUEST_TIMED_OUT, "the link has just added a topic")
-            names = [one.name for one in opened]
+            names = [topic.name for topic in opened]
             _, faults = await self._tails.wait(name, names, unwritable, LEADERS_MS_MAX)
             obstacles = [*sentences(faults), *self._denials(names)]
         elif is_trial and action == Action.FAILOVER:
             obstacles += self._denials(chosen(context.state, name, request.topics))
-        topics = sorted({*opened, *report.topics}, key=lambda one: one.name)
+        topics = sorted({*opened, *report.topics}, key=lambda topic: topic.name)
         return SwitchReport(
             topics=tuple(topics),
             earlier=tuple(earlier),
             obstacles=_bounded(obstacles),
-            notes=(*report.notes, *(one.text for one in report.differences), *late),
-            differences=tuple(replace(one, remedy="") for one in report.differences),
+            notes=(*report.notes, *(difference.text for difference in report.differences), *late),
+            differences=tuple(replace(difference, remedy="") for difference in report.differences),
         )
 
     def _is_done(self, request: SwitchRequest) -> bool:
         topics = chosen(self._context.state, request.name, request.topics).values()
-        is_open = all(one.state is MirrorState.PROMOTED for one in topics)
+        is_open = all(topic.state is MirrorState.PROMOTED for topic in topics)
         return is_open and (bool(request.topics) or self._context.link(request.name).is_promoted)
 
     async def _promote(
@@ -240,26 +242,30 @@ class Switching:
         """Return the link's differences, and the groups that have consumed here since its last
         round.
         """
-        context, more = self._context, Differences(OFFSETS)
+        context, group_differences = self._context, Differences(OFFSETS)
         try:
             found = await self._differences(request.name, request.topics)
         except ProtocolError:  # a broken runner must not prevent a failover
             found = []
-            more.add(UNKNOWN)
+            group_differences.add(UNKNOWN)
         local = await read_local_groups(
             context, chosen(context.state, request.name, request.topics)
         )
-        warned = (one for one in found if one.text.startswith(HAVE_READ))
-        more.add(
+        warned = (difference for difference in found if difference.text.startswith(HAVE_READ))
+        group_differences.add(
             f"{HAVE_READ}, and may skip or repeat records: {{}}.",
-            *local.moved.difference(*(one.names for one in warned)),
+            *local.consumed_locally.difference(*(difference.names for difference in warned)),
             severity=WARNING,
         )
         if not local.is_complete:
-            more.add("Not every broker reports which groups have read here.")
+            group_differences.add("Not every broker reports which groups have read here.")
         # The report has the exact ends of the topics that lag.
-        found = [one for one in found if (one.kind, one.severity) != (RECORDS, NOTE)]
-        return (*more, *map(_after_failover, found))
+        found = [
+            difference
+            for difference in found
+            if (difference.kind, difference.severity) != (RECORDS, NOTE)
+        ]
+        return (*group_differences, *map(_after_failover, found))
 
     def _denials(self, names: Collection[str]) -> Iterator[str]:
         """Yield an obstacle if an ACL denies writes on these topics to all users."""
@@ -280,17 +286,17 @@ class Switching:
             report = ReverseReport(obstacles=refused.args)
         except SourceError as error:
             report = ReverseReport(obstacles=(error.message,))
-        names = [*report.continued, *(one.name for one in report.diverged)]
+        names = [*report.continued, *(topic.name for topic in report.diverged)]
         notes = (
             *report.notes,
-            *(f"Before you switch back: {one}." for one in self._denials(names)),
+            *(f"Before you switch back: {denial}." for denial in self._denials(names)),
         )
         return replace(report, obstacles=_bounded(report.obstacles), notes=notes)
 
     async def _describe(self, call: AdminCall) -> LinkPromotion:
         link = self._context.link(call.arguments(Selection).name)
         topics = chosen(self._context.state, link.name)
-        visible = {name: one for name, one in topics.items() if call.may_see(name)}
+        visible = {name: topic for name, topic in topics.items() if call.may_see(name)}
         return LinkPromotion(
             link=described(link),
             generation=link.generation,
@@ -310,5 +316,8 @@ def _after_failover(difference: Difference) -> Difference:
 
 
 def _bounded(obstacles: Sequence[str]) -> tuple[str, ...]:
-    more = len(obstacles) - OBSTACLES_MAX
-    return (*obstacles[:OBSTACLES_MAX], *([f"{more} more are not shown"] if more > 0 else []))
+    omitted_count = len(obstacles) - OBSTACLES_MAX
+    return (
+        *obstacles[:OBSTACLES_MAX],
+        *([f"{omitted_count} more are not shown"] if omitted_count > 0 else []),
+    )

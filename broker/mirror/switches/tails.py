@@ -41,6 +41,8 @@ _READ: Final = "tails.read"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Tail:
+    """The end of one partition's log and its open transactions, as its leader reports them."""
+
     topic: str
     index: int
     start_offset: int
@@ -52,7 +54,7 @@ class Tail:
     ended: tuple[tuple[int, ...], ...] = ()
     """The latest producers that have a marker, as (wall time of the last batch here, id)."""
     is_verified: bool = False
-    """This field and the following ones are from the `CopyReport`."""
+    """Whether the log was compared with the source. This and later fields repeat `CopyReport`."""
     source_end_offset: int | None = None
     complete_timestamp_ms: int = 0
     problem: str = ""
@@ -61,10 +63,12 @@ class Tail:
 
 
 Faults: TypeAlias = dict[TopicPartition, str]
-"""What each partition waits for."""
+"""The reason why each partition is not ready for a switch."""
 
 
 class Tails:
+    """Reads the ends of the logs of a link's topics from their leaders in this cluster."""
+
     def __init__(self, context: MirrorContext, copier: Copier) -> None:
         self._context = context
         self._copier = copier
@@ -88,7 +92,7 @@ class Tails:
         """
         context = self._context
         deadline_ms = context.clock.now_ms() + wait_ms
-        revisions = {one.topic_id.hex(): one.revision for one in aborting}
+        revisions = {topic.topic_id.hex(): topic.revision for topic in aborting}
         tails: dict[TopicPartition, Tail] = {}
         while True:
             before = tails
@@ -111,8 +115,8 @@ class Tails:
         context = self._context
         tails: dict[TopicPartition, Tail] = {}
 
-        async def ask(broker_id: int) -> None:
-            def note(parsed: Any) -> None:
+        async def read_from_broker(broker_id: int) -> None:
+            def add_tail(parsed: Any) -> None:
                 tail = from_json(Tail, parsed)
                 topic_id = context.state.topic_ids.get(tail.topic, b"")
                 partition = context.state.partition(topic_id, tail.index)
@@ -120,16 +124,22 @@ class Tails:
                     tails[tail.topic, tail.index] = tail
 
             with contextlib.suppress(ProtocolError):  # its partitions are missing in the result
-                await for_each(await context.call(broker_id, _READ, arguments, CALL_MS_MAX), note)
+                await for_each(
+                    await context.call(broker_id, _READ, arguments, CALL_MS_MAX), add_tail
+                )
 
-        await asyncio.gather(*(ask(i) for i, b in context.state.brokers.items() if not b.fenced))
+        await asyncio.gather(
+            *(read_from_broker(i) for i, b in context.state.brokers.items() if not b.fenced)
+        )
         return tails
 
     async def _serve(self, arguments: Any) -> list[Tail]:
         context = self._context
         metadata_offset, link_name, topics, revisions = arguments
         await context.metadata.wait_offset(metadata_offset, CALL_MS_MAX)
-        copies = {(one.topic_id, one.index): one for one in self._copier.reports(link_name)}
+        copies = {
+            (report.topic_id, report.index): report for report in self._copier.reports(link_name)
+        }
         names, tails = set(topics), []
 
         def read(partition: Partition) -> None:
@@ -142,7 +152,10 @@ class Tails:
                 tail = _tail(partition, copy, stored.since_timestamp_ms if stored else 0)
                 tails.append(replace(tail, arriving_bytes=slow_bytes(link_name)))
 
-        await for_each((one for one in context.replicas.partitions if one.topic in names), read)
+        await for_each(
+            (partition for partition in context.replicas.partitions if partition.topic in names),
+            read,
+        )
         return tails
 
 
@@ -193,7 +206,7 @@ def _tail(partition: Partition, copy: CopyReport | None, since_timestamp_ms: int
         return tail
     complete_ms = copy.complete_timestamp_ms
     if complete_ms <= since_timestamp_ms + _CLOCK_SLACK_MS:  # the first copy may not have ended
-        newest_ms = max(one.max_timestamp for one in partition.usable_log.segments[-2:])
+        newest_ms = max(segment.max_timestamp for segment in partition.usable_log.segments[-2:])
         complete_ms = max(min(complete_ms, newest_ms), 0)
     return replace(
         tail,

@@ -58,7 +58,7 @@ _UNREAD_QUOTAS: Final = "*quotas"
 
 @dataclass(slots=True)
 class GroupSettings:
-    own: dict[str, dict[str, str]] = field(default_factory=dict)
+    by_group: dict[str, dict[str, str]] = field(default_factory=dict)
     """The settings that each group sets itself, by group id."""
     errors: dict[str, int] = field(default_factory=dict)
     is_complete: bool = False
@@ -80,17 +80,24 @@ def read_group_settings(
         request = ListConfigResourcesRequest([ResourceKind.GROUP])
         listed = cluster.ask(ApiKey.LIST_CONFIG_RESOURCES, request, ListConfigResourcesResponse)
         if not listed.error_code:
-            known, found.is_complete = [one.resource_name for one in listed.config_resources], True
+            known, found.is_complete = (
+                [resource.resource_name for resource in listed.config_resources],
+                True,
+            )
     names = sorted(name for name in known if name and link.selects_group(name))
     resources = [DescribeConfigsResource(ResourceKind.GROUP, name, None) for name in names]
-    requests = [DescribeConfigsRequest(some) for some in in_requests(resources)]
+    requests = [DescribeConfigsRequest(chunk) for chunk in in_requests(resources)]
     responses = connection.request_all(ApiKey.DESCRIBE_CONFIGS, requests, DescribeConfigsResponse)
-    for group in (one for response in responses for one in response.results):
+    for group in (result for response in responses for result in response.results):
         if group.error_code:
             found.errors[group.resource_name] = group.error_code
         else:
-            own = (one for one in group.configs if one.config_source == _OWN_SETTING)
-            found.own[group.resource_name] = {one.name: one.value or "" for one in own}
+            own_configs = (
+                config for config in group.configs if config.config_source == _OWN_SETTING
+            )
+            found.by_group[group.resource_name] = {
+                config.name: config.value or "" for config in own_configs
+            }
     return found
 
 
@@ -153,7 +160,7 @@ class ClientSettings:
     ) -> bool:
         """Return whether to store values that differ. If not, report the difference."""
         scope, source_id = self._scope, self._link.source_cluster_id
-        has_rival = any(one.source_cluster_id != source_id for one in scope.other_links)
+        has_rival = any(link.source_cluster_id != source_id for link in scope.other_links)
         if scope.has_promoted or (has_rival and present) or (scope.is_shared and may_be_local):
             self._found.add(_KEPT, subject)
             return False
@@ -173,36 +180,44 @@ class ClientSettings:
     async def _sync_groups(self, source: Source) -> None:
         link, scope = self._link, self._scope
         configs = paced([*self._context.state.configs.items()])
-        ours = {
-            name: one for (kind, name), one in configs if kind == GROUP and link.selects_group(name)
+        local_settings = {
+            name: values
+            for (kind, name), values in configs
+            if kind == GROUP and link.selects_group(name)
         }
-        theirs = await source.call(read_group_settings, link, {*scope.groups, *ours})
-        if not theirs.is_supported:
+        source_settings = await source.call(
+            read_group_settings, link, {*scope.groups, *local_settings}
+        )
+        if not source_settings.is_supported:
             return
-        self.group_count = len(theirs.own) + len(theirs.errors)
-        self._report_unread(theirs)
-        self._declined.update(mark(_group_subject(g), ours.get(g, {})) for g in theirs.errors)
-        self._has_read_all &= not theirs.errors
-        for name in paced(sorted({*ours, *theirs.own} - theirs.errors.keys())):
-            wanted = self._accepted(name, theirs.own.get(name, {}))
-            may_be_local = name in ours and not wanted and name not in scope.groups
-            subject, present = _group_subject(name), ours.get(name, {})
+        self.group_count = len(source_settings.by_group) + len(source_settings.errors)
+        self._report_unread(source_settings)
+        self._declined.update(
+            mark(_group_subject(g), local_settings.get(g, {})) for g in source_settings.errors
+        )
+        self._has_read_all &= not source_settings.errors
+        for name in paced(
+            sorted({*local_settings, *source_settings.by_group} - source_settings.errors.keys())
+        ):
+            wanted = self._accepted(name, source_settings.by_group.get(name, {}))
+            may_be_local = name in local_settings and not wanted and name not in scope.groups
+            subject, present = _group_subject(name), local_settings.get(name, {})
             differs = wanted != present and not (present and self._stays(subject, wanted))
             if differs and await self._is_due(
                 source, subject, present, wanted, may_be_local=may_be_local
             ):
                 await self._store_group(name, wanted)
             present = self._context.state.configs.get((GROUP, name), {})
-            if theirs.own.get(name) and theirs.own[name] != present:
+            if source_settings.by_group.get(name) and source_settings.by_group[name] != present:
                 self._declined.add(mark(subject, present))
 
-    def _report_unread(self, theirs: GroupSettings) -> None:
-        if not theirs.is_complete:
+    def _report_unread(self, source_settings: GroupSettings) -> None:
+        if not source_settings.is_complete:
             self._found.add(
                 "The settings of groups without offsets are not copied. That needs Kafka 4.1 or "
                 "Ottla, and the right DescribeConfigs on the cluster at the source."
             )
-        for name, code in paced(theirs.errors.items()):
+        for name, code in paced(source_settings.errors.items()):
             reason = sentence(protocol_error(code, "at the source, a group"))
             if code == ErrorCode.GROUP_AUTHORIZATION_FAILED:
                 reason = lacks_right("DescribeConfigs", "them")
@@ -251,13 +266,13 @@ class ClientSettings:
         self._found.add(f"This cluster refuses {{}}: {reason}.", subject, severity=WARNING)
 
     async def _sync_quotas(self, source: Source) -> None:
-        if (theirs := await self._read_quotas(source)) is None:
+        if (source_quotas := await self._read_quotas(source)) is None:
             self._declined.add(_UNREAD_QUOTAS)
             self._has_read_all = False
             return
-        ours, changes = dict(self._context.state.quotas), []
-        for entity in paced({*ours, *theirs}):
-            present, wanted = ours.get(entity, {}), theirs.get(entity, {})
+        local_quotas, changes = dict(self._context.state.quotas), []
+        for entity in paced({*local_quotas, *source_quotas}):
+            present, wanted = local_quotas.get(entity, {}), source_quotas.get(entity, {})
             if present == wanted:
                 continue
             subject, is_default = _subject(entity), all(name is None for _, name in entity)
@@ -277,7 +292,7 @@ class ClientSettings:
             for (entity, _), (code, message) in zip(part, results, strict=True):
                 if code:
                     self._report_refusal(_subject(entity), message or code.name)
-        for entity, values in paced(theirs.items()):
+        for entity, values in paced(source_quotas.items()):
             if values and values != (present := self._context.state.quotas.get(entity, {})):
                 self._declined.add(mark(_subject(entity), present))
 

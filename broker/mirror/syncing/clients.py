@@ -65,7 +65,7 @@ def find_clients(
     `grown` and `committed` come from `Movements.recent`. The keys of `committed` are (group,
     topic).
     """
-    groups = {one.name: one for one in find_groups(cluster, topics)}
+    groups = {group.name: group for group in find_groups(cluster, topics)}
     idle: dict[str, dict[str, int]] = defaultdict(dict)
     for (group_id, topic), idle_ms in committed.items():
         if topic in topics and group_id not in groups:
@@ -82,14 +82,14 @@ def find_groups(cluster: Cluster, topics: Collection[str]) -> list[SourceClient]
     if faults:  # a partial list would look complete
         raise SourceError(ErrorCode.COORDINATOR_NOT_AVAILABLE, faults[0])
     found = []
-    for group in (one for groups in by_broker for one in groups):
+    for group in (group for groups in by_broker for group in groups):
         used = tuple(sorted(name for name in group.topics if name in topics))
         if used or not (group.topics or group.is_stable):
             members = tuple(sorted(group.members)[:MEMBERS_MAX])
             found.append(
                 SourceClient(kind="group", name=group.group_id, topics=used, members=members)
             )
-    return sorted(found, key=lambda one: one.name)
+    return sorted(found, key=lambda client: client.name)
 
 
 def _producers(
@@ -99,32 +99,35 @@ def _producers(
     timestamp_ms: int,
 ) -> list[SourceClient]:
     partitions = [
-        (name, one.index)
+        (name, partition.index)
         for name, topic in read_topics(cluster, topics).found.items()
-        for one in topic.partitions
-        if one.leader_id is not None
+        for partition in topic.partitions
+        if partition.leader_id is not None
     ]
     producers: list[ActiveProducer] = []
     names: dict[int, str] = {}
     # The growth of the logs still reveals producers.
     with contextlib.suppress(ClientError, ProtocolError):
         producers = [
-            one
-            for one in describe_producers(cluster, partitions)
-            if one.transaction_start_offset is not None
-            or abs(timestamp_ms - one.last_timestamp_ms) < ACTIVE_MS_MAX
+            producer
+            for producer in describe_producers(cluster, partitions)
+            if producer.transaction_start_offset is not None
+            or abs(timestamp_ms - producer.last_timestamp_ms) < ACTIVE_MS_MAX
         ]
         if producers:
-            names = {one.producer_id: one.transactional_id for one in list_transactions(cluster)}
+            names = {
+                listing.producer_id: listing.transactional_id
+                for listing in list_transactions(cluster)
+            }
     writes = [
         (
-            names.get(one.producer_id, str(one.producer_id)),
-            one.topic,
-            max(0, timestamp_ms - one.last_timestamp_ms),
+            names.get(producer.producer_id, str(producer.producer_id)),
+            producer.topic,
+            max(0, timestamp_ms - producer.last_timestamp_ms),
         )
-        for one in producers
+        for producer in producers
     ]
-    explained = {(one.topic, one.partition) for one in producers}
+    explained = {(producer.topic, producer.partition) for producer in producers}
     writes += [("", key[0], grown[key]) for key in grown.keys() - explained if key[0] in topics]
     idle: dict[str, dict[str, int]] = defaultdict(dict)
     for name, topic, idle_ms in sorted(writes):

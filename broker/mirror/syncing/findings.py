@@ -1,4 +1,4 @@
-"""What the latest rounds of a link have found, as a list of differences. Pure.
+"""Turns the results of a link's latest sync rounds into a list of differences. Pure.
 
 A finding stays while the source is unreachable, because a failover must report it.
 """
@@ -43,18 +43,21 @@ HAVE_READ: Final = "These groups have read here"
 
 @dataclass(slots=True)
 class Findings:
+    """The results of the latest sync rounds of topics, ACLs, settings and group offsets."""
+
     plan: TopicPlan = field(default_factory=TopicPlan)
     rights: list[Difference] = field(default_factory=list)
     settings: list[Difference] = field(default_factory=list)
-    hidden: list[Difference] = field(default_factory=list)
+    hidden_at_source: list[Difference] = field(default_factory=list)
     """What the source does not show to the link's user."""
     kept_groups: set[str] = field(default_factory=set)
+    """The groups that have consumed here, and keep their own offsets."""
     forbidden_groups: set[str] = field(default_factory=set)
     extra_groups: set[str] = field(default_factory=set)
     """The groups with offsets here that the link has not read at the source."""
     may_hide_groups: bool = False
     """Whether the source may have some of `extra_groups`, without showing them."""
-    compared: set[str] = field(default_factory=set)
+    succeeded_kinds: set[str] = field(default_factory=set)
     """The kinds of round that have succeeded at least once."""
     faults: dict[str, str] = field(default_factory=dict)
     """Why the latest round of a kind has failed."""
@@ -63,7 +66,7 @@ class Findings:
         """Store the differences in rights. A round that may not read the source's rights withdraws
         no finding.
         """
-        is_refused = any(one.severity == PROBLEM for one in found)
+        is_refused = any(difference.severity == PROBLEM for difference in found)
         self.rights = [*dict.fromkeys([*found, *self.rights])] if is_refused else found
 
     def note_groups(self, groups: CopiedGroups) -> None:
@@ -76,8 +79,12 @@ class Findings:
         self.forbidden_groups |= groups.found.forbidden
 
     def note_local_groups(self, local: LocalGroups, groups: CopiedGroups) -> None:
-        theirs = groups.found.offsets
-        extra = {name for name, count in local.counts.items() if count > len(theirs.get(name, ()))}
+        source_offsets = groups.found.offsets
+        extra = {
+            name
+            for name, count in local.counts.items()
+            if count > len(source_offsets.get(name, ()))
+        }
         extra.difference_update(groups.found.forbidden)
         self.extra_groups = extra if local.is_complete else extra | self.extra_groups
 
@@ -90,7 +97,7 @@ class Findings:
                     kind=kind, severity=PROBLEM, text=f"{kind} are not copied: {fault}"
                 )
         yield from skipped_topics(link, self.plan, schemas_topic)
-        yield from self.hidden
+        yield from self.hidden_at_source
         yield from self._of_groups(link)
         yield from self.rights
         yield from self.settings
@@ -152,5 +159,5 @@ def skipped_topics(link: MirrorLink, plan: TopicPlan, schemas_topic: str) -> Ite
 
 
 def of_plan(plan: TopicPlan) -> Iterator[Difference]:
-    yield from plan.unpaired
+    yield from plan.one_sided_topics
     yield from as_notes(SETTINGS, plan.notes.sentences())

@@ -49,7 +49,7 @@ class GroupCopy(NamedTuple):
 
 @dataclass(slots=True)
 class CopiedGroups:
-    """The result of one round."""
+    """The result of one round of copying group offsets."""
 
     found: SourceGroups = field(default_factory=SourceGroups)
     names: Collection[str] = ()
@@ -59,7 +59,7 @@ class CopiedGroups:
     faults: list[str] = field(default_factory=list)
     topics: dict[str, MirroredTopic] = field(default_factory=dict)
     """The topics in which all offsets are stored."""
-    behind: set[str] = field(default_factory=set)
+    groups_beyond_copy: set[str] = field(default_factory=set)
     """The groups with an offset beyond the end of a copy."""
     repeat_at_ms: int = 0
     """When all groups are sent again."""
@@ -68,10 +68,10 @@ class CopiedGroups:
     def failures(self) -> list[str]:
         """The faults other than forbidden groups."""
         refusals = {*map(why_forbidden, self.found.forbidden)}
-        return [one for one in self.faults if one not in refusals]
+        return [fault for fault in self.faults if fault not in refusals]
 
     def has_stored(self, group_id: str, commits: Commits) -> bool:
-        is_exact = group_id not in self.kept and group_id not in self.behind
+        is_exact = group_id not in self.kept and group_id not in self.groups_beyond_copy
         return is_exact and self.found.offsets.get(group_id) == commits
 
 
@@ -127,9 +127,13 @@ class GroupCopier:
         # List the topics after reading the offsets, so that no offset of a recreated topic reaches
         # the copy of the former topic.
         listed = (await source.topics(names)).found if names else {}
-        valid = {one for one in names & listed.keys() if not is_recreated(copies[one], listed[one])}
+        valid = {
+            name for name in names & listed.keys() if not is_recreated(copies[name], listed[name])
+        }
         if is_final:
-            result.faults += [f"the source does not report topic '{one}'" for one in names - valid]
+            result.faults += [
+                f"the source does not report topic '{name}'" for name in names - valid
+            ]
         partitions = {
             (name, index)
             for commits in due.values()
@@ -146,12 +150,12 @@ class GroupCopier:
                 for key, commit in paced(commits.items())
                 if key in ends
             ]
-            if any(one.offset > one.end_offset for one in offsets):
-                result.behind.add(group_id)
+            if any(offset.offset > offset.end_offset for offset in offsets):
+                result.groups_beyond_copy.add(group_id)
             if offsets and (owner := context.groups.partition_of(group_id)) is not None:
                 group = GroupCopy(group_id, group_id in found.shares, offsets)
                 by_broker[owner.leader_id].append(group)
-        await asyncio.gather(*(self._send(link, *one, result) for one in by_broker.items()))
+        await asyncio.gather(*(self._send(link, *item, result) for item in by_broker.items()))
         if not result.faults and not is_final:
             incomplete = (names - valid) | {name for name, _ in partitions - ends.keys()}
             result.topics = {name: copies[name] for name in copies.keys() - incomplete}
@@ -168,8 +172,8 @@ class GroupCopier:
                 ends[key] = local.high_watermark
             else:
                 remote.append(key)
-        for at in range(0, len(remote), PARTITIONS_MAX):
-            bounds = await self._context.remote_ends.ask(remote[at : at + PARTITIONS_MAX])
+        for start in range(0, len(remote), PARTITIONS_MAX):
+            bounds = await self._context.remote_ends.ask(remote[start : start + PARTITIONS_MAX])
             ends.update((key, end) for key, (_, end) in bounds.items())
         return ends
 
@@ -227,23 +231,23 @@ class GroupCopier:
                 if not is_equal:
                     result["kept"].append(group_id)
 
-        await asyncio.gather(*(store(*one) for one in json.loads(arguments[1])))
+        await asyncio.gather(*(store(*group) for group in json.loads(arguments[1])))
         return result
 
     async def _store_share(
         self, link: MirrorLink, group_id: str, offsets: Sequence[OffsetCopy]
     ) -> bool:
         shares = self._context.share_groups.open()
-        wanted = {(one.topic, one.partition) for one in offsets}
+        wanted = {(copy.topic, copy.partition) for copy in offsets}
         states = await shares.read_states(group_id, lambda *key: key in wanted)
         view = self._context.groups.topics_view()
         changes, is_equal = {}, True
-        for one in offsets:
-            if view.mirror_periods.get(one.topic) != one.period:
+        for copy in offsets:
+            if view.mirror_periods.get(copy.topic) != copy.period:
                 raise ProtocolError(ErrorCode.NOT_COORDINATOR, "a mirrored topic has changed")
-            key = ShareKey(group_id, view.topics[one.topic][0], one.partition)
+            key = ShareKey(group_id, view.topics[copy.topic][0], copy.partition)
             state = states.get(key, ShareState(0, None))
-            if (offset := one.capped(state.start_offset)) == state.start_offset:
+            if (offset := copy.capped(state.start_offset)) == state.start_offset:
                 continue
             # A leader epoch shows that records were delivered here, possibly before a reversal.
             if state.leader_epoch is None or (
@@ -267,7 +271,7 @@ def in_parts(groups: Sequence[GroupCopy]) -> Iterator[list[GroupCopy]]:
     part: list[GroupCopy] = []
     count = length = 0
     for group in groups:
-        for one in group.offsets:
+        for offset in group.offsets:
             is_next = not part or part[-1].group_id != group.group_id
             is_full = count == OFFSETS_PER_CALL or length >= METADATA_LENGTH_PER_CALL
             if is_full or (is_next and len(part) == GROUPS_PER_CALL):
@@ -275,7 +279,7 @@ def in_parts(groups: Sequence[GroupCopy]) -> Iterator[list[GroupCopy]]:
                 part, count, length = [], 0, 0
             if is_next or not part:
                 part.append(group._replace(offsets=[]))
-            part[-1].offsets.append(one)
-            count, length = count + 1, length + len(one.metadata)
+            part[-1].offsets.append(offset)
+            count, length = count + 1, length + len(offset.metadata)
     if part:
         yield part

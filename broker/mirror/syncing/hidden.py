@@ -25,7 +25,7 @@ from ottla.protocol.messages.describe_configs_response import DescribeConfigsRes
 def find_hidden(cluster: Cluster, link: MirrorLink, topics: Sequence[str]) -> list[Difference]:
     """Report the topics and groups that the source may hide. `topics` are some that it has."""
     found = Differences(TOPICS)
-    has_wildcard = any(not {*one}.isdisjoint("*?[") for one in link.topics or ["*"])
+    has_wildcard = any(not {*pattern}.isdisjoint("*?[") for pattern in link.topics or ["*"])
     if has_wildcard and is_ottla(cluster, topics) and hides(cluster.control(), Listing.TOPICS):
         reason = lacks_right("Describe", "some topics")
         if link.excluded_topics or {*link.topics} - {"*"}:
@@ -41,10 +41,10 @@ def is_ottla(cluster: Cluster, topics: Sequence[str]) -> bool:
 
     Kafka would log an error for each call that only Ottla serves.
     """
-    asked = [
+    resources = [
         DescribeConfigsResource(ResourceKind.TOPIC, name, [DELETION_PROTECTION])
         for name in topics[:10]
     ]
-    request = DescribeConfigsRequest(asked)
+    request = DescribeConfigsRequest(resources)
     results = cluster.ask(ApiKey.DESCRIBE_CONFIGS, request, DescribeConfigsResponse).results
-    return any(one.name == DELETION_PROTECTION for topic in results for one in topic.configs)
+    return any(config.name == DELETION_PROTECTION for topic in results for config in topic.configs)

@@ -1,4 +1,4 @@
-"""What a link's rounds store in the link, because a switch needs it when the source is lost.
+"""Stores sync results in a link's metadata, because a failover needs them without the source.
 
     note                      content
     findings.KIND             the latest differences, as JSON
@@ -35,15 +35,17 @@ CATCH_UP_MS: Final = 10_000
 
 
 def mark(*parts: object) -> str:
-    """Return the mark of an entry. The parts must be JSON values, and are part of the format."""
+    """Return a short digest of an ACL or a setting. `parts` are JSON values of a fixed format."""
     return hashlib.sha256(json.dumps(parts, sort_keys=True).encode()).hexdigest()[:16]
 
 
 def declined_marks(link: MirrorLink, kind: str) -> tuple[str, ...]:
+    """Return the digests of the ACLs or settings of the source that the link has not copied."""
     return tuple(link.notes.get(f"declined.{kind}", "").split())
 
 
 def kept_marks(link: MirrorLink, kind: str) -> set[str]:
+    """Return the digests of the local ACLs or settings that a reversed link must not remove."""
     return {*link.notes.get(f"kept.{kind}", "").split()}
 
 

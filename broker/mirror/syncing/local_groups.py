@@ -26,9 +26,11 @@ _COUNT: Final = "groups.count"
 
 @dataclass(slots=True)
 class LocalGroups:
+    """The groups of this cluster that have offsets in mirrored topics."""
+
     counts: dict[str, int] = field(default_factory=dict)
     """The number of offsets of each group."""
-    moved: set[str] = field(default_factory=set)
+    consumed_locally: set[str] = field(default_factory=set)
     """The groups that have consumed here."""
     is_complete: bool = True
 
@@ -36,7 +38,7 @@ class LocalGroups:
 async def read_local_groups(context: MirrorContext, topics: Collection[str]) -> LocalGroups:
     found = LocalGroups()
 
-    async def ask(broker_id: int) -> None:
+    async def read_from_broker(broker_id: int) -> None:
         try:
             counts, moved = await context.call(broker_id, _COUNT, [*topics], CALL_MS_MAX)
         # The broker is down, is loading its groups, or has an earlier release.
@@ -44,9 +46,11 @@ async def read_local_groups(context: MirrorContext, topics: Collection[str]) -> 
             found.is_complete = False
         else:
             found.counts.update(counts)
-            found.moved.update(moved)
+            found.consumed_locally.update(moved)
 
-    await asyncio.gather(*(ask(i) for i, one in context.state.brokers.items() if not one.fenced))
+    await asyncio.gather(
+        *(read_from_broker(i) for i, broker in context.state.brokers.items() if not broker.fenced)
+    )
     return found
 
 
@@ -57,10 +61,10 @@ def serve_local_groups(context: MirrorContext) -> None:
 async def _count(context: MirrorContext, topics: set[str]) -> tuple[Counter[str], list[str]]:
     listed = await context.groups.list_groups()
     counts, moved = Counter[str](), []
-    for at in range(0, len(listed), GROUPS_AT_ONCE):
-        some = listed[at : at + GROUPS_AT_ONCE]
-        results = await asyncio.gather(*(_moves(context, one, topics) for one in some))
-        for group, moves in paced(zip(some, results, strict=True)):
+    for start in range(0, len(listed), GROUPS_AT_ONCE):
+        chunk = listed[start : start + GROUPS_AT_ONCE]
+        results = await asyncio.gather(*(_moves(context, group, topics) for group in chunk))
+        for group, moves in paced(zip(chunk, results, strict=True)):
             counts[group.group_id] = len(moves)
             if any(moves):
                 moved.append(group.group_id)
@@ -73,8 +77,8 @@ async def _moves(context: MirrorContext, group: Any, topics: set[str]) -> list[b
         if group.protocol_type == "share":
             shares = context.share_groups.open()
             states = await shares.read_states(group.group_id, lambda name, _: name in topics)
-            started = (one for one in states.values() if one.start_offset is not None)
-            return [one.leader_epoch is not None for one in started]
+            started = (state for state in states.values() if state.start_offset is not None)
+            return [state.leader_epoch is not None for state in started]
         offsets = await context.groups.fetch(FetchRequest(group.group_id, None))
     except ProtocolError as error:
         if error.code is not ErrorCode.GROUP_ID_NOT_FOUND:
@@ -82,7 +86,7 @@ async def _moves(context: MirrorContext, group: Any, topics: set[str]) -> list[b
         return []
     periods = context.groups.topics_view().mirror_periods
     return [
-        one.committed.mirror_period == periods.get(one.topic, -1)
-        for one in filter(context.groups.is_current, offsets)
-        if one.committed is not None and one.topic in topics
+        fetched.committed.mirror_period == periods.get(fetched.topic, -1)
+        for fetched in filter(context.groups.is_current, offsets)
+        if fetched.committed is not None and fetched.topic in topics
     ]

@@ -57,7 +57,7 @@ async def compare_clients(
     group_ids: Collection[str] = ()
     if link.syncs_groups:
         groups = await source.call(read_groups, link.selects_group, {*topics}.__contains__)
-        found += [_fault(OFFSETS, one) for one in groups.faults[:1]]
+        found += [_fault(OFFSETS, fault) for fault in groups.faults[:1]]
         group_ids = groups.offsets
     scope = Scope.of(context, link, new_topics=topics, groups=group_ids, is_reversal=is_reversal)
     if is_reversal:
@@ -87,7 +87,8 @@ async def _preview(context: MirrorContext, link: MirrorLink, source: Source) -> 
     notes = await source.call(_check_brokers)
     plan = await sync.plan(link, source, found)
     names = sorted(
-        {one.name for one in plan.new} | mirroring(context, link.name).keys() & found.found.keys()
+        {topic.name for topic in plan.new}
+        | mirroring(context, link.name).keys() & found.found.keys()
     )
     if forbidden := await source.call(unreadable, names):
         notes.append(f"Records cannot be copied: {lacks_right('Read', listed(forbidden))}.")

@@ -44,12 +44,12 @@ async def sync_rights(
     context: MirrorContext, link: MirrorLink, source: Source, scope: Scope, *, is_trial: bool
 ) -> list[Difference]:
     """Copy the rights once, and return what still differs. Raises ProtocolError."""
-    found, theirs = Differences(RIGHTS), None
+    found, source_acls = Differences(RIGHTS), None
     if not link.syncs_rights:
         found.add("The link copies no rights or quotas.")
         return [*found]
     try:
-        theirs = await source.call(describe_acls, AclFilter())
+        source_acls = await source.call(describe_acls, AclFilter())
     except SourceError as error:
         if error.code is ErrorCode.CLUSTER_AUTHORIZATION_FAILED:
             text = f"rights are not copied: {lacks_right('Describe', 'the cluster')}"
@@ -58,16 +58,16 @@ async def sync_rights(
         if error.code not in (ErrorCode.SECURITY_DISABLED, ErrorCode.UNSUPPORTED_VERSION):
             raise
     principals = await source.call(_users)
-    if theirs and not context.has_authorizer:
+    if source_acls and not context.has_authorizer:
         found.add("This cluster has no authorizer: rights are not copied, and everybody may read.")
-    elif theirs is None and context.has_authorizer:
+    elif source_acls is None and context.has_authorizer:
         found.add("The source has no authorizer. Grant its clients their rights here.")
-    elif theirs is not None and context.has_authorizer:
-        ours = [*context.state.acls]
-        plan = await asyncio.to_thread(plan_rights, link, theirs, ours, scope, found)
+    elif source_acls is not None and context.has_authorizer:
+        local_acls = [*context.state.acls]
+        plan = await asyncio.to_thread(plan_rights, link, source_acls, local_acls, scope, found)
         if plan.removed:
             scope, found = await with_lost(context, link, source, scope), Differences(RIGHTS)
-            plan = await asyncio.to_thread(plan_rights, link, theirs, ours, scope, found)
+            plan = await asyncio.to_thread(plan_rights, link, source_acls, local_acls, scope, found)
         principals.update(plan.principals)
         if is_trial:
             _report(link, plan, found)
@@ -76,7 +76,7 @@ async def sync_rights(
             await store_notes(context, link, notes)
             await _apply(context, link, plan, scope)
         if context.allows_if_no_acl:
-            guarded = {name for one in paced(theirs) for name in covered(one, scope.mirrored)}
+            guarded = {name for acl in paced(source_acls) for name in covered(acl, scope.mirrored)}
             found.add(
                 "The source has no ACL for these topics, so allow.everyone.if.no.acl.found opens "
                 "them to everybody here: {}.",
@@ -159,5 +159,5 @@ async def _change(context: MirrorContext, entries: Sequence[Acl], *, adds: bool)
 
 def _users(cluster: Cluster) -> set[str]:
     with contextlib.suppress(UnsupportedApiError, ProtocolError):
-        return {f"User:{one.name}" for one in describe_users(cluster, None)}
+        return {f"User:{user.name}" for user in describe_users(cluster, None)}
     return set()

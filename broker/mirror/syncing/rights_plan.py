@@ -64,6 +64,8 @@ _FROZEN: Final = "These rights differ from the source's, and stay after a promot
 
 @dataclass(frozen=True, slots=True)
 class RightsPlan:
+    """The ACLs to add and to remove in this cluster."""
+
     added: Collection[Acl]
     removed: Collection[Acl]
     principals: Collection[str]
@@ -80,44 +82,55 @@ class RightsPlan:
         """
         for adds, is_denial in ((True, True), (True, False), (False, False), (False, True)):
             entries = self.added if adds else self.removed
-            if some := [one for one in entries if _denies(one) == is_denial]:
-                yield adds, some
+            if selected := [acl for acl in entries if _denies(acl) == is_denial]:
+                yield adds, selected
 
 
 def plan_rights(
-    link: MirrorLink, theirs: Iterable[Acl], ours: Iterable[Acl], scope: Scope, found: Differences
+    link: MirrorLink,
+    source_acls: Iterable[Acl],
+    local_acls: Iterable[Acl],
+    scope: Scope,
+    found: Differences,
 ) -> RightsPlan:
     """Plan which entries to add and remove. Raises POLICY_VIOLATION if there are too many."""
-    return _Planner(link, {*theirs}, {*ours}, scope, found).plan()
+    return _Planner(link, {*source_acls}, {*local_acls}, scope, found).plan()
 
 
 class _Planner:
+    """Computes a `RightsPlan` from the source's ACLs and the local ones."""
+
     def __init__(
-        self, link: MirrorLink, theirs: set[Acl], ours: set[Acl], scope: Scope, found: Differences
+        self,
+        link: MirrorLink,
+        source_acls: set[Acl],
+        local_acls: set[Acl],
+        scope: Scope,
+        found: Differences,
     ) -> None:
         self._link = link
-        self._theirs = theirs
-        self._ours = ours
+        self._theirs = source_acls
+        self._ours = local_acls
         self._scope = scope
         self._found = found
         self._user = f"User:{link.security.user}"
-        administrators = {one.principal for one in ours if _administers(one)} - {EVERYONE}
+        administrators = {acl.principal for acl in local_acls if _administers(acl)} - {EVERYONE}
         self._local = administrators | {self._user}
         self._applications = {
-            one.principal
-            for one in ours - theirs
-            if not _denies(one) and covered(one, scope.served)
+            acl.principal
+            for acl in local_acls - source_acls
+            if not _denies(acl) and covered(acl, scope.served)
         }
         """The principals that this cluster's administrator has allowed to use other topics."""
 
     def plan(self) -> RightsPlan:
         wanted = self._copies()
-        added = {one for one in wanted - self._ours if self._may_change(one)}
+        added = {acl for acl in wanted - self._ours if self._may_change(acl)}
         extra = {*filter(self._is_followed, self._ours - wanted - self._theirs)}
         kept, guards = self._never_copied(extra)
         added |= guards
         extra -= kept.keys() | guards
-        removed = {one for one in extra if self._may_change(one) and self._may_remove(one)}
+        removed = {acl for acl in extra if self._may_change(acl) and self._may_remove(acl)}
         in_doubt = removed if self._is_source_rebuilt(removed) else {*filter(_denies, removed)}
         removed = removed - self._of_lost_topics(in_doubt)
         for acl in removed:
@@ -126,8 +139,8 @@ class _Planner:
                 added.update(literal(acl, name) for name in covered(acl, self._scope.lost))
             self._check_count(added)
         after = (self._ours | added) - removed
-        own = after - wanted - self._theirs - kept.keys()
-        removed -= self._needed_denials(removed, own, self._theirs - after)
+        local_only = after - wanted - self._theirs - kept.keys()
+        removed -= self._needed_denials(removed, local_only, self._theirs - after)
         added |= self._first_rights_of_user()
         self._report_local(added)
         self._report_lost_denials(wanted)
@@ -170,7 +183,7 @@ class _Planner:
                 continue
             names = () if _denies(acl) else covered(acl, new_topics)
             denials = {name: _guards(literal(acl, name), rights_on[name]) for name in names}
-            if opened := [name for name, some in denials.items() if some is None]:
+            if opened := [name for name, topic_denials in denials.items() if topic_denials is None]:
                 self._found.add(
                     f"{WOULD_OPEN}, so the link removes them: {{}}.",
                     f"{acl} (opens {named('topic', opened)})",
@@ -178,7 +191,9 @@ class _Planner:
                 )
                 continue
             kept[acl] = whole if whole in marks else split
-            guards.update(denial for some in denials.values() for denial in some or ())
+            guards.update(
+                denial for topic_denials in denials.values() for denial in topic_denials or ()
+            )
             self._check_count(guards)
         self._found.add(
             "These ACLs stay, since they were not copied before the reversal: {}.",
@@ -226,13 +241,15 @@ class _Planner:
                     remedy="Add them here if they must cover the topics created after a switch.",
                 )
             self._check_count(wanted)
-        patterns = {(one.resource, _prefix(one)) for one in wanted if not _denies(one)}
-        topics = (one for one in wanted if one.resource is ResourceType.TOPIC and not _denies(one))
-        names = sorted({one.name for one in topics if _prefix(one) is None})
+        patterns = {(right.resource, _prefix(right)) for right in wanted if not _denies(right)}
+        topics = (
+            right for right in wanted if right.resource is ResourceType.TOPIC and not _denies(right)
+        )
+        names = sorted({right.name for right in topics if _prefix(right) is None})
         for acl in self._theirs - wanted:
             if _denies(acl) and not self._is_local(acl):
                 parts = [*_within(acl, patterns), *(literal(acl, n) for n in covered(acl, names))]
-                wanted.update(one for one in parts if not covered(one, scope.others))
+                wanted.update(part for part in parts if not covered(part, scope.others))
                 self._check_count(wanted)
         return wanted
 
@@ -306,17 +323,19 @@ class _Planner:
             for link in self._scope.other_links
         )
 
-    def _needed_denials(self, removed: set[Acl], own: set[Acl], missing: set[Acl]) -> set[Acl]:
-        """Return the removed denials that limit an `own` right or may replace a `missing`
+    def _needed_denials(
+        self, removed: set[Acl], local_only: set[Acl], missing: set[Acl]
+    ) -> set[Acl]:
+        """Return the removed denials that limit a `local_only` right or may replace a `missing`
         denial.
         """
-        rights = [one for one in own if not _denies(one) and not self._is_local(one)]
-        split = [one for one in missing if _denies(one) and not self._is_local(one)]
+        rights = [acl for acl in local_only if not _denies(acl) and not self._is_local(acl)]
+        split = [acl for acl in missing if _denies(acl) and not self._is_local(acl)]
         needed = set()
         for denial in filter(_denies, removed):
             is_replaced = _prefix(denial) is None and covered(denial, self._scope.mirrored)
             candidates = rights if is_replaced else rights + split
-            if any(_limits(denial, one) for one in candidates):
+            if any(_limits(denial, candidate) for candidate in candidates):
                 needed.add(denial)
         self._found.add(
             "The source lacks these denials. They stay, since they limit local rights: {}.",
@@ -326,12 +345,21 @@ class _Planner:
 
     def _first_rights_of_user(self) -> set[Acl]:
         """Return the rights that a reversed link needs, if the link's user has no rights here."""
-        here = [one for one in self._ours if one.principal == self._user and self._is_selected(one)]
-        there = [one for one in self._theirs if one.principal == self._user]
-        if here or self._link.generation or self._scope.has_promoted or any(map(_denies, there)):
+        local_acls = [
+            acl for acl in self._ours if acl.principal == self._user and self._is_selected(acl)
+        ]
+        source_acls = [acl for acl in self._theirs if acl.principal == self._user]
+        if (
+            local_acls
+            or self._link.generation
+            or self._scope.has_promoted
+            or any(map(_denies, source_acls))
+        ):
             return set()
-        reading = (one for one in there if one.operation in _READING and self._is_selected(one))
-        return {one for one in reading if not covered(one, self._scope.others)}
+        reading = (
+            acl for acl in source_acls if acl.operation in _READING and self._is_selected(acl)
+        )
+        return {acl for acl in reading if not covered(acl, self._scope.others)}
 
     def _report_local(self, added: set[Acl]) -> None:
         found = self._found
@@ -349,9 +377,9 @@ class _Planner:
                 found.add(f"{DENIED_ONLY_HERE}: {{}}.", acl.name)
 
     def _report_lost_denials(self, wanted: set[Acl]) -> None:
-        rights = [one for one in wanted if not _denies(one)]
+        rights = [acl for acl in wanted if not _denies(acl)]
         for denial in filter(_denies, self._theirs - self._ours):
-            if denial.principal in self._local and any(_limits(denial, one) for one in rights):
+            if denial.principal in self._local and any(_limits(denial, right) for right in rights):
                 self._found.add(
                     "These denials limit copied rights, but are not copied, since they name an "
                     "administrator or the link's user: {}.",
@@ -372,7 +400,7 @@ class _Planner:
 
 def denied_to_all(acls: Iterable[Acl], topics: Sequence[str]) -> list[str]:
     """Return the topics to which nobody may write, as during a switch. `topics` must be sorted."""
-    return sorted({name for one in filter(stops_all_writes, acls) for name in covered(one, topics)})
+    return sorted({name for acl in filter(stops_all_writes, acls) for name in covered(acl, topics)})
 
 
 def write_denial(acls: Collection[Acl], topics: Sequence[str]) -> tuple[str, Step] | None:
@@ -402,15 +430,15 @@ def denials_for_aside(acls: Iterable[Acl], name: str, aside_name: str) -> list[A
 
     Without them, a wildcard would open the renamed topic to users who may not use it.
     """
-    denials = (one for one in acls if _denies(one) and not stops_all_writes(one))
-    lost = (one for one in denials if covered(one, [name]) and not covered(one, [aside_name]))
-    return [*{literal(one, aside_name) for one in lost}]
+    denials = (acl for acl in acls if _denies(acl) and not stops_all_writes(acl))
+    lost = (acl for acl in denials if covered(acl, [name]) and not covered(acl, [aside_name]))
+    return [*{literal(acl, aside_name) for acl in lost}]
 
 
 def rights_gained_aside(acls: Iterable[Acl], name: str, aside_name: str) -> list[Acl]:
     """Return the rights that cover a topic's new name, but not its former name."""
-    rights = (one for one in acls if not _denies(one) and covered(one, [aside_name]))
-    return [one for one in rights if not covered(one, [name]) and not is_aside(one.name)]
+    rights = (acl for acl in acls if not _denies(acl) and covered(acl, [aside_name]))
+    return [acl for acl in rights if not covered(acl, [name]) and not is_aside(acl.name)]
 
 
 def rights_opening_stopped(acls: Collection[Acl], topics: Iterable[str]) -> Iterator[Acl]:
@@ -509,7 +537,10 @@ def _selects(link: MirrorLink, acl: Acl) -> bool:
         return is_on_subjects or acl.resource is ResourceType.TRANSACTIONAL_ID
     if (prefix := _prefix(acl)) is None:
         return selects(acl.name)
-    if any(one == f"{_head(one)}*" and prefix.startswith(_head(one)) for one in excluded):
+    if any(
+        pattern == f"{_head(pattern)}*" and prefix.startswith(_head(pattern))
+        for pattern in excluded
+    ):
         return False
     for pattern in included or [WILDCARD]:
         head = _head(pattern)
@@ -528,10 +559,10 @@ def _within(denial: Acl, patterns: Collection[tuple[ResourceType, str | None]]) 
 
     Principals are ignored, because they may overlap through groups.
     """
-    own = _prefix(denial)
-    name = denial.name if own is None else own
+    denial_prefix = _prefix(denial)
+    name = denial.name if denial_prefix is None else denial_prefix
     parts: list[Acl] = []
-    if own is not None:
+    if denial_prefix is not None:
         for resource, prefix in patterns:
             if resource is denial.resource and prefix and prefix.startswith(name):
                 parts.append(replace(denial, pattern=PatternType.PREFIXED, name=prefix))

@@ -1,5 +1,6 @@
-"""Keeps everything but the records in step with a link's source. One broker runs all links.
+"""Syncs topics, ACLs, settings and group offsets from a link's source periodically.
 
+One broker runs all links.
 A round compares both sides, so a new runner needs only the link's notes (link_notes.py). Groups
 have their own rounds and connections: a failover needs recent offsets, however long the topics
 take.
@@ -69,7 +70,7 @@ CLIENTS_AGE_MS_MAX: Final = 30_000
 
 
 class Runners:
-    """The runners on this broker."""
+    """The `LinkRunner` of each link that this broker runs."""
 
     def __init__(self, context: MirrorContext) -> None:
         self._context = context
@@ -96,7 +97,7 @@ class Runners:
 
 
 class LinkRunner:
-    """The rounds of one link, and what the latest ones have found."""
+    """Runs the periodic sync rounds of one link, and keeps their latest findings."""
 
     def __init__(self, context: MirrorContext, name: str, copier: GroupCopier) -> None:
         self._context = context
@@ -158,7 +159,7 @@ class LinkRunner:
             return []
         if self.is_syncing and not (is_final or self._found.faults):
             general.add(STILL_COPYING)
-        if (self.error or link.is_paused) and not self._found.compared >= {RIGHTS, SETTINGS}:
+        if (self.error or link.is_paused) and not self._found.succeeded_kinds >= {RIGHTS, SETTINGS}:
             general.add(UNKNOWN)
         if link.is_paused:
             remedy = f"'ottla mirror resume {link.name}' continues it."
@@ -199,8 +200,8 @@ class LinkRunner:
             f"topic '{name}': {why}" for name, why in self.topic_errors.items() if name in topics
         ]
         if self._context.has_authorizer:
-            rights = (one for one in self.differences() if one.kind == RIGHTS)
-            faults += [str(one) for one in rights if one.severity == PROBLEM]
+            rights = (difference for difference in self.differences() if difference.kind == RIGHTS)
+            faults += [str(difference) for difference in rights if difference.severity == PROBLEM]
         if self._partition_counts(topics) != before:
             faults.append("a topic has just changed at the source; try again")
         faults += [f"group offsets are not copied: {fault}" for fault in groups.faults]
@@ -232,7 +233,7 @@ class LinkRunner:
         return None if self.error or is_old else self._clients
 
     async def _repeat(
-        self, step: Callable[[], Coroutine[Any, Any, None]], rest_ms: Callable[[], float]
+        self, step: Callable[[], Coroutine[Any, Any, None]], interval_ms: Callable[[], float]
     ) -> None:
         context = self._context
         while (link := context.state.mirror_links.get(self._name)) is not None:
@@ -245,7 +246,7 @@ class LinkRunner:
             else:
                 with contextlib.suppress(ProtocolError):  # the step has reported the error
                     await run_coroutine(step())
-            due_ms = context.clock.now_ms() + min(round(rest_ms()), REST_MS_MAX)
+            due_ms = context.clock.now_ms() + min(round(interval_ms()), REST_MS_MAX)
             while (left_ms := due_ms - context.clock.now_ms()) > 0:
                 if context.state.mirror_links.get(self._name) is not link:
                     break
@@ -253,8 +254,8 @@ class LinkRunner:
 
     def _topics_rest_ms(self) -> float:
         counts = self._partition_counts(self._topic_names()).values()
-        rest_ms = len(counts) * REST_MS_PER_TOPIC + sum(counts) * REST_MS_PER_PARTITION
-        return max(TOPICS_INTERVAL_MS, 0 if self.error else rest_ms)
+        interval_ms = len(counts) * REST_MS_PER_TOPIC + sum(counts) * REST_MS_PER_PARTITION
+        return max(TOPICS_INTERVAL_MS, 0 if self.error else interval_ms)
 
     def _groups_rest_ms(self) -> float:
         count = sum(map(len, self.groups.found.offsets.values()))
@@ -271,7 +272,7 @@ class LinkRunner:
                     link, source, drained, before_creation=self._sync_rights
                 )
                 names = [*mirroring(self._context, link.name)]
-                self._found.hidden = await source.call(find_hidden, link, names)
+                self._found.hidden_at_source = await source.call(find_hidden, link, names)
             for name in plan.skipped.keys() - self.skipped.keys():
                 logger.warning("mirror %s leaves out %r: %s", link.name, name, plan.skipped[name])
             self._found.plan = plan
@@ -315,7 +316,7 @@ class LinkRunner:
                 self.groups = await self._copier.copy(
                     link, self._source("groups"), previous=self.groups
                 )
-                self._commits.note(self.groups.found.sums(), clock.now_ms())
+                self._commits.note(self.groups.found.offset_sums(), clock.now_ms())
                 is_due = clock.now_ms() - self._counted_ms >= LOCAL_GROUPS_INTERVAL_MS
                 await self._note_groups(self.groups, counts=is_due)
                 if failures := self.groups.failures:
@@ -352,7 +353,7 @@ class LinkRunner:
             found = read_groups(
                 cluster, link.selects_group, names.__contains__, checks_coordinators=False
             )
-            self._late_commits.note(found.sums(), self._context.clock.now_ms())
+            self._late_commits.note(found.offset_sums(), self._context.clock.now_ms())
 
         while (link := self._context.state.mirror_links.get(self._name)) is not None:
             names = self._topic_names() - mirroring(self._context, link.name).keys()
@@ -386,7 +387,7 @@ class LinkRunner:
                 logger.warning("mirror %s cannot copy %s: %s", self._name, part, sentence(error))
             self._found.faults[part] = sentence(error)
             raise
-        self._found.compared.add(part)
+        self._found.succeeded_kinds.add(part)
         self._synced_ms[part] = self._context.clock.now_ms()
         if self._found.faults.pop(part, None) is not None:
             logger.info("mirror %s copies %s again", self._name, part)
@@ -403,7 +404,7 @@ class LinkRunner:
 
     def _topic_names(self) -> set[str]:
         state = self._context.state
-        return {state.topics[one.topic_id].name for one in state.topics_of_link(self._name)}
+        return {state.topics[topic.topic_id].name for topic in state.topics_of_link(self._name)}
 
     def _partition_counts(self, names: Collection[str]) -> dict[str, int]:
         copies, topics = mirroring(self._context, self._name), self._context.state.topics

@@ -1,4 +1,4 @@
-"""What belongs to a link in this cluster, and what is the cluster's own. Pure."""
+"""Divides this cluster's topics into those that a link mirrors and all others. Pure."""
 
 from __future__ import annotations
 
@@ -22,8 +22,9 @@ _ASIDE: Final = re.compile(r"^diverged-(\d+\.|\d*$)|\.stopped-([0-9a-f]{8})?$")
 
 
 def is_aside(name: str) -> bool:
-    """Return whether `--set-aside` or `--copy-anew` creates such a name, or it is a prefix only of
-    such names.
+    """Return whether this is the name of a topic that `--set-aside` or `--copy-anew` has renamed.
+
+    A prefix that matches only such names counts too.
     """
     return _ASIDE.search(name) is not None
 
@@ -39,6 +40,7 @@ class Scope:
     adopted: Collection[str] = ()
     """The topics in `mirrored` that this cluster had before a reversal."""
     others: Sequence[str] = ()
+    """The local topics that the link does not mirror, without internal topics."""
     served: Sequence[str] = ()
     """The topics in `others` that applications use, which excludes the audit log and the schemas.
     """
@@ -70,12 +72,17 @@ class Scope:
         groups: Collection[str] = (),
         is_reversal: bool = False,
     ) -> Scope:
-        """Return the link's scope: with `is_reversal`, after a reversal that follows
-        `new_topics`.
+        """Return the link's scope, as it is once `new_topics` are mirrored too.
+
+        With `is_reversal`, existing local topics in `new_topics` count as mirrored.
         """
         state = context.state
         states = {state.topics[t.topic_id].name: t.state for t in state.topics_of_link(link.name)}
-        mirrored = {name for name, one in states.items() if one is not MirrorState.PROMOTED}
+        mirrored = {
+            name
+            for name, mirror_state in states.items()
+            if mirror_state is not MirrorState.PROMOTED
+        }
         mirrored.update(name for name in new_topics if is_reversal or name not in state.topic_ids)
         adopted = {
             state.topics[copy.topic_id].name
@@ -87,19 +94,21 @@ class Scope:
             adopted = {*state.topic_ids}
         names = state.topic_ids.keys() - mirrored - {*INTERNAL_TOPICS}
         others = sorted(name for name in names if not is_aside(name))
-        own = context.audit_topic, context.schemas_topic
+        system_topics = context.audit_topic, context.schemas_topic
         links = state.mirror_links.values()
         return cls(
             mirrored=sorted(mirrored),
             adopted=adopted & mirrored,
             others=others,
-            served=[name for name in others if name not in own],
+            served=[name for name in others if name not in system_topics],
             groups=groups,
-            other_links=[one for one in links if one.name != link.name and not one.is_promoted],
+            other_links=[
+                other for other in links if other.name != link.name and not other.is_promoted
+            ],
             has_promoted=not is_reversal
             and any(
-                one.state is MirrorState.PROMOTED and LEFT_BEHIND not in one.notes
-                for one in state.topics_of_link(link.name)
+                copy.state is MirrorState.PROMOTED and LEFT_BEHIND not in copy.notes
+                for copy in state.topics_of_link(link.name)
             ),
         )
 

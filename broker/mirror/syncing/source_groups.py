@@ -61,7 +61,7 @@ class SourceGroups:
     forbidden: set[str] = field(default_factory=set)
     """The groups that the link's user may not describe."""
 
-    def sums(self) -> dict[tuple[str, str], int]:
+    def offset_sums(self) -> dict[tuple[str, str], int]:
         """Return the sums of the offsets by group and topic. They change while a group consumes."""
         sums: dict[tuple[str, str], int] = {}
         for group_id, commits in self.offsets.items():
@@ -72,7 +72,7 @@ class SourceGroups:
 
 def in_requests(items: Sequence[T]) -> list[list[T]]:
     starts = range(0, len(items), NAMES_PER_REQUEST)
-    return [[*items[at : at + NAMES_PER_REQUEST]] for at in starts]
+    return [[*items[start : start + NAMES_PER_REQUEST]] for start in starts]
 
 
 def ask_coordinators(
@@ -106,7 +106,7 @@ def ask_coordinators(
     # No broker lists a group that has no coordinator, and one that moves can escape both lists.
     if None in before or (before and before != _coordinators(cluster)):
         faults.append("some groups of the source have no coordinator at the moment")
-    return [one for one in results if not isinstance(one, Exception)]
+    return [result for result in results if not isinstance(result, Exception)]
 
 
 def read_groups(
@@ -124,15 +124,15 @@ def read_groups(
     reading = _Reading(is_wanted, has_topic, require_stable)
     found = reading.found
     ask_coordinators(cluster, reading.read, found.faults, checks_coordinators=checks_coordinators)
-    if reading.finished:
+    if reading.caught_up_partitions:
         # Kafka stores a start offset before the latest acknowledged records. A share group
         # without lag has finished all that the log had before the request.
-        ends = _stable_ends(cluster, {key for _, key in reading.finished}, found.faults)
-        again = _Reading(found.shares.__contains__, has_topic, require_stable)
-        ask_coordinators(cluster, again.read, found.faults, checks_coordinators=False)
-        found.faults += again.found.faults
-        found.offsets |= again.found.offsets
-        for group_id, key in again.finished:
+        ends = _stable_ends(cluster, {key for _, key in reading.caught_up_partitions}, found.faults)
+        second_reading = _Reading(found.shares.__contains__, has_topic, require_stable)
+        ask_coordinators(cluster, second_reading.read, found.faults, checks_coordinators=False)
+        found.faults += second_reading.found.faults
+        found.offsets |= second_reading.found.offsets
+        for group_id, key in second_reading.caught_up_partitions:
             commits = found.offsets[group_id]
             commits[key] = max(commits[key][0], ends.get(key) or 0), ""
     found.faults.sort()
@@ -167,7 +167,7 @@ def _coordinators(cluster: Cluster) -> list[int | None]:
     # The source logs each request that names a forbidden topic.
     names = [_OFFSETS_TOPIC] if _OFFSETS_TOPIC in cluster.topics else None
     topic = read_topics(cluster, names).found.get(_OFFSETS_TOPIC)
-    return [] if topic is None else [one.leader_id for one in topic.partitions]
+    return [] if topic is None else [partition.leader_id for partition in topic.partitions]
 
 
 def _stable_ends(
@@ -180,7 +180,7 @@ def _stable_ends(
     except (ClientError, ProtocolError) as error:
         faults.append(f"at the source, {sentence(error)}")
         return {}
-    return {key: one.offset for key, one in listed.items()}
+    return {key: result.offset for key, result in listed.items()}
 
 
 @dataclass(slots=True)
@@ -191,45 +191,47 @@ class _Reading:
     has_topic: Callable[[str], bool]
     require_stable: bool
     found: SourceGroups = field(default_factory=SourceGroups)
-    finished: list[tuple[str, TopicPartition]] = field(default_factory=list)
+    caught_up_partitions: list[tuple[str, TopicPartition]] = field(default_factory=list)
     """The partitions in which a share group has no lag."""
 
     def read(self, connection: Connection, listed: Sequence[ListedGroup]) -> None:
-        wanted = [one for one in listed if self.is_wanted(one.group_id)]
-        if others := [one.group_id for one in wanted if one.protocol_type != "share"]:
+        wanted = [group for group in listed if self.is_wanted(group.group_id)]
+        if others := [group.group_id for group in wanted if group.protocol_type != "share"]:
             self._read_commits(connection, others)
-        if shares := [one.group_id for one in wanted if one.protocol_type == "share"]:
+        if shares := [group.group_id for group in wanted if group.protocol_type == "share"]:
             self._read_shares(connection, shares)
 
     def _read_commits(self, connection: Connection, group_ids: Sequence[str]) -> None:
         for group_id, group in _fetch_offsets(connection, group_ids, self.require_stable):
             codes, commits = {group.error_code}, {}
             for topic in group.topics:
-                for one in topic.partitions if self.has_topic(topic.name) else ():
-                    codes.add(one.error_code)
-                    if one.committed_offset >= 0 and not one.error_code:
-                        key = topic.name, one.partition_index
-                        commits[key] = one.committed_offset, one.metadata or ""
+                for partition in topic.partitions if self.has_topic(topic.name) else ():
+                    codes.add(partition.error_code)
+                    if partition.committed_offset >= 0 and not partition.error_code:
+                        key = topic.name, partition.partition_index
+                        commits[key] = partition.committed_offset, partition.metadata or ""
             self._add(group_id, commits, codes)
 
     def _read_shares(self, connection: Connection, group_ids: Sequence[str]) -> None:
         self.found.shares.update(group_ids)
-        asked = [DescribeShareGroupOffsetsRequestGroup(one, None) for one in group_ids]
+        request_groups = [
+            DescribeShareGroupOffsetsRequestGroup(group_id, None) for group_id in group_ids
+        ]
         responses = connection.request_all(
             ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS,
-            [DescribeShareGroupOffsetsRequest(some) for some in in_requests(asked)],
+            [DescribeShareGroupOffsetsRequest(chunk) for chunk in in_requests(request_groups)],
             DescribeShareGroupOffsetsResponse,
         )
-        for group in (one for response in responses for one in response.groups):
+        for group in (group for response in responses for group in response.groups):
             codes, commits = {group.error_code}, {}
             for topic in group.topics:
-                for one in topic.partitions if self.has_topic(topic.topic_name) else ():
-                    codes.add(one.error_code)
-                    if one.start_offset >= 0 and not one.error_code:
-                        key = topic.topic_name, one.partition_index
-                        commits[key] = one.start_offset, ""
-                        if not one.lag:
-                            self.finished.append((group.group_id, key))
+                for partition in topic.partitions if self.has_topic(topic.topic_name) else ():
+                    codes.add(partition.error_code)
+                    if partition.start_offset >= 0 and not partition.error_code:
+                        key = topic.topic_name, partition.partition_index
+                        commits[key] = partition.start_offset, ""
+                        if not partition.lag:
+                            self.caught_up_partitions.append((group.group_id, key))
             self._add(group.group_id, commits, codes)
 
     def _add(self, group_id: str, commits: Commits, codes: set[int]) -> None:
@@ -253,15 +255,17 @@ def _fetch_offsets(
     key = ApiKey.OFFSET_FETCH
     if not connection.serves(key, _FETCH_WITH_GROUPS):
         is_stable = require_stable and connection.version_of(key) >= _FETCH_WITH_STABLE
-        requests = [OffsetFetchRequest(one, None, require_stable=is_stable) for one in group_ids]
+        requests = [
+            OffsetFetchRequest(group_id, None, require_stable=is_stable) for group_id in group_ids
+        ]
         responses = connection.request_all(key, requests, OffsetFetchResponse)
         return [*zip(group_ids, responses, strict=True)]
-    asked = [OffsetFetchRequestGroup(one, topics=None) for one in group_ids]
+    request_groups = [OffsetFetchRequestGroup(group_id, topics=None) for group_id in group_ids]
     requests = [
-        OffsetFetchRequest(groups=some, require_stable=require_stable)
-        for some in in_requests(asked)
+        OffsetFetchRequest(groups=chunk, require_stable=require_stable)
+        for chunk in in_requests(request_groups)
     ]
     responses = connection.request_all(
         key, requests, OffsetFetchResponse, version=_FETCH_WITH_GROUPS
     )
-    return [(one.group_id, one) for response in responses for one in response.groups]
+    return [(group.group_id, group) for response in responses for group in response.groups]

@@ -36,7 +36,7 @@ class ActiveGroup:
 
 def read_members(connection: Connection, listed: Sequence[ListedGroup]) -> list[ActiveGroup]:
     """Return the groups of one coordinator that have members, except forbidden groups."""
-    unknown = [one.group_id for one in listed if one.group_state not in IDLE_GROUP_STATES]
+    unknown = [group.group_id for group in listed if group.group_state not in IDLE_GROUP_STATES]
     active = []
     for key in _DESCRIBING:
         try:
@@ -63,7 +63,7 @@ def _describe(connection: Connection, key: ApiKey, group_ids: Sequence[str]) -> 
     classes.
     """
     spec: Any = api_spec(key)
-    requests = [spec.request_type(some) for some in in_requests(group_ids)]
+    requests = [spec.request_type(chunk) for chunk in in_requests(group_ids)]
     responses = connection.request_all(key, requests, spec.response_type)
     return [group for response in responses for group in response.groups]
 
@@ -73,7 +73,9 @@ def _active(key: ApiKey, group: Any) -> ActiveGroup:
         topics = frozenset(_assigned_topics(key, group))
     except DecodeError:  # a client chooses these bytes
         topics = frozenset()
-    members = (f"{one.client_id} at {one.client_host.lstrip('/')}" for one in group.members)
+    members = (
+        f"{member.client_id} at {member.client_host.lstrip('/')}" for member in group.members
+    )
     return ActiveGroup(group.group_id, group.group_state == "Stable", frozenset(members), topics)
 
 
@@ -81,10 +83,10 @@ def _assigned_topics(key: ApiKey, group: Any) -> Iterator[str]:
     if key is ApiKey.STREAMS_GROUP_DESCRIBE:
         for part in (group.topology and group.topology.subtopologies) or ():
             yield from part.source_topics
-            yield from (one.name for one in part.repartition_source_topics)
+            yield from (topic.name for topic in part.repartition_source_topics)
     elif key is not ApiKey.DESCRIBE_GROUPS:
         for member in group.members:
-            yield from (one.topic_name for one in member.assignment.topic_partitions)
+            yield from (topic.topic_name for topic in member.assignment.topic_partitions)
     elif group.protocol_type == PROTOCOL_TYPE:
         for member in group.members:
             yield from (name for name, _ in decode_assignment(member.member_assignment))

@@ -87,7 +87,7 @@ _OWN_TOPIC: Final = re.compile("|".join(map(fnmatch.translate, OWN_TOPICS)))
 
 
 def _settings_with(rule: OnMirror) -> tuple[str, ...]:
-    return tuple(name for name, one in TOPIC_SETTINGS.items() if one.mirror is rule)
+    return tuple(name for name, setting in TOPIC_SETTINGS.items() if setting.mirror is rule)
 
 
 _ALWAYS_SET: Final = _settings_with(OnMirror.FOLLOW_ALWAYS)
@@ -100,7 +100,7 @@ class SourceSettings:
     """The values that apply to a topic at the source, and the names of its own settings."""
 
     values: Mapping[str, str]
-    own: Collection[str] = ()
+    overridden_keys: Collection[str] = ()
 
     @property
     def is_retention_suspended(self) -> bool:
@@ -112,16 +112,16 @@ class SourceSettings:
 
 @dataclass(slots=True)
 class TopicPlan:
-    """What one round changes. Texts are reasons, by topic name."""
+    """The topics that one sync round creates, updates or skips, with the reasons by topic name."""
 
     new: list[NewMirror] = field(default_factory=list)
-    followed: dict[str, Followed] = field(default_factory=dict)
+    updates: dict[str, Followed] = field(default_factory=dict)
     skipped: dict[str, str] = field(default_factory=dict)
     """Selected topics that have no copy."""
     errors: dict[str, str] = field(default_factory=dict)
     """Copies that cannot follow at present."""
     notes: Notes = field(default_factory=Notes)
-    unpaired: Differences = field(default_factory=lambda: Differences(TOPICS))
+    one_sided_topics: Differences = field(default_factory=lambda: Differences(TOPICS))
     """The topics that only one side has, although nothing fails."""
 
 
@@ -134,8 +134,9 @@ def is_selected(context: MirrorContext, link: MirrorLink, topic: TopicDescriptio
 
 
 def _is_sources_own(link: MirrorLink, name: str) -> bool:
-    """Return whether the topic is the source's own or set aside, and the link does not name it
-    exactly.
+    """Return whether the topic is a system topic of the source, or a renamed former copy.
+
+    Returns False if the link names the topic exactly.
     """
     return name not in link.topics and (is_aside(name) or _OWN_TOPIC.match(name) is not None)
 
@@ -144,9 +145,9 @@ def mirroring(context: MirrorContext, link_name: str) -> dict[str, MirroredTopic
     """Return the topics that a link follows at present, by name."""
     state = context.state
     return {
-        state.topics[one.topic_id].name: one
-        for one in state.topics_of_link(link_name)
-        if one.state is MirrorState.MIRRORING
+        state.topics[topic.topic_id].name: topic
+        for topic in state.topics_of_link(link_name)
+        if topic.state is MirrorState.MIRRORING
     }
 
 
@@ -165,19 +166,23 @@ def read_settings(cluster: Cluster, names: Sequence[str]) -> dict[str, SourceSet
         names, "the source does not report its cleanup.policy"
     )
     resources = [DescribeConfigsResource(ResourceKind.TOPIC, name, None) for name in names]
-    requests = [DescribeConfigsRequest(some) for some in in_requests(resources)]
+    requests = [DescribeConfigsRequest(chunk) for chunk in in_requests(resources)]
     connection = cluster.control()
     for response in connection.request_all(
         ApiKey.DESCRIBE_CONFIGS, requests, DescribeConfigsResponse
     ):
-        for one in response.results:
-            name = one.resource_name
-            values = {each.name: each.value for each in one.configs if each.value is not None}
-            if one.error_code:
-                found[name] = _reason(one.error_code, name, "DescribeConfigs")
+        for result in response.results:
+            name = result.resource_name
+            values = {
+                config.name: config.value for config in result.configs if config.value is not None
+            }
+            if result.error_code:
+                found[name] = _reason(result.error_code, name, "DescribeConfigs")
             elif "cleanup.policy" in values:
-                own = {each.name for each in one.configs if each.config_source == _OWN_SETTING}
-                found[name] = SourceSettings(values, own & values.keys())
+                own_keys = {
+                    config.name for config in result.configs if config.config_source == _OWN_SETTING
+                }
+                found[name] = SourceSettings(values, own_keys & values.keys())
     return found
 
 
@@ -210,7 +215,9 @@ def followed_settings(
             values[key] = "-1"
     differing = [key for key in _SET_IF_DIFFERENT if values.get(key) != defaults[key]]
     settings = {}
-    for key in sorted(filter(is_followed, values.keys() & {*source.own, *_ALWAYS_SET, *differing})):
+    for key in sorted(
+        filter(is_followed, values.keys() & {*source.overridden_keys, *_ALWAYS_SET, *differing})
+    ):
         # With an unknown policy, the controller must refuse the topic.
         if key in _ALWAYS_SET or topic_config_fault(key, values[key]) is None:
             settings[key] = TOPIC_CONFIGS[key].canonical(values[key])
@@ -231,7 +238,7 @@ def new_mirror(
 ) -> NewMirror:
     configs = followed_settings(topic.name, source, defaults, notes)
     for key in _SET_AT_FIRST:
-        if key in source.own and topic_config_fault(key, source.values[key]) is None:
+        if key in source.overridden_keys and topic_config_fault(key, source.values[key]) is None:
             configs[key] = TOPIC_CONFIGS[key].canonical(source.values[key])
     text = source.values.get(MIN_INSYNC_REPLICAS, "")
     min_isr = int(text) if text.isdecimal() else 1
@@ -295,35 +302,35 @@ class TopicSync:
             await admin.change_topics(stopped)
         plan = await self.plan(link, source, listed)
         if before_creation is not None:
-            await before_creation([one.name for one in plan.new])
+            await before_creation([topic.name for topic in plan.new])
         # Consumers need the schemas to read the records.
-        schemas = [one for one in plan.new if one.name == self._context.schemas_topic]
-        for some in (schemas, [one for one in plan.new if one not in schemas]):
-            for name, error in (await admin.create_topics(link.name, some)).items():
+        schemas = [topic for topic in plan.new if topic.name == self._context.schemas_topic]
+        for chunk in (schemas, [topic for topic in plan.new if topic not in schemas]):
+            for name, error in (await admin.create_topics(link.name, chunk)).items():
                 plan.skipped[name] = sentence(error)
         now_ms, defaults = self._context.clock.now_ms(), local_defaults(self._context)
-        for name in plan.followed.keys() - drained:
-            one = plan.followed[name]
+        for name in plan.updates.keys() - drained:
+            change = plan.updates[name]
             present = {**defaults, **self._context.state.configs.get((TOPIC, name), {})}
             since_ms, rounds = delayed.get(name, (now_ms, 1))
             is_early = rounds < DELETING_ROUNDS_MIN or now_ms - since_ms < DELETING_MS_MIN
-            if is_early and one.configs is not None and _deletes_more(one.configs, present):
+            if is_early and change.configs is not None and _deletes_more(change.configs, present):
                 self._delayed[name] = since_ms, rounds + 1
                 plan.notes.add("Settings that delete more records follow in a moment: {}.", name)
-                plan.followed[name] = replace(one, configs=None)
-                if not one.partition_count:
-                    del plan.followed[name]
-        if plan.followed:  # the settings of a recreated topic could delete the former one's records
-            latest = (await source.topics(plan.followed)).found
-            plan.followed = {
-                name: one
-                for name, one in plan.followed.items()
+                plan.updates[name] = replace(change, configs=None)
+                if not change.partition_count:
+                    del plan.updates[name]
+        if plan.updates:  # the settings of a recreated topic could delete the former one's records
+            latest = (await source.topics(plan.updates)).found
+            plan.updates = {
+                name: change
+                for name, change in plan.updates.items()
                 if name in latest and latest[name].topic_id == listed.found[name].topic_id
             }
-        refused = await admin.follow([*plan.followed.values()])
-        for name, one in plan.followed.items():
-            if one.topic_id in refused:
-                plan.errors[name] = sentence(refused[one.topic_id])
+        refused = await admin.follow([*plan.updates.values()])
+        for name, change in plan.updates.items():
+            if change.topic_id in refused:
+                plan.errors[name] = sentence(refused[change.topic_id])
         return plan
 
     async def list_topics(self, link: MirrorLink, source: Source) -> SourceTopics:
@@ -332,7 +339,11 @@ class TopicSync:
         Only a request by name distinguishes a deleted topic from a forbidden one.
         """
         listed = await source.topics()
-        named = {one for one in link.topics if {*one}.isdisjoint("*?[") and link.selects_topic(one)}
+        named = {
+            pattern
+            for pattern in link.topics
+            if {*pattern}.isdisjoint("*?[") and link.selects_topic(pattern)
+        }
         if absent := named.union(mirroring(self._context, link.name)) - listed.found.keys():
             more = await source.topics(absent)
             listed.found.update(more.found)
@@ -348,27 +359,29 @@ class TopicSync:
             elif name in context.state.topic_ids or not link.selects_topic(name):
                 continue
             elif code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
-                plan.unpaired.add("The source does not have these topics yet: {}.", name)
+                plan.one_sided_topics.add("The source does not have these topics yet: {}.", name)
             else:
                 plan.skipped[name] = _why_absent(listed, name)
         for name, topic in paced(listed.found.items()):
             if name not in copies and not is_selected(context, link, topic):
                 if link.selects_topic(name) and _is_sources_own(link, name):
-                    plan.unpaired.add("The link leaves out the source's own topics: {}.", name)
+                    plan.one_sided_topics.add(
+                        "The link leaves out the source's own topics: {}.", name
+                    )
                 continue
             if name in copies or name not in context.state.topic_ids:
                 wanted.append(name)
             elif reason := self._why_taken(link, name):
                 plan.skipped[name] = reason
         lacking = {*Scope.of(context, link).served} - listed.found.keys()
-        plan.unpaired.add(
+        plan.one_sided_topics.add(
             "Only this cluster has these topics: {}.", *filter(link.selects_topic, lacking)
         )
         defaults = local_defaults(context)
-        for at in range(0, len(wanted), _TOPICS_PER_CALL):
-            some = wanted[at : at + _TOPICS_PER_CALL]
-            settings = await source.call(read_settings, some)
-            for name in paced(some):
+        for start in range(0, len(wanted), _TOPICS_PER_CALL):
+            chunk = wanted[start : start + _TOPICS_PER_CALL]
+            settings = await source.call(read_settings, chunk)
+            for name in paced(chunk):
                 if isinstance(found := settings[name], str):
                     (plan.errors if name in copies else plan.skipped)[name] = found
                 self._plan_topic(plan, link, listed.found[name], found, copies.get(name), defaults)
@@ -384,7 +397,7 @@ class TopicSync:
         defaults: Mapping[str, str],
     ) -> None:
         state, name, notes = self._context.state, topic.name, plan.notes
-        own = state.configs.get((TOPIC, name), {})
+        local_configs = state.configs.get((TOPIC, name), {})
         if copy is None:
             if isinstance(settings, str):
                 return
@@ -398,12 +411,14 @@ class TopicSync:
             if (local := state.topics.get(copy.topic_id)) is None or is_recreated(copy, topic):
                 return
             factor = local.replication_factor
-            configs = present = {key: value for key, value in own.items() if is_followed(key)}
+            configs = present = {
+                key: value for key, value in local_configs.items() if is_followed(key)
+            }
             if not isinstance(settings, str):
                 configs = followed_settings(name, settings, defaults, notes)
             has_grown = len(topic.partitions) > len(local.partitions)
             if has_grown or configs != present:
-                plan.followed[name] = Followed(
+                plan.updates[name] = Followed(
                     copy.topic_id,
                     partition_count=len(topic.partitions) if has_grown else 0,
                     configs=None if configs == present else configs,
@@ -417,7 +432,11 @@ class TopicSync:
                 "unlimited retention. If you open them for writes first, set their retention: {}.",
                 name,
             )
-        if not isinstance(settings, str) and is_tiered(settings.values) and not is_tiered(own):
+        if (
+            not isinstance(settings, str)
+            and is_tiered(settings.values)
+            and not is_tiered(local_configs)
+        ):
             notes.add(
                 "These topics are tiered at the source. Here all their records are on the brokers' "
                 "disks, unless you set remote.storage.enable: {}.",
@@ -438,8 +457,9 @@ class TopicSync:
         return f"{owner} a topic of that name; delete it here"
 
     def _returned(self, link: MirrorLink, listed: SourceTopics) -> list[MirroredTopic]:
-        """Return the copies of deleted topics that the source has recreated. They can be copied
-        anew.
+        """Return the stopped copies whose deleted topics the source has recreated.
+
+        An operator can then restart them with `--copy-anew`.
         """
         state, returned = self._context.state, []
         for copy in state.topics_of_link(link.name):
@@ -473,7 +493,7 @@ def _deletes_more(new: Mapping[str, str], old: Mapping[str, str]) -> bool:
 
     Retention pauses in a copy, so a change that ends compaction never counts.
     """
-    before, after = (one.get("cleanup.policy", "") for one in (old, new))
+    before, after = (configs.get("cleanup.policy", "") for configs in (old, new))
     if ("compact" in before) != ("compact" in after):
         return "compact" in after
     limits = [(int(new[key]), int(old.get(key, -1))) for key in _RETENTION]
@@ -483,7 +503,7 @@ def _deletes_more(new: Mapping[str, str], old: Mapping[str, str]) -> bool:
 
 def _replication_factor(topic: TopicDescription) -> int:
     """Return the lowest replica count of any partition, since a moving partition has more."""
-    return min((len(one.replicas) for one in topic.partitions), default=1)
+    return min((len(partition.replicas) for partition in topic.partitions), default=1)
 
 
 def _factor_here(context: MirrorContext, topic: TopicDescription) -> int:
@@ -501,7 +521,7 @@ def first_leader_epoch(topics: Iterable[TopicDescription]) -> int:
     The margin also covers Metadata below version 9, which reports too low epochs during a
     reassignment.
     """
-    leader_epochs = [one.leader_epoch for topic in topics for one in topic.partitions]
+    leader_epochs = [partition.leader_epoch for topic in topics for partition in topic.partitions]
     return max([0, *leader_epochs]) + LEADER_EPOCH_MARGIN
 
 

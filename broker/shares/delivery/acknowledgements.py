@@ -1,4 +1,4 @@
-"""What a member reports about its records, and the check of that report (KIP-932, KIP-1222)."""
+"""Parses and validates the acknowledgements of share consumers (KIP-932, KIP-1222)."""
 
 from __future__ import annotations
 

@@ -120,7 +120,9 @@ class LoadedPartitions:
         return rules
 
     def close(self) -> None:
-        for partition in [one for group in self.by_group.values() for one in group.values()]:
+        for partition in [
+            partition for group in self.by_group.values() for partition in group.values()
+        ]:
             partition.close(ProtocolError(ErrorCode.NOT_LEADER_OR_FOLLOWER, "the broker stops"))
 
 

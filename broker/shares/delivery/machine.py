@@ -36,7 +36,7 @@ _ARCHIVED: Final = DeliveryState.ARCHIVED
 
 @dataclass(slots=True)
 class Counts:
-    """Numbers of records. They never fall. The partitions of a topic share one object."""
+    """Counters of records by outcome, for metrics. The partitions of a topic share one object."""
 
     acquired: int = 0
     accepted: int = 0
@@ -58,6 +58,7 @@ class Offer(NamedTuple):
     """
     records_max: int
     is_suspect: bool = False
+    """Whether these records have failed so often that they are delivered apart from others."""
 
 
 class Acquired(NamedTuple):
@@ -69,7 +70,7 @@ class Acquired(NamedTuple):
 
 
 class Write(NamedTuple):
-    """All changes that are not known to be stored."""
+    """One write to the share coordinator, with all changes that are not known to be stored."""
 
     number: int
     start_offset: int
@@ -123,7 +124,7 @@ class ShareMachine:
             if (first := next(filter(_is_available, following), None)) is None:
                 self._may_redeliver = False
             elif rules.is_suspect(first.delivery_count):
-                suspects = min(records_max, first.suspects or first.size)
+                suspects = min(records_max, first.suspect_run_size or first.size)
                 records_max = rules.suspects_max(first.delivery_count, suspects)
                 return Offer(first.first_offset, first.first_offset, records_max, is_suspect=True)
             else:
@@ -167,7 +168,7 @@ class ShareMachine:
         runs = self.runs
         if offer.is_suspect:
             (run,) = runs.overlapping(offer.offset, offer.offset)
-            run.suspects = run.suspects or run.size
+            run.suspect_run_size = run.suspect_run_size or run.size
         acquired: list[Acquired] = []
         for first_offset, last_offset, is_deliverable in choose_spans(
             batches,

@@ -81,7 +81,7 @@ class Waiter(Protocol):
 
 
 class Host(Protocol):
-    """What the share partitions of a broker have in common."""
+    """The services of the broker that a share partition uses."""
 
     states: ShareStates
     dead_letters: DeadLetters
@@ -276,7 +276,7 @@ class SharePartition:
         if machine is None:
             raise not_locked(ranges[0].first_offset)
         machine.acknowledge(owner, ranges, rules, now_ms)
-        renewals = sum(one.type is AcknowledgeType.RENEW for one in ranges)
+        renewals = sum(acknowledgement.type is AcknowledgeType.RENEW for acknowledgement in ranges)
         if renewals:
             self._expire_at(now_ms + rules.lock_duration_ms)
         if renewals == len(ranges):
@@ -362,7 +362,11 @@ class SharePartition:
 
     def _unload_if_idle(self) -> None:
         has_work = self.waiters or self._lock_timer or self._archiving or not self.stored.is_settled
-        if has_work or self._was_used or any(one.is_fetching for one in self.subscribers):
+        if (
+            has_work
+            or self._was_used
+            or any(subscriber.is_fetching for subscriber in self.subscribers)
+        ):
             self._was_used = False
             self._idle_timer = self._loop.call_later(IDLE_MS / 1000, self._unload_if_idle)
         else:

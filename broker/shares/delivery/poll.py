@@ -1,4 +1,4 @@
-"""The fetching half of a request: acquires records, and waits for them if there are none."""
+"""Serves a ShareFetch request: acquires records, and waits for them if there are none."""
 
 from __future__ import annotations
 
@@ -85,10 +85,12 @@ class Poll:
         if is_due:
             # Confirm some early. Otherwise each partition would cause a pass over all of them.
             age_ms_max = min(age_ms_max, CONFIRMED_MS_MAX // 2)
-        if is_all := is_due or reader != session.reader:
-            session.reader, session.confirmed_ms = reader, self._began_ms
-        self.rank, session.watch = next(_ranks), self._watch
-        self._open_in_parts(iter(session.to_read(is_all=is_all)), self._began_ms - age_ms_max)
+        if is_all := is_due or reader != session.access_version:
+            session.access_version, session.confirmed_ms = reader, self._began_ms
+        self.rank, session.add_to_fetch = next(_ranks), self._watch
+        self._open_in_parts(
+            iter(session.partitions_to_read(is_all=is_all)), self._began_ms - age_ms_max
+        )
 
     def _watch(self, partition: SharePartition, entry: SessionPartition) -> None:
         self._open[partition] = entry
@@ -101,8 +103,10 @@ class Poll:
             )
             return
         if self._gathering_ms_max > 0 and not self._has_news:
-            unconfirmed = (one for one in self._open if not self._is_confirmed(one))
-            self._awaited = {one for one in unconfirmed if one.error is None}
+            unconfirmed = (
+                partition for partition in self._open if not self._is_confirmed(partition)
+            )
+            self._awaited = {partition for partition in unconfirmed if partition.error is None}
         if not self._awaited:
             self._poll_in_parts([*self._open], self._wait)
             return
@@ -158,7 +162,7 @@ class Poll:
             if entry.must_report and self._is_confirmed(partition):
                 entry.must_report = self._result(entry).fetch_error is not None
         self._session.fetched_ms = self._loaded.clock.now_ms()
-        self._session.interrupt = self._session.watch = None
+        self._session.interrupt = self._session.add_to_fetch = None
         self._on_done()
 
     def _open_some(self, entries: Iterator[SessionPartition], confirmed_ms_min: int) -> bool:
@@ -197,20 +201,20 @@ class Poll:
     def _is_confirmed(self, partition: SharePartition) -> bool:
         return partition.stored.confirmed_round >= (self._open[partition].awaited_round or 1)
 
-    def _poll_in_parts(self, rest: list[SharePartition], then: Callable[[], None]) -> None:
+    def _poll_in_parts(self, remaining: list[SharePartition], then: Callable[[], None]) -> None:
         """Poll until a part has records, and then call `then`."""
-        part, rest = rest[:POLLED_PER_TURN], rest[POLLED_PER_TURN:]
+        part, remaining = remaining[:POLLED_PER_TURN], remaining[POLLED_PER_TURN:]
         self._poll_each(part)
         self._acquire_if_enough()
         if self._is_done:
             return
-        if self._has_records or not rest:
+        if self._has_records or not remaining:
             then()
             return
         for partition in part:
             if partition in self._open:
                 partition.waiters[self] = None
-        self._timer = asyncio.get_running_loop().call_soon(self._poll_in_parts, rest, then)
+        self._timer = asyncio.get_running_loop().call_soon(self._poll_in_parts, remaining, then)
 
     def _poll_each(self, partitions: Iterable[SharePartition]) -> None:
         for partition in partitions:
@@ -268,8 +272,12 @@ class Poll:
         self._poll_in_parts([*self._open], self._end_or_wait_longer)
 
     def _end_or_wait_longer(self) -> None:
-        unconfirmed = [entry for one, entry in self._open.items() if not self._is_confirmed(one)]
-        if self._has_news or not (unconfirmed or any(one.is_reading for one in self._open)):
+        unconfirmed = [
+            entry for partition, entry in self._open.items() if not self._is_confirmed(partition)
+        ]
+        if self._has_news or not (
+            unconfirmed or any(partition.is_reading for partition in self._open)
+        ):
             self.finish()
         elif self._overtime_ms < OVERTIME_MS_MAX:
             delay_ms = min(self._overtime_ms + 2, 250)

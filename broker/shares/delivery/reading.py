@@ -1,4 +1,4 @@
-"""What a share partition reads from the log: the headers of batches, and old batches to check them.
+"""Reads batch headers from the log for a share partition, and checks old batches for damage.
 
 These functions change nothing, so `storage.vfs.from_cache` may end them at any read.
 """
@@ -38,7 +38,7 @@ _LAST: Final = itemgetter(1)
 
 @dataclass(slots=True)
 class Budget:
-    """What still fits into a response."""
+    """The records, bytes and batches that still fit into a ShareFetch response."""
 
     records: int
     size: int

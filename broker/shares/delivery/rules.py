@@ -44,33 +44,35 @@ class Rules:
         return max(2, (self.delivery_count_limit + 1) // 2)
 
 
-def group_rules(broker: ShareSettings, own: Mapping[str, str], *, has_dead_letters: bool) -> Rules:
-    """Apply a group's `own` settings. The broker's bounds may have changed since they were set."""
+def group_rules(
+    broker: ShareSettings, overrides: Mapping[str, str], *, has_dead_letters: bool
+) -> Rules:
+    """Return a group's rules, with its `overrides` clamped to the broker's current bounds."""
 
-    def number(name: str, default: int, lowest: int, highest: int) -> int:
-        return min(max(int(own[name]), lowest), highest) if name in own else default
+    def clamped_value(name: str, default: int, lowest: int, highest: int) -> int:
+        return min(max(int(overrides[name]), lowest), highest) if name in overrides else default
 
     return Rules(
-        lock_duration_ms=number(
+        lock_duration_ms=clamped_value(
             names.SHARE_RECORD_LOCK_DURATION_MS,
             broker.lock_duration_ms,
             broker.lock_duration_ms_min,
             broker.lock_duration_ms_max,
         ),
-        delivery_count_limit=number(
+        delivery_count_limit=clamped_value(
             names.SHARE_DELIVERY_COUNT_LIMIT,
             broker.delivery_count_limit,
             broker.delivery_count_limit_min,
             broker.delivery_count_limit_max,
         ),
-        in_flight_records_max=number(
+        in_flight_records_max=clamped_value(
             names.SHARE_PARTITION_MAX_RECORD_LOCKS,
             broker.record_locks,
             broker.record_locks_min,
             broker.record_locks_max,
         ),
-        may_renew=own.get(names.SHARE_RENEW_ACKNOWLEDGE_ENABLE) != "false",
+        may_renew=overrides.get(names.SHARE_RENEW_ACKNOWLEDGE_ENABLE) != "false",
         has_dead_letters=has_dead_letters,
-        committed_only=own.get(names.SHARE_ISOLATION_LEVEL) == "read_committed",
-        auto_offset_reset=own.get(names.SHARE_AUTO_OFFSET_RESET, "latest"),
+        committed_only=overrides.get(names.SHARE_ISOLATION_LEVEL) == "read_committed",
+        auto_offset_reset=overrides.get(names.SHARE_AUTO_OFFSET_RESET, "latest"),
     )

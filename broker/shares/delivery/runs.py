@@ -36,8 +36,8 @@ class Run:
     """The number of the first write that contains this state. None once the state is stored."""
     cause: DeadLetterCause | None = None
     """Why the records are given up. It is None unless the state is ARCHIVING."""
-    suspects: int = 0
-    """The size of the run when its first part was delivered as suspect; 0 before. Not stored."""
+    suspect_run_size: int = 0
+    """The run's size when it was first delivered apart after failures, or 0. Not stored."""
 
     @property
     def size(self) -> int:
@@ -117,7 +117,7 @@ class Runs:
             run.expires_ms,
             run.awaited_write,
             run.cause,
-            run.suspects,
+            run.suspect_run_size,
         )
         run.last_offset = offset - 1
         runs.insert(position + 1, upper)

@@ -59,7 +59,7 @@ class SessionPartition:
 
     @property
     def is_fetching(self) -> bool:
-        return self.session.watch is not None
+        return self.session.add_to_fetch is not None
 
     def make_idle(self, partition: SharePartition) -> None:
         session = self.session
@@ -71,8 +71,8 @@ class SessionPartition:
         session = self.session
         if self not in session.changed:
             session.changed[self] = None
-            if session.watch is not None:
-                session.watch(partition, self)
+            if session.add_to_fetch is not None:
+                session.add_to_fetch(partition, self)
 
     def unsubscribe(self) -> None:
         if self.partition is not None:
@@ -96,18 +96,18 @@ class ShareSession:
     partitions: dict[ShareKey, SessionPartition] = field(default_factory=dict)
     changed: dict[SessionPartition, None] = field(default_factory=dict)
     ranks: Iterator[int] = field(default_factory=count)
-    reader: Hashable = None
+    access_version: Hashable = None
     """The rights and settings with which the idle partitions were read."""
     confirmed_ms: int = 0
     """The state of every idle partition was confirmed at this time or later."""
-    watch: Callable[[SharePartition, SessionPartition], None] | None = None
+    add_to_fetch: Callable[[SharePartition, SessionPartition], None] | None = None
     """Adds a partition to the fetch in progress."""
     fetched_ms: int = 0
     """When the latest fetch ended."""
     interrupt: Callable[[], None] | None = None
     """Makes the request in progress respond without records."""
 
-    def to_read(self, *, is_all: bool) -> list[SessionPartition]:
+    def partitions_to_read(self, *, is_all: bool) -> list[SessionPartition]:
         """Return the changed partitions, or all with `is_all`, in the order of serving."""
         entries = sorted(
             self.partitions.values() if is_all else self.changed, key=attrgetter("rank")
@@ -217,14 +217,16 @@ class ShareSessions:
             for entry in before.difference(partitions.values()):
                 entry.unsubscribe()
                 session.changed.pop(entry, None)
-            session.changed.update({one: None for one in partitions.values() if one not in before})
+            session.changed.update(
+                {entry: None for entry in partitions.values() if entry not in before}
+            )
         session.partitions = partitions
         self._partitions.add(session.owner, added)
 
     def _unbind(self, session: ShareSession) -> None:
-        of_connection = self._by_connection[session.connection_id]
-        del of_connection[session.member]
-        if not of_connection:
+        connection_sessions = self._by_connection[session.connection_id]
+        del connection_sessions[session.member]
+        if not connection_sessions:
             del self._by_connection[session.connection_id]
 
 

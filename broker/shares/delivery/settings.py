@@ -10,7 +10,7 @@ from storage.process.setting_fields import run_time_setting, setting
 
 @dataclass(frozen=True, slots=True)
 class ShareSettings:
-    """Three defaults that a group can override, each with the bounds of the group's value."""
+    """The broker's defaults for share groups, and the bounds of each group's own values."""
 
     lock_duration_ms: int = setting(
         "group.share.record.lock.duration.ms",

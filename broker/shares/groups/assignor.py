@@ -49,11 +49,11 @@ def _pools(
     subscriptions: Mapping[str, tuple[str, ...]], topics: Mapping[str, tuple[Uuid, int]]
 ) -> dict[tuple[str, ...], list[_Partition]]:
     """Return the partitions for each set of subscribers. The smallest sets come first."""
-    alike: dict[tuple[str, ...], list[str]] = {}
+    by_subscription: dict[tuple[str, ...], list[str]] = {}
     for member_id in sorted(subscriptions):
-        alike.setdefault(subscriptions[member_id], []).append(member_id)
+        by_subscription.setdefault(subscriptions[member_id], []).append(member_id)
     subscribers: dict[str, list[str]] = {}
-    for names, member_ids in alike.items():
+    for names, member_ids in by_subscription.items():
         for name in paced(names):
             if name in topics and topics[name][1]:
                 subscribers.setdefault(name, []).extend(member_ids)
@@ -70,13 +70,13 @@ def _assign_pool(
     partitions: list[_Partition], former: Mapping[str, list[_Partition]]
 ) -> dict[str, list[_Partition]]:
     """Assign one pool. The first members of `former` are preferred for a larger share."""
-    sharing = -(-len(former) // len(partitions))
-    quota, larger_count = divmod(sharing * len(partitions), len(former))
-    capacity = dict.fromkeys(partitions, sharing)
+    members_per_partition = -(-len(former) // len(partitions))
+    quota, larger_count = divmod(members_per_partition * len(partitions), len(former))
+    capacity = dict.fromkeys(partitions, members_per_partition)
     shares: dict[str, list[_Partition]] = {member_id: [] for member_id in former}
-    unused = {member_id: iter(its) for member_id, its in former.items()}
+    unused = {member_id: iter(member_partitions) for member_id, member_partitions in former.items()}
 
-    def keep(member_id: str, count: int) -> int:
+    def keep_former(member_id: str, count: int) -> int:
         kept = list(islice((p for p in paced(unused[member_id]) if capacity[p]), count))
         for partition in kept:
             capacity[partition] -= 1
@@ -84,9 +84,9 @@ def _assign_pool(
         return len(kept)
 
     for member_id in sorted(former, key=lambda member_id: len(former[member_id])):
-        keep(member_id, quota)
+        keep_former(member_id, quota)
     for member_id in former:
-        larger_count -= keep(member_id, min(larger_count, 1))
+        larger_count -= keep_former(member_id, min(larger_count, 1))
     # Shared partitions imply a quota of 1, so filling a quota never repeats a partition.
     free = (partition for partition, count in paced(capacity.items()) for _ in range(count))
     short = deque(share for share in shares.values() if len(share) < quota)
@@ -98,6 +98,6 @@ def _assign_pool(
     # A free partition has fewer than `sharing` members, and at least that many candidates remain.
     candidates = [share for share in shares.values() if len(share) == quota]
     for partition in free:
-        place = next(i for i, share in enumerate(candidates) if partition not in share)
-        candidates.pop(place).append(partition)
+        position = next(i for i, share in enumerate(candidates) if partition not in share)
+        candidates.pop(position).append(partition)
     return shares

@@ -225,10 +225,10 @@ async def _call(
 ) -> dict[ShareKey, ResultT]:
     """Call `method` for each key. Raises any error but `harmless`, once no call is in flight."""
     results = {}
-    rest = iter(keys)
-    while some := list(islice(rest, CALLS_MAX)):
-        outcomes = await asyncio.gather(*map(method, some), return_exceptions=True)
-        for key, outcome in zip(some, outcomes, strict=True):
+    remaining = iter(keys)
+    while chunk := list(islice(remaining, CALLS_MAX)):
+        outcomes = await asyncio.gather(*map(method, chunk), return_exceptions=True)
+        for key, outcome in zip(chunk, outcomes, strict=True):
             if not isinstance(outcome, BaseException):
                 results[key] = outcome
             elif not isinstance(outcome, ProtocolError) or outcome.code is not harmless:

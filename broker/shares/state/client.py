@@ -147,14 +147,14 @@ class ShareStateClient(Submitter):
             for queued in sent:
                 settle(queued.future, _unavailable("the request was abandoned"))
             raise
-        again, reason = [], None
+        retried, reason = [], None
         for queued, outcome in zip(sent, outcomes, strict=True):
             if isinstance(outcome, ProtocolError) and self._is_retried(queued.operation, outcome):
-                again.append(queued)
+                retried.append(queued)
                 reason = outcome
             else:
                 settle(queued.future, outcome)
-        queue.extendleft(reversed(again))
+        queue.extendleft(reversed(retried))
         return reason
 
     def _is_retried(self, operation: Operation, error: ProtocolError) -> bool:

@@ -1,4 +1,4 @@
-"""How groups and share partitions reach the share coordinator and dead letter topics.
+"""The interfaces of the share coordinator and of dead letter topics, and their value types.
 
 A share partition is one partition as one share group consumes it. Its durable state is a start
 offset, below which all records are finished, and batches that describe offsets from there on. An

@@ -1,4 +1,4 @@
-"""Keeps a partition of __share_group_state short."""
+"""Deletes the outdated records of a partition of __share_group_state."""
 
 from __future__ import annotations
 

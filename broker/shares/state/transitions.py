@@ -1,4 +1,4 @@
-"""What each operation does to the state of one share partition, and who is fenced. Pure."""
+"""Applies an operation to the state of one share partition, and fences stale writers. Pure."""
 
 from __future__ import annotations
 

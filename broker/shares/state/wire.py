@@ -18,16 +18,16 @@ def encode_request(
     index: int, operations: Sequence[Operation], coordinator_epoch: int | None = None
 ) -> bytes:
     request = pb.StateRequest(partition=index, coordinator_epoch=coordinator_epoch)
-    for one in operations:
+    for operation in operations:
         request.operations.add(
-            kind=one.kind,
-            group_id=one.key.group_id,
-            topic_id=one.key.topic_id,
-            partition=one.key.index,
-            state_epoch=one.state_epoch,
-            leader_epoch=one.leader_epoch,
-            start_offset=one.start_offset,
-            batches=chain.from_iterable(one.batches),
+            kind=operation.kind,
+            group_id=operation.key.group_id,
+            topic_id=operation.key.topic_id,
+            partition=operation.key.index,
+            state_epoch=operation.state_epoch,
+            leader_epoch=operation.leader_epoch,
+            start_offset=operation.start_offset,
+            batches=chain.from_iterable(operation.batches),
         )
     return request.SerializeToString()
 
@@ -43,14 +43,14 @@ def decode_request(data: bytes) -> tuple[int, list[Operation], int | None]:
             raise ValueError(f"more than {BATCHES_MAX} batches")
         operations = [
             Operation(
-                Kind(one.kind),
-                ShareKey(one.group_id, one.topic_id, one.partition),
-                one.state_epoch,
-                one.leader_epoch,
-                one.start_offset if one.HasField("start_offset") else None,
-                _batches(one.batches),
+                Kind(message.kind),
+                ShareKey(message.group_id, message.topic_id, message.partition),
+                message.state_epoch,
+                message.leader_epoch,
+                message.start_offset if message.HasField("start_offset") else None,
+                _batches(message.batches),
             )
-            for one in request.operations
+            for message in request.operations
         ]
     except (ProtobufDecodeError, ValueError) as error:
         raise ProtocolError(
@@ -62,17 +62,17 @@ def decode_request(data: bytes) -> tuple[int, list[Operation], int | None]:
 
 def encode_response(outcomes: Sequence[Outcome]) -> bytes:
     response = pb.StateResponse()
-    for one in outcomes:
-        if one is None:
+    for outcome in outcomes:
+        if outcome is None:
             response.outcomes.add()
-        elif isinstance(one, ProtocolError):
-            response.outcomes.add(error_code=one.code, error_message=one.message)
+        elif isinstance(outcome, ProtocolError):
+            response.outcomes.add(error_code=outcome.code, error_message=outcome.message)
         else:
             state = pb.State(
-                state_epoch=one.state_epoch,
-                leader_epoch=one.leader_epoch,
-                start_offset=one.start_offset,
-                batches=chain.from_iterable(one.batches),
+                state_epoch=outcome.state_epoch,
+                leader_epoch=outcome.leader_epoch,
+                start_offset=outcome.start_offset,
+                batches=chain.from_iterable(outcome.batches),
             )
             response.outcomes.add(state=state)
     return response.SerializeToString()
@@ -84,7 +84,7 @@ def decode_response(data: bytes, count: int) -> list[Outcome]:
         outcomes = pb.StateResponse.FromString(data).outcomes
         if len(outcomes) != count:
             raise ValueError(f"{len(outcomes)} outcomes for {count} operations")
-        return [_outcome(one) for one in outcomes]
+        return [_outcome(outcome) for outcome in outcomes]
     except (ProtobufDecodeError, ValueError) as error:
         raise ProtocolError(
             ErrorCode.UNKNOWN_SERVER_ERROR, f"an invalid response of the share coordinator: {error}"
@@ -106,8 +106,8 @@ def _outcome(message: pb.Outcome) -> Outcome:
 
 
 def _batches(numbers: Sequence[int]) -> tuple[StateBatch, ...]:
-    rest = iter(numbers[:])
+    values = iter(numbers[:])
     return tuple(
         StateBatch(first, last, DeliveryState(state), count)
-        for first, last, state, count in zip(rest, rest, rest, rest, strict=True)
+        for first, last, state, count in zip(values, values, values, values, strict=True)
     )

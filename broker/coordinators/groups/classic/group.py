@@ -51,6 +51,8 @@ class JoinRound:
 
 
 class ClassicGroup(Group):
+    """A group of the classic protocol, with its stored generation and its live members."""
+
     __slots__ = (
         "_protocol_counts",
         "assigned_generation",
@@ -150,6 +152,7 @@ class ClassicGroup(Group):
             self.expect_syncs(now_ms)
 
     def move(self, state: GroupState) -> None:
+        """Change the state. Raises InvariantError if the transition is invalid."""
         check(
             self.state in VALID_PREVIOUS[state],
             "invalid change of a group's state",
@@ -165,7 +168,7 @@ class ClassicGroup(Group):
     def is_gone(self) -> bool:
         """Whether the group no longer exists.
 
-        A tombstone also ends it for ids that have not joined.
+        A tombstone ends the group even if it has pending member ids.
         """
         if self.state is GroupState.DEAD:
             return True
@@ -257,13 +260,16 @@ class ClassicGroup(Group):
 
         `member` is the joining member if it is already in the group.
         """
-        others = len(self.members) - (member is not None)
-        if not others:
+        other_count = len(self.members) - (member is not None)
+        if not other_count:
             return bool(protocol_type) and bool(protocols)
         if protocol_type != self.protocol_type:
             return False
-        own = {name for name, _ in member.protocols} if member is not None else set()
-        return any(self._protocol_counts[name] - (name in own) == others for name, _ in protocols)
+        member_protocols = {name for name, _ in member.protocols} if member is not None else set()
+        return any(
+            self._protocol_counts[name] - (name in member_protocols) == other_count
+            for name, _ in protocols
+        )
 
     def select_protocol(self) -> str:
         """Choose a protocol that all members support, by their votes.
@@ -301,7 +307,7 @@ class ClassicGroup(Group):
         if self.state is GroupState.COMPLETING_REBALANCE:
             if is_transactional:
                 return  # the producer would treat the error as fatal
-                # The member's partitions may already belong to another member.
+            # The member's partitions may already belong to another member.
             raise ProtocolError(ErrorCode.REBALANCE_IN_PROGRESS)
         member.refresh(now_ms)
 

@@ -37,18 +37,18 @@ def decide_join(
     turn: Turn[Record],
     settings: GroupSettings,
 ) -> None:
-    """Respond to the request, or keep `ticket` in the round until it ends.
+    """Respond to JoinGroup at once, or when the rebalance round ends.
 
     MEMBER_ID_REQUIRED is part of the result, together with the new id. Raises one of these errors
     before anything has changed: GROUP_MAX_SIZE_REACHED, INCONSISTENT_GROUP_PROTOCOL,
     UNKNOWN_MEMBER_ID, FENCED_INSTANCE_ID.
     """
-    named = group.members.get(
+    existing = group.members.get(
         request.member_id or group.static_ids.get(request.instance_id or "", "")
     )
-    if not _has_capacity(group, request, named, settings):
+    if not _has_capacity(group, request, existing, settings):
         raise ProtocolError(ErrorCode.GROUP_MAX_SIZE_REACHED)
-    if not group.supports(request.protocol_type, request.protocols, named):
+    if not group.supports(request.protocol_type, request.protocols, existing):
         raise ProtocolError(
             ErrorCode.INCONSISTENT_GROUP_PROTOCOL,
             f"the group's protocol type is {group.protocol_type!r}; no protocol is common to all",
@@ -134,7 +134,7 @@ def _replace_static(
     record moves its assignment to the new id, and no other member notices.
     """
     stored, former_id = group.stored, member.member_id
-    had_same = _is_same_subscription(group, member, request.protocols)
+    is_same_subscription = _is_same_subscription(group, member, request.protocols)
     if member.join_ticket is not None:
         turn.respond(member.join_ticket, ProtocolError(ErrorCode.FENCED_INSTANCE_ID))
     if member.sync_ticket is not None:
@@ -146,7 +146,7 @@ def _replace_static(
     if group.state is not GroupState.STABLE or stored is None:
         _rebalance(group, member, ticket, turn, settings, reason, "member_replaced")
         return
-    if not had_same or group.select_protocol() != group.protocol:
+    if not is_same_subscription or group.select_protocol() != group.protocol:
         _rebalance(group, member, ticket, turn, settings, reason, "member_replaced")
         return
     member.refresh(turn.moment.now_ms)
@@ -259,6 +259,6 @@ def _rebalance(
 
 
 def _reason(request: JoinRequest, what: str, member_id: str = "") -> str:
-    who = member_id or request.member_id or request.fresh_member_id
-    told = f" ({request.reason})" if request.reason else ""
-    return f"{who} {what}{told}"
+    joining_id = member_id or request.member_id or request.fresh_member_id
+    client_reason = f" ({request.reason})" if request.reason else ""
+    return f"{joining_id} {what}{client_reason}"

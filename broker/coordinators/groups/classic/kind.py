@@ -1,4 +1,4 @@
-"""The kind of groups with the classic protocol, in which one member leads and assigns."""
+"""Handles the requests of classic groups, in which the leader assigns the partitions."""
 
 from __future__ import annotations
 

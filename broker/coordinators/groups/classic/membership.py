@@ -115,11 +115,11 @@ def _respond_to_all(group: ClassicGroup, stored: StoredGroup, turn: Turn[Record]
     assigned = record.group if isinstance(record, GroupRecord) else None
     if assigned is None:
         return
-    for given in paced(assigned.members):
-        member = group.members[given.member_id]
+    for stored_member in paced(assigned.members):
+        member = group.members[stored_member.member_id]
         if member.sync_ticket is None:
             continue
-        result = SyncResult(stored.protocol_type, stored.protocol, given.assignment)
+        result = SyncResult(stored.protocol_type, stored.protocol, stored_member.assignment)
         turn.respond(member.sync_ticket, result)
         member.sync_ticket = None
         member.refresh(turn.moment.now_ms)
@@ -153,7 +153,7 @@ def decide_leave(
     """Remove members. The result has one ErrorCode for each, in order: NONE, UNKNOWN_MEMBER_ID or
     FENCED_INSTANCE_ID."""
     codes: list[ErrorCode] = []
-    gone: dict[Member, None] = {}
+    removed: dict[Member, None] = {}
     for leaving in paced(request.members):
         try:
             member = _leaving_member(group, leaving)
@@ -162,11 +162,13 @@ def decide_leave(
             continue
         codes.append(ErrorCode.NONE)
         if member is not None:
-            gone[member] = None
-    names = ", ".join(member.member_id for member in gone)
-    told = ", ".join(sorted({leaving.reason for leaving in request.members if leaving.reason}))
-    reason = f"{names} left" + (f" ({told})" if told else "")
-    remove_members(group, gone, turn, settings, reason, "member_left")
+            removed[member] = None
+    names = ", ".join(member.member_id for member in removed)
+    client_reasons = ", ".join(
+        sorted({leaving.reason for leaving in request.members if leaving.reason})
+    )
+    reason = f"{names} left" + (f" ({client_reasons})" if client_reasons else "")
+    remove_members(group, removed, turn, settings, reason, "member_left")
     turn.respond(ticket, codes)
 
 

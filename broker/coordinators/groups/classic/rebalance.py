@@ -1,4 +1,4 @@
-"""The round in which members join, from its start to the next generation.
+"""Runs the join phase (a *round*) of a classic rebalance, up to the next generation.
 
 A round ends when all members have joined, or at its deadline. At the end, one record stores the
 generation, the chosen protocol and the members. The responses to JoinGroup wait until that record

@@ -57,10 +57,10 @@ def decode_assignment(assignment: bytes) -> ConsumerProtocolAssignment | None:
 
 def read_assignment(assignment: bytes) -> list[tuple[str, int]]:
     """Return (topic, partition) for each assigned partition, or nothing if it cannot be read."""
-    given = decode_assignment(assignment)
-    if given is None:
+    decoded = decode_assignment(assignment)
+    if decoded is None:
         return []
-    return [(t.topic, index) for t in given.assigned_partitions for index in t.partitions]
+    return [(t.topic, index) for t in decoded.assigned_partitions for index in t.partitions]
 
 
 def write_assignment(topics: Iterable[tuple[str, list[int]]], metadata: bytes) -> bytes:

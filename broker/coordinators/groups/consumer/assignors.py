@@ -46,7 +46,9 @@ def assign(
         counts.update(topics)
         return frozenset(topics)
 
-    subscriptions = {m: topic_ids(one.topics, one.regex) for m, one in paced(members.items())}
+    subscriptions = {
+        m: topic_ids(member.topics, member.regex) for m, member in paced(members.items())
+    }
     if assignor == RANGE:
         instances = {
             member_id: member.instance_id
@@ -74,15 +76,17 @@ def assign_ranges(
     """
     assigned: dict[str, set[tuple[Uuid, int]]] = {member_id: set() for member_id in subscriptions}
     subscribers: dict[Uuid, list[str]] = {}
-    static = sorted(instances.keys() & subscriptions.keys(), key=lambda one: instances[one])
+    static = sorted(
+        instances.keys() & subscriptions.keys(), key=lambda member_id: instances[member_id]
+    )
     for member_id in [*static, *sorted(subscriptions.keys() - instances.keys())]:
         for topic_id in paced(subscriptions[member_id]):
             subscribers.setdefault(topic_id, []).append(member_id)
     for topic_id, member_ids in subscribers.items():
-        share, longer = divmod(partition_counts.get(topic_id, 0), len(member_ids))
+        share, remainder = divmod(partition_counts.get(topic_id, 0), len(member_ids))
         start = 0
-        for place, member_id in enumerate(member_ids):
-            end = start + share + (place < longer)
+        for position, member_id in enumerate(member_ids):
+            end = start + share + (position < remainder)
             assigned[member_id].update((topic_id, index) for index in paced(range(start, end)))
             start = end
     return {member_id: frozenset(partitions) for member_id, partitions in assigned.items()}
@@ -135,23 +139,25 @@ def _assign_equally(
 
     `kept` has the partitions that each member already has. Both arguments are sorted.
     """
-    owned = {partition for its in kept.values() for partition in its}
+    owned = {partition for member_partitions in kept.values() for partition in member_partitions}
     free = [partition for partition in paced(partitions) if partition not in owned]
     capacity: dict[str, int] = {}
-    share, longer = divmod(len(partitions), max(len(kept), 1))
-    for place, (member_id, its) in enumerate(kept.items()):
-        quota = share + (longer > 0)
-        free += its[quota:]
-        del its[quota:]
-        if longer and len(its) < quota and len(kept) - place > longer:
+    share, remainder = divmod(len(partitions), max(len(kept), 1))
+    for position, (member_id, member_partitions) in enumerate(kept.items()):
+        quota = share + (remainder > 0)
+        free += member_partitions[quota:]
+        del member_partitions[quota:]
+        if remainder and len(member_partitions) < quota and len(kept) - position > remainder:
             # Larger shares go to members that already have a larger share, or else to the last
             # members.
             quota -= 1
-        elif longer:
-            longer -= 1
-        capacity[member_id] = quota - len(its)
-    rest = iter(free)
+        elif remainder:
+            remainder -= 1
+        capacity[member_id] = quota - len(member_partitions)
+    unassigned = iter(free)
     return {
-        member_id: frozenset(paced(chain(its, islice(rest, capacity[member_id]))))
-        for member_id, its in kept.items()
+        member_id: frozenset(
+            paced(chain(member_partitions, islice(unassigned, capacity[member_id])))
+        )
+        for member_id, member_partitions in kept.items()
     }

@@ -1,8 +1,9 @@
 """Members of the classic protocol in a consumer group (KIP-848), while the group migrates.
 
-The coordinator assigns partitions to these members too. JoinGroup takes a member's next step and
-responds at once. The member epoch is its generation, and no member is the leader. SyncGroup returns
-the member's partitions. Heartbeat returns REBALANCE_IN_PROGRESS when the next step is due.
+The coordinator assigns partitions to these members too. JoinGroup advances a member by one
+reconciliation step and responds at once. The member epoch is its generation, and no member is the
+leader. SyncGroup returns the member's partitions. Heartbeat returns REBALANCE_IN_PROGRESS when the
+next step is due.
 """
 
 from __future__ import annotations
@@ -47,7 +48,7 @@ def decide_join(
     turn: Turn[Record],
     settings: GroupSettings,
 ) -> None:
-    """Join the group, or take the member's next step.
+    """Add a classic member to the group, or advance it towards its target assignment.
 
     Raises INCONSISTENT_GROUP_PROTOCOL, UNKNOWN_MEMBER_ID, FENCED_INSTANCE_ID,
     GROUP_MAX_SIZE_REACHED or INVALID_REQUEST.
@@ -90,15 +91,15 @@ def decide_join(
         ((t.topic, index) for t in subscription.owned_partitions for index in t.partitions), view
     )
     step = Step(member_id, former_id, subscriber, owned)
-    following = take_step(group, step, view, turn, settings)
+    next_state = take_step(group, step, view, turn, settings)
     group.pending.pop(member_id, None)
     group.sessions[member_id] = now_ms + request.session_timeout_ms
-    group.revocations[member_id] = now_ms + request.rebalance_timeout_ms
+    group.revocation_deadlines[member_id] = now_ms + request.rebalance_timeout_ms
     turn.respond(
         ticket,
         JoinResult(
             member_id=member_id,
-            generation=following.member_epoch,
+            generation=next_state.member_epoch,
             protocol_type=CONSUMER_PROTOCOL,
             protocol=request.protocols[0][0],
         ),
@@ -163,7 +164,7 @@ def decide_sync(
         raise ProtocolError(ErrorCode.REBALANCE_IN_PROGRESS)
     group.sessions[request.member_id] = now_ms + classic.session_timeout_ms
     if not is_unrevoked:
-        group.revocations.pop(request.member_id, None)
+        group.revocation_deadlines.pop(request.member_id, None)
     assignment = write_assignment(named(current.assigned, view), metadata)
     turn.respond(ticket, SyncResult(CONSUMER_PROTOCOL, name, assignment))
 
@@ -195,13 +196,16 @@ def decide_heartbeat(
         turn.respond(ticket, None)
         return
     rebalance_ms = group.members[member_id].rebalance_timeout_ms
-    group.revocations.setdefault(member_id, now_ms + rebalance_ms)
+    group.revocation_deadlines.setdefault(member_id, now_ms + rebalance_ms)
     turn.respond(ticket, ProtocolError(ErrorCode.REBALANCE_IN_PROGRESS))
 
 
 def _next_epoch(group: ConsumerGroup, group_epoch: int, now_ms: int) -> int:
-    """Return the epoch that a JoinGroup would lead to. Members would otherwise join again and
-    again while the assignment waits."""
+    """Return the member epoch that a JoinGroup would result in.
+
+    While the next assignment is delayed, this is the epoch of the current assignment. Otherwise
+    members would rejoin again and again.
+    """
     return group.assignment_epoch if group.assignment_wait_ms(now_ms) else group_epoch
 
 
@@ -212,7 +216,7 @@ def leaving_members(
 
     The codes are NONE, UNKNOWN_MEMBER_ID and FENCED_INSTANCE_ID."""
     codes: list[ErrorCode] = []
-    gone: dict[str, None] = {}
+    removed_ids: dict[str, None] = {}
     for leaving in paced(request.members):
         member_id: str | None = leaving.member_id
         if not member_id:
@@ -226,8 +230,8 @@ def leaving_members(
             codes.append(error.code)
             continue
         codes.append(ErrorCode.NONE)
-        gone[member_id or ""] = None
-    return codes, list(gone)
+        removed_ids[member_id or ""] = None
+    return codes, list(removed_ids)
 
 
 def _classic(

@@ -75,7 +75,7 @@ class ConsumerGroup(ReconcilingGroup[StoredSubscriber, tuple[Uuid, int], StoredC
         After a reload, the epoch may be later than the real one. The coordinator then refuses a
         commit with an older epoch, and the client retries it."""
         self.held: set[tuple[Uuid, int]] = set()
-        """All partitions in `assigned_since`."""
+        """All partitions that any member owns, or has yet to revoke."""
         self.extra_holders: Counter[tuple[Uuid, int]] = Counter()
         """How many members besides the first have a partition. Usually empty, but a compacted log
         may name the next owner before the former one gives the partition up."""
@@ -95,18 +95,20 @@ class ConsumerGroup(ReconcilingGroup[StoredSubscriber, tuple[Uuid, int], StoredC
                 put(self.regexes, record.regex, record.value)
         super().replay(record)
 
-    def _note_partitions(self, member_id: str, following: StoredCurrent) -> None:
+    def _note_partitions(self, member_id: str, next_state: StoredCurrent) -> None:
         """Update `held`, `extra_holders` and `assigned_since` for a member's next state.
 
         This uses operations on whole sets, since one member may have 100,000 partitions.
         """
-        before, after = _held_by(self.current(member_id)), _held_by(following)
+        before, after = _held_by(self.current(member_id)), _held_by(next_state)
         gained, lost = (after - before, before - after) if before and after else (after, before)
         earlier_epochs = self.assigned_since.get(member_id, {}).items()
-        since = {epoch: kept for epoch, some in earlier_epochs if (kept := some & after)}
+        since = {
+            epoch: kept for epoch, partitions in earlier_epochs if (kept := partitions & after)
+        }
         if gained:
             # A static member that is away has the member epoch -2.
-            epoch = max(following.member_epoch, following.previous_epoch)
+            epoch = max(next_state.member_epoch, next_state.previous_epoch)
             since[epoch] = since[epoch] | gained if epoch in since else gained
         put(self.assigned_since, member_id, since or None)
         still_held = lost.intersection(self.extra_holders)
@@ -158,8 +160,13 @@ class ConsumerGroup(ReconcilingGroup[StoredSubscriber, tuple[Uuid, int], StoredC
 
     def _has_had_since(self, request: CommitRequest) -> bool:
         since = self.assigned_since.get(request.member_id, {})
-        had = NOTHING.union(*(some for epoch, some in since.items() if epoch <= request.generation))
-        return all((one.topic_id, one.partition) in had for one in paced(request.offsets))
+        owned_partitions = NOTHING.union(
+            *(partitions for epoch, partitions in since.items() if epoch <= request.generation)
+        )
+        return all(
+            (offset.topic_id, offset.partition) in owned_partitions
+            for offset in paced(request.offsets)
+        )
 
     def _is_classic(self, member_id: str) -> bool:
         return self.members[member_id].classic is not None

@@ -57,29 +57,29 @@ def decide_heartbeat(
     current = group.current(known_id)
     subscriber = _subscriber(group.members.get(known_id), request)
     step = Step(member_id, former_id, subscriber, request.owned, request.may_describe)
-    following = take_step(group, step, view, turn, settings)
-    _set_deadlines(group, member_id, subscriber, following, turn, settings)
-    if following.assigned != current.assigned:
+    next_state = take_step(group, step, view, turn, settings)
+    _set_deadlines(group, member_id, subscriber, next_state, turn, settings)
+    if next_state.assigned != current.assigned:
         group.reassigned_timestamp_ms = turn.moment.timestamp_ms
     # After a lost response, Java's client sends all its fields. librdkafka waits only one heartbeat
     # interval, and then repeats its request. So a changed assignment is sent until it is confirmed.
-    if request.member_epoch == JOIN_EPOCH or request.owned == following.assigned:
+    if request.member_epoch == JOIN_EPOCH or request.owned == next_state.assigned:
         group.unconfirmed.discard(member_id)
-    elif following.assigned != current.assigned:
+    elif next_state.assigned != current.assigned:
         group.unconfirmed.add(member_id)
-    is_told = (
+    knows_assignment = (
         request.member_epoch != JOIN_EPOCH
         and member_id not in group.unconfirmed
         and request.topics is None
         and request.regex is None
-        and request.owned in (None, following.assigned)
-        and following.assigned == current.assigned
+        and request.owned in (None, next_state.assigned)
+        and next_state.assigned == current.assigned
     )
     return ConsumerHeartbeatResult(
         member_id,
-        following.member_epoch,
-        _interval_ms(group, following, turn, settings),
-        None if is_told else following.assigned,
+        next_state.member_epoch,
+        _interval_ms(group, next_state, turn, settings),
+        None if knows_assignment else next_state.assigned,
     )
 
 
@@ -113,7 +113,7 @@ def check_capacity(group: ConsumerGroup, member_id: str, settings: GroupSettings
 
 
 def _subscriber(before: StoredSubscriber | None, request: ConsumerHeartbeat) -> StoredSubscriber:
-    told = StoredSubscriber(
+    requested = StoredSubscriber(
         instance_id=request.instance_id,
         rack_id=request.rack_id,
         client_id=request.client_id,
@@ -124,19 +124,19 @@ def _subscriber(before: StoredSubscriber | None, request: ConsumerHeartbeat) -> 
         regex=request.regex or "",
     )
     if before is None or request.member_epoch == JOIN_EPOCH:
-        return told
+        return requested
     return replace(
-        told,
+        requested,
         instance_id=before.instance_id,
-        rack_id=before.rack_id if told.rack_id is None else told.rack_id,
-        topics=before.topics if request.topics is None else told.topics,
+        rack_id=before.rack_id if requested.rack_id is None else requested.rack_id,
+        topics=before.topics if request.topics is None else requested.topics,
         rebalance_timeout_ms=(
             before.rebalance_timeout_ms
-            if told.rebalance_timeout_ms < 0
-            else told.rebalance_timeout_ms
+            if requested.rebalance_timeout_ms < 0
+            else requested.rebalance_timeout_ms
         ),
-        assignor=before.assignor if told.assignor is None else told.assignor,
-        regex=before.regex if request.regex is None else told.regex,
+        assignor=before.assignor if requested.assignor is None else requested.assignor,
+        regex=before.regex if request.regex is None else requested.regex,
     )
 
 
@@ -164,9 +164,9 @@ def _set_deadlines(
     now_ms = turn.moment.now_ms
     group.sessions[member_id] = now_ms + settings.consumer_session_timeout_ms
     if current.state is not MemberState.UNREVOKED_PARTITIONS:
-        group.revocations.pop(member_id, None)
-    elif member_id not in group.revocations:
-        group.revocations[member_id] = now_ms + subscriber.rebalance_timeout_ms
+        group.revocation_deadlines.pop(member_id, None)
+    elif member_id not in group.revocation_deadlines:
+        group.revocation_deadlines[member_id] = now_ms + subscriber.rebalance_timeout_ms
 
 
 def check_leaving(group: ConsumerGroup, request: ConsumerHeartbeat, turn: Turn[Record]) -> bool:
@@ -182,10 +182,10 @@ def check_leaving(group: ConsumerGroup, request: ConsumerHeartbeat, turn: Turn[R
         return True
     current = group.current(request.member_id)
     if current.member_epoch != STATIC_LEAVE_EPOCH:
-        away = replace(
+        left_state = replace(
             current, member_epoch=STATIC_LEAVE_EPOCH, previous_epoch=current.member_epoch
         )
-        turn.append(group.current_record(request.member_id, away))
+        turn.append(group.current_record(request.member_id, left_state))
     return False
 
 
@@ -199,4 +199,4 @@ def restore_deadlines(group: ConsumerGroup, now_ms: int, settings: GroupSettings
         group.sessions[member_id] = now_ms + session_ms
         current = group.current(member_id)
         if current.state is MemberState.UNREVOKED_PARTITIONS:
-            group.revocations[member_id] = now_ms + member.rebalance_timeout_ms
+            group.revocation_deadlines[member_id] = now_ms + member.rebalance_timeout_ms

@@ -146,15 +146,15 @@ class ConsumerKind(GroupKind[ConsumerGroup]):
         self, group: ConsumerGroup, request: LeaveRequest, ticket: Ticket, turn: Turn[Record]
     ) -> None:
         """Respond to LeaveGroup, which may remove members of both protocols."""
-        codes, gone = classic_members.leaving_members(group, request)
-        if gone:
-            self._remove(group, gone, turn)
+        codes, removed_ids = classic_members.leaving_members(group, request)
+        if removed_ids:
+            self._remove(group, removed_ids, turn)
         turn.respond(ticket, codes)
 
     # ---- members that leave or expire
 
     def expire(self, group: ConsumerGroup, turn: Turn[Record]) -> None:
-        """Remove members whose session has expired or whose next step is overdue."""
+        """Remove members whose session or rebalance time-out has expired."""
         now_ms = turn.moment.now_ms
         group.start_interval(now_ms)
         for member_id in [m for m, due_ms in group.pending.items() if due_ms <= now_ms]:
@@ -163,10 +163,12 @@ class ConsumerKind(GroupKind[ConsumerGroup]):
             group.may_be_classic = False
             if self._downgrade(group, [], turn):
                 return
-        due = group.expired_members(now_ms)
-        if due:
-            turn.note(f"group {group.group_id}: {', '.join(due)} did not take a step in time")
-            self._remove(group, due, turn)
+        expired_ids = group.expired_members(now_ms)
+        if expired_ids:
+            turn.note(
+                f"group {group.group_id}: {', '.join(expired_ids)} did not take a step in time"
+            )
+            self._remove(group, expired_ids, turn)
 
     def _remove(self, group: ConsumerGroup, member_ids: list[str], turn: Turn[Record]) -> None:
         """Remove members. Their partitions become free, and the next step of any other member

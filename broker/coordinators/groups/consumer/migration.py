@@ -105,13 +105,13 @@ def upgrade(
         records.append(upgraded.epoch_record(StoredEpoch(epoch, 0)))
         records.append(upgraded.target_epoch_record(epoch))
     taken: set[tuple[Uuid, int]] = set()
-    for given in () if stored is None else paced(stored.members):
-        member = group.members.get(given.member_id)
-        subscription = read_subscription(given.subscription)
+    for stored_member in () if stored is None else paced(stored.members):
+        member = group.members.get(stored_member.member_id)
+        subscription = read_subscription(stored_member.subscription)
         if member is None or subscription is None:
             continue
-        if given.assignment:
-            partitions = to_ids(read_assignment(given.assignment), view)
+        if stored_member.assignment:
+            partitions = to_ids(read_assignment(stored_member.assignment), view)
         else:
             # The leader has not assigned yet, and a cooperative member still uses its former
             # partitions.
@@ -121,20 +121,20 @@ def upgrade(
         assigned = partitions - taken  # a faulty leader may assign a partition twice
         taken |= assigned
         subscriber = StoredSubscriber(
-            instance_id=given.instance_id,
+            instance_id=stored_member.instance_id,
             rack_id=subscription.rack_id,
-            client_id=given.client_id,
-            client_host=given.client_host,
+            client_id=stored_member.client_id,
+            client_host=stored_member.client_host,
             topics=tuple(sorted(set(subscription.topics))),
-            rebalance_timeout_ms=given.rebalance_timeout_ms,
+            rebalance_timeout_ms=stored_member.rebalance_timeout_ms,
             assignor=None,
-            classic=ClassicSide(given.session_timeout_ms, member.protocols),
+            classic=ClassicSide(stored_member.session_timeout_ms, member.protocols),
         )
         current = StoredCurrent(epoch, epoch, MemberState.STABLE, assigned, NOTHING)
-        records.append(upgraded.member_record(given.member_id, subscriber))
-        records.append(upgraded.target_record(given.member_id, assigned))
-        records.append(upgraded.current_record(given.member_id, current))
-        upgraded.sessions[given.member_id] = now_ms + given.session_timeout_ms
+        records.append(upgraded.member_record(stored_member.member_id, subscriber))
+        records.append(upgraded.target_record(stored_member.member_id, assigned))
+        records.append(upgraded.current_record(stored_member.member_id, current))
+        upgraded.sessions[stored_member.member_id] = now_ms + stored_member.session_timeout_ms
     for record in paced(records):
         upgraded.replay(record)
     return upgraded, [*group.tombstones(), *records]

@@ -18,7 +18,7 @@ from ottla.core.identifiers import Uuid
 from storage.process.slicing import paced, pause
 
 ROUNDS_MAX: Final = 16
-"""The limit for repetitions of step 3. Each one roughly halves the remaining differences."""
+"""The most balancing rounds. Each round roughly halves the differences between the loads."""
 
 
 def assign_mixed(
@@ -34,8 +34,12 @@ def assign_mixed(
     for member_id in kept:
         for topic_id in paced(subscriptions[member_id]):
             subscribers.setdefault(topic_id, []).append(member_id)
-    loads = {member_id: len(its) for member_id, its in kept.items()}
-    owners = {partition: member_id for member_id, its in kept.items() for partition in paced(its)}
+    loads = {member_id: len(member_partitions) for member_id, member_partitions in kept.items()}
+    owners = {
+        partition: member_id
+        for member_id, member_partitions in kept.items()
+        for partition in paced(member_partitions)
+    }
 
     def urgency(topic_id: Uuid) -> tuple[float, int, int, int]:
         pause()
@@ -60,7 +64,9 @@ def assign_mixed(
     assigned: dict[str, set[tuple[Uuid, int]]] = {member_id: set() for member_id in kept}
     for partition, member_id in paced(owners.items()):
         assigned[member_id].add(partition)
-    return {member_id: frozenset(its) for member_id, its in assigned.items()}
+    return {
+        member_id: frozenset(member_partitions) for member_id, member_partitions in assigned.items()
+    }
 
 
 def _even_out(
@@ -74,17 +80,17 @@ def _even_out(
     ranked = _by_load(members, loads)
     if loads[ranked[-1]] - loads[ranked[0]] <= 1:
         return False
-    has: dict[str, list[int]] = {member_id: [] for member_id in members}
+    indexes_by_member: dict[str, list[int]] = {member_id: [] for member_id in members}
     for index in range(partition_count):
-        has[owners[topic_id, index]].append(index)
+        indexes_by_member[owners[topic_id, index]].append(index)
     was_moved = False
     receivers = _least_loaded(ranked, loads)
-    for giver, most in paced(_most_loaded(ranked, loads, has)):
+    for donor, most in paced(_most_loaded(ranked, loads, indexes_by_member)):
         receiver, least = next(receivers)
         if most - least <= 1:
             break
-        owners[topic_id, has[giver].pop()] = receiver
-        loads[giver] -= 1
+        owners[topic_id, indexes_by_member[donor].pop()] = receiver
+        loads[donor] -= 1
         loads[receiver] += 1
         was_moved = True
     return was_moved
@@ -110,22 +116,22 @@ def _least_loaded(ranked: Sequence[str], loads: Mapping[str, int]) -> Iterator[t
 
 
 def _most_loaded(
-    ranked: Sequence[str], loads: Mapping[str, int], has: Mapping[str, Sequence[int]]
+    ranked: Sequence[str], loads: Mapping[str, int], indexes_by_member: Mapping[str, Sequence[int]]
 ) -> Iterator[tuple[str, int]]:
     """Yield the member that gives up the next partition, and its load before.
 
-    Members without partitions in `has` are left out.
+    Members without partitions in `indexes_by_member` are left out.
     """
-    rest = list(ranked)
-    givers: list[str] = []
+    remaining = list(ranked)
+    donors: list[str] = []
     level = 0
-    while rest or givers:
-        level = level - 1 if givers else loads[rest[-1]]
-        while rest and loads[rest[-1]] == level:
-            givers.insert(0, rest.pop())
-        for place in reversed(range(len(givers))):
-            if has[givers[place]]:
-                yield givers[place], level
+    while remaining or donors:
+        level = level - 1 if donors else loads[remaining[-1]]
+        while remaining and loads[remaining[-1]] == level:
+            donors.insert(0, remaining.pop())
+        for position in reversed(range(len(donors))):
+            if indexes_by_member[donors[position]]:
+                yield donors[position], level
             else:
-                givers[place] = givers[-1]
-                givers.pop()
+                donors[position] = donors[-1]
+                donors.pop()

@@ -95,7 +95,7 @@ class StoredSubscriber:
     classic: ClassicSide | None = None
 
     @property
-    def wants(self) -> tuple[tuple[str, ...], str, str | None]:
+    def assignment_inputs(self) -> tuple[tuple[str, ...], str, str | None]:
         """The fields that influence the group's target."""
         return self.topics, self.regex, self.assignor
 
@@ -145,9 +145,11 @@ def _write_subscriber(member: StoredSubscriber) -> ConsumerGroupMemberMetadataVa
 
 def _read_subscriber(value: ConsumerGroupMemberMetadataValue) -> StoredSubscriber:
     classic = None
-    if (told := value.classic_member_metadata) is not None:
-        protocols = tuple((one.name, one.metadata) for one in told.supported_protocols)
-        classic = ClassicSide(told.session_timeout_ms, protocols)
+    if (classic_metadata := value.classic_member_metadata) is not None:
+        protocols = tuple(
+            (protocol.name, protocol.metadata) for protocol in classic_metadata.supported_protocols
+        )
+        classic = ClassicSide(classic_metadata.session_timeout_ms, protocols)
     return StoredSubscriber(
         instance_id=value.instance_id,
         rack_id=value.rack_id,

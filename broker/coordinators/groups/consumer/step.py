@@ -1,11 +1,11 @@
-"""One step of one member. Every heartbeat and every JoinGroup of a classic member takes one.
+"""Updates a consumer group for one heartbeat, or for one JoinGroup of a classic member.
 
 1  compare the member's subscription        a change starts a new group epoch
 2  compare the cluster's topics             a change starts a new group epoch
 3  compute a target for the newest epoch    unless the group waits for more changes
 4  compute the member's next state          with `reconcile`
 
-Most steps change nothing, and read only the state of the one member.
+Most requests change nothing, and read only the state of the one member.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ REGEX_LENGTH_MAX: Final = 4_096
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """The member that takes a step."""
+    """What a member has sent in one heartbeat or JoinGroup request."""
 
     member_id: str
     former_id: str | None
@@ -65,7 +65,7 @@ class Step:
 def take_step(
     group: ConsumerGroup, step: Step, view: TopicsView, turn: Turn[Record], settings: GroupSettings
 ) -> StoredCurrent:
-    """Append the changes, and return the member's next state.
+    """Append the records for a member's request, and return the member's next state.
 
     Before anything is appended, this may raise INVALID_REQUEST if a record would be too large, or
     INVALID_REGULAR_EXPRESSION.
@@ -75,7 +75,7 @@ def take_step(
     before = group.members.get(known_id)
     current = group.current(known_id)
     is_replaced = known_id != member_id
-    is_changed = before is None or before.wants != step.subscriber.wants
+    is_changed = before is None or before.assignment_inputs != step.subscriber.assignment_inputs
     if is_changed:
         pause_before_change()
     targets: Mapping[str, TopicPartitions] = group.targets
@@ -104,15 +104,19 @@ def take_step(
         members.pop(known_id, None)
         members[member_id] = step.subscriber
         # A member that only joins must not take topics from members that have more rights.
-        renews = (is_outdated or not group.regexes) and step.may_describe is not None
-        kept = () if renews else {one.regex for m, one in members.items() if m != member_id}
+        refreshes_regexes = (is_outdated or not group.regexes) and step.may_describe is not None
+        kept = (
+            ()
+            if refreshes_regexes
+            else {member.regex for m, member in members.items() if m != member_id}
+        )
         regexes = _resolve(group, members, view, turn, settings, records, step.may_describe, kept)
         metadata_hash = _hash(members, regexes, view)
         if is_changed or (metadata_hash != group.stored.metadata_hash and epoch == target_epoch):
             epoch += 1
         if (stored := StoredEpoch(epoch, metadata_hash)) != group.stored:
             records.append(group.epoch_record(stored))
-        if renews or not regexes:
+        if refreshes_regexes or not regexes:
             view_version = view.version
             regexes_due_ms = now_ms + settings.consumer_regex_refresh_interval_ms
         if may_assign and epoch > target_epoch:
@@ -127,19 +131,19 @@ def take_step(
             group.note_assignment(targets, settings.consumer_assignment_interval_ms)
     target = targets.get(member_id, NOTHING)
     is_free = partial(group.is_free, known_id)
-    following = reconcile(current, target, target_epoch, step.owned, is_free)
-    if is_replaced or following != group.currents.get(member_id):
-        following = StoredCurrent(
-            following.member_epoch,
-            following.previous_epoch,
-            following.state,
-            grouped(following.assigned),
-            grouped(following.pending_revocation),
+    next_state = reconcile(current, target, target_epoch, step.owned, is_free)
+    if is_replaced or next_state != group.currents.get(member_id):
+        next_state = StoredCurrent(
+            next_state.member_epoch,
+            next_state.previous_epoch,
+            next_state.state,
+            grouped(next_state.assigned),
+            grouped(next_state.pending_revocation),
         )
-        records.append(group.current_record(member_id, following))
+        records.append(group.current_record(member_id, next_state))
     turn.records += records
     group.view_version, group.regexes_due_ms = view_version, regexes_due_ms
-    return following
+    return next_state
 
 
 def look_at_topics(

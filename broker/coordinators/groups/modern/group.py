@@ -61,7 +61,7 @@ class ModernGroup(Group, Generic[MemberT, UnitT, CurrentT]):
         "group_id",
         "members",
         "reassigned_timestamp_ms",
-        "revocations",
+        "revocation_deadlines",
         "sessions",
         "stored",
         "targets",
@@ -82,10 +82,11 @@ class ModernGroup(Group, Generic[MemberT, UnitT, CurrentT]):
         self.currents: dict[str, CurrentT] = {}
         self.sessions: dict[str, int] = {}
         """The end of each member's session in monotonic ms. Not in the log."""
-        self.revocations: dict[str, int] = {}
-        """The time by which a member must take its next step, in monotonic ms. Not in the log.
+        self.revocation_deadlines: dict[str, int] = {}
+        """The end of each member's rebalance time-out, in monotonic ms. Not in the log.
 
-        The step is to give up work or, in the classic protocol, to join again or to sync."""
+        By then the member must revoke its partitions or, in the classic protocol, rejoin or sync.
+        """
         self.unconfirmed: set[str] = set()
         """The members that have not yet reported their changed assignment back. Not in the log."""
         self.reassigned_timestamp_ms: int | None = None
@@ -197,13 +198,13 @@ class ModernGroup(Group, Generic[MemberT, UnitT, CurrentT]):
     def forget(self, member_id: str) -> None:
         """Drop the state of a member that is not in the log."""
         self.sessions.pop(member_id, None)
-        self.revocations.pop(member_id, None)
+        self.revocation_deadlines.pop(member_id, None)
         self.unconfirmed.discard(member_id)
 
     def next_deadline(self) -> int | None:
         if self._interval_ms:
             return 0
-        return min(chain(self.sessions.values(), self.revocations.values()), default=None)
+        return min(chain(self.sessions.values(), self.revocation_deadlines.values()), default=None)
 
     def shorten_sessions(self, by_ms: int, spared: Container[str]) -> None:
         for member_id in self.sessions:
@@ -221,19 +222,19 @@ class ModernGroup(Group, Generic[MemberT, UnitT, CurrentT]):
                 self.sessions[member_id] = now_ms
 
     def expired_members(self, now_ms: int) -> list[str]:
-        """Return the members whose session has expired, or whose next step is overdue."""
+        """Return the members whose session or rebalance time-out has expired."""
         return [
             member_id
             for member_id in {**self.members, **self.currents, **self.targets}
             if self.sessions.get(member_id, now_ms + 1) <= now_ms
-            or self.revocations.get(member_id, now_ms + 1) <= now_ms
+            or self.revocation_deadlines.get(member_id, now_ms + 1) <= now_ms
         ]
 
 
 def pause_before_change() -> None:
-    """Pause before a join or a leave, so that a burst of them shares one slice of a turn.
+    """Let the event loop run before a join or a leave, if the current time slice is used up.
 
-    Each costs as much as several heartbeats.
+    A join or a leave costs as much as several heartbeats, so a burst of them could block the loop.
     """
     pause(FREE_STEPS + 1)
 

@@ -56,7 +56,9 @@ class ReconcilingGroup(ModernGroup[MemberT, UnitT, ProgressT]):
 
     def static_member(self, instance_id: str) -> str | None:
         """Return the id of the member with this instance id, or None."""
-        return next((m for m, one in self.members.items() if one.instance_id == instance_id), None)
+        return next(
+            (m for m, member in self.members.items() if member.instance_id == instance_id), None
+        )
 
     def check_member(self, member_id: str, instance_id: str | None = None) -> None:
         """Raise UNKNOWN_MEMBER_ID or FENCED_INSTANCE_ID unless the member is in the group."""
@@ -165,6 +167,6 @@ def reconcile(
     wanted = target - kept
     free = frozenset(partition for partition in paced(wanted) if is_free(partition))
     state = MemberState.STABLE if len(free) == len(wanted) else MemberState.UNRELEASED_PARTITIONS
-    following = type(current)(target_epoch, current.member_epoch, state, kept | free, frozenset())
-    is_same = (following.state, following.assigned) == (current.state, current.assigned)
-    return current if is_same and current.member_epoch == target_epoch else following
+    next_state = type(current)(target_epoch, current.member_epoch, state, kept | free, frozenset())
+    is_same = (next_state.state, next_state.assigned) == (current.state, current.assigned)
+    return current if is_same and current.member_epoch == target_epoch else next_state

@@ -48,8 +48,10 @@ class Status(IntEnum):
 def some_of(names: Iterable[str]) -> str:
     """List the first few names for the detail of a status."""
     ordered = sorted(names)
-    rest = len(ordered) - _NAMES_MAX
-    return ", ".join(ordered[:_NAMES_MAX]) + (f" and {rest} more" if rest > 0 else "")
+    omitted_count = len(ordered) - _NAMES_MAX
+    return ", ".join(ordered[:_NAMES_MAX]) + (
+        f" and {omitted_count} more" if omitted_count > 0 else ""
+    )
 
 
 @dataclass(frozen=True, slots=True)

@@ -29,7 +29,9 @@ ASK_INTERVAL_MS: Final = 30_000
 def pack(description: TopologyDescription) -> bytes | None:
     """Return the bytes to store, or None if the description is too large."""
     nodes = [node for part in description.subtopologies for node in part.nodes]
-    nodes += [node for one in description.global_stores for node in (one.source, one.processor)]
+    nodes += [
+        node for store in description.global_stores for node in (store.source, store.processor)
+    ]
     names = sum(1 + len(n.source_topics) + len(n.stores) + len(n.successors) for n in paced(nodes))
     if len(description.subtopologies) + names > DESCRIPTION_NAMES_MAX:
         return None
@@ -42,18 +44,19 @@ def unpack(data: bytes) -> TopologyDescription:
 
 
 def ask_for_description(group: StreamsGroup, request: StreamsHeartbeat, now_ms: int) -> bool:
-    """Whether to ask this member. The group asks at most one member in each interval.
+    """Whether to ask this member for the description of its topology.
 
+    The group asks at most one member in each interval.
     A joining member is asked even if a description is stored: a new version of the application may
     have other processors with the same topics.
     """
     topology_epoch, stored = group.topology.topology_epoch, group.stored
-    settled = (stored.described_topology_epoch, stored.undescribed_topology_epoch)
+    handled_epochs = (stored.described_topology_epoch, stored.undescribed_topology_epoch)
     if (
         not request.can_describe
         or now_ms < group.unstored.next_description_ms
         or group.members[request.member_id].topology_epoch != topology_epoch
-        or (topology_epoch in settled and request.member_epoch != JOIN_EPOCH)
+        or (topology_epoch in handled_epochs and request.member_epoch != JOIN_EPOCH)
     ):
         return False
     group.unstored.next_description_ms = now_ms + ASK_INTERVAL_MS

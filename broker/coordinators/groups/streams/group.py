@@ -57,7 +57,7 @@ class Unstored:
     """The earliest time at which a member is asked again for the topology's description."""
     shutdown_by: str | None = None
     """The member that asked all instances to stop."""
-    configured: tuple[Topology, int, Configuration] | None = None
+    cached_configuration: tuple[Topology, int, Configuration] | None = None
     """The last configuration, with the topology and the version of the topics that it is for."""
     endpoints: Endpoints = field(default_factory=Endpoints)
 
@@ -89,7 +89,7 @@ class StreamsGroup(ReconcilingGroup[StoredMember, TaskCopy, CurrentTasks]):
             case DescriptionRecord():
                 self.description = record.value
 
-    def after(self, records: Iterable[ModernRecord]) -> StreamsGroup:
+    def with_records_replayed(self, records: Iterable[ModernRecord]) -> StreamsGroup:
         """Return a copy that has replayed `records`. It shares all unstored state."""
         group = copy(self)
         group.members = dict(self.members)
@@ -122,10 +122,10 @@ class StreamsGroup(ReconcilingGroup[StoredMember, TaskCopy, CurrentTasks]):
         return StreamsGroupState.STABLE if self.is_reconciled else StreamsGroupState.RECONCILING
 
     def configuration(self, view: TopicsView) -> Configuration:
-        known = self.unstored.configured
+        known = self.unstored.cached_configuration
         if known is None or known[0] is not self.topology or known[1] != view.version:
             known = self.topology, view.version, configure(self.topology, view)
-            self.unstored.configured = known
+            self.unstored.cached_configuration = known
         return known[2]
 
     def forget(self, member_id: str) -> None:

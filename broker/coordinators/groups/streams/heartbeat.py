@@ -76,22 +76,22 @@ def decide_heartbeat(
     group = _append(group, _assign_if_due(group, configuration, rules, now_ms), turn)
 
     current = group.NEW_MEMBER if is_joining else group.current(member_id)
-    following = next_tasks(group, member_id, current, as_granted(request.owned, current))
-    if following is not current:
-        group = _append(group, [group.current_record(member_id, following)], turn)
-        group.revocations.pop(member_id, None)
+    next_state = next_tasks(group, member_id, current, as_granted(request.owned, current))
+    if next_state is not current:
+        group = _append(group, [group.current_record(member_id, next_state)], turn)
+        group.revocation_deadlines.pop(member_id, None)
     set_deadlines(group, member_id, rules, now_ms)
 
     # A client that has lost a response reports its tasks again.
-    is_unchanged = following is current or following.assigned == current.assigned
-    is_known = not is_joining and is_unchanged and request.owned in (None, following.assigned)
+    is_unchanged = next_state is current or next_state.assigned == current.assigned
+    is_known = not is_joining and is_unchanged and request.owned in (None, next_state.assigned)
     table = group.unstored.endpoints
     table.refresh(group.members, group.currents, group.topology, configuration)
     return StreamsHeartbeatResult(
-        member_epoch=following.member_epoch,
+        member_epoch=next_state.member_epoch,
         heartbeat_interval_ms=_interval_ms(group, member_id, rules, now_ms),
         statuses=_statuses(group, member_id, configuration, rules, now_ms),
-        assignment=None if is_known else following.assigned,
+        assignment=None if is_known else next_state.assigned,
         endpoint_epoch=table.endpoint_epoch,
         endpoints=None if request.endpoint_epoch == table.endpoint_epoch else table.rows,
         needs_description=ask_for_description(group, request, now_ms),
@@ -101,7 +101,7 @@ def decide_heartbeat(
 
 def _append(group: StreamsGroup, records: list[ModernRecord], turn: Turn[Record]) -> StreamsGroup:
     turn.records += records
-    return group.after(records) if records else group
+    return group.with_records_replayed(records) if records else group
 
 
 def _note_offsets(group: StreamsGroup, request: StreamsHeartbeat) -> None:
@@ -137,7 +137,7 @@ def set_deadlines(group: StreamsGroup, member_id: str, rules: StreamsRules, now_
     group.sessions[member_id] = now_ms + rules.session_timeout_ms
     if group.current(member_id).state is MemberState.UNREVOKED_PARTITIONS:
         due_ms = now_ms + group.members[member_id].rebalance_timeout_ms
-        group.revocations.setdefault(member_id, due_ms)
+        group.revocation_deadlines.setdefault(member_id, due_ms)
 
 
 def _interval_ms(group: StreamsGroup, member_id: str, rules: StreamsRules, now_ms: int) -> int:

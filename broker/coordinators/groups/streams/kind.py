@@ -92,7 +92,10 @@ class StreamsKind(GroupKind[StreamsGroup]):
 
     def _describe(self, request: DescribeStreams, ticket: Ticket, turn: Turn[Record]) -> None:
         group = self.existing_group(request.group_id)
-        turn.respond(ticket, (group.after(()), group.configuration(self._surroundings.topics())))
+        turn.respond(
+            ticket,
+            (group.with_records_replayed(()), group.configuration(self._surroundings.topics())),
+        )
 
     def _rules(self, group_id: str) -> StreamsRules:
         return self._settings.streams_rules(self._surroundings.configs(group_id))

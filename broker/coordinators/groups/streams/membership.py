@@ -1,4 +1,4 @@
-"""Who belongs to a streams group: the checks of a heartbeat, and the records of a member."""
+"""Checks the heartbeats of streams members, and builds the records that add or remove members."""
 
 from __future__ import annotations
 
@@ -105,11 +105,11 @@ def leave(group: StreamsGroup, request: StreamsHeartbeat) -> list[ModernRecord]:
     group.check_member(member_id, request.instance_id)
     if request.member_epoch == LEAVE_EPOCH:
         return remove(group, [member_id])
-    group.revocations.pop(member_id, None)
+    group.revocation_deadlines.pop(member_id, None)
     kept = group.current(member_id).assigned
     since = {task: 0 for task, role in kept if role == ACTIVE}
-    away = CurrentTasks(STATIC_LEAVE_EPOCH, 0, MemberState.STABLE, kept, NO_TASKS, since)
-    return [group.current_record(member_id, away)]
+    left_state = CurrentTasks(STATIC_LEAVE_EPOCH, 0, MemberState.STABLE, kept, NO_TASKS, since)
+    return [group.current_record(member_id, left_state)]
 
 
 def remove(group: StreamsGroup, member_ids: Collection[str]) -> list[ModernRecord]:

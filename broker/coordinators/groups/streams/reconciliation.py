@@ -1,4 +1,4 @@
-"""One member's step towards its target. It extends the rule of consumer groups to tasks.
+"""Moves a member of a streams group towards its target tasks, as KIP-848 does for partitions.
 
 No task is active on two members, and no two members of a process have a copy of one task: they
 would share its state folder. A member that only changes its role for a task keeps the task
@@ -24,23 +24,25 @@ def next_tasks(
         return current
     target = group.targets.get(member_id, NO_TASKS)
     promoted = _as_standby(target) & current.assigned
-    taken = _taken(group, member_id, target - current.assigned)
-    following = reconcile(
-        current, target | promoted, group.assignment_epoch, owned, lambda one: one not in taken
+    blocked = _taken(group, member_id, target - current.assigned)
+    next_state = reconcile(
+        current, target | promoted, group.assignment_epoch, owned, lambda copy: copy not in blocked
     )
-    if following is current:
+    if next_state is current:
         return current
-    demoted = _as_standby(following.pending_revocation) & target
-    assigned = (following.assigned - _as_standby(following.assigned)) | demoted
+    demoted = _as_standby(next_state.pending_revocation) & target
+    assigned = (next_state.assigned - _as_standby(next_state.assigned)) | demoted
     active_since = {
-        task: current.active_since.get(task, following.member_epoch)
-        for task, role in assigned | following.pending_revocation
+        task: current.active_since.get(task, next_state.member_epoch)
+        for task, role in assigned | next_state.pending_revocation
         if role == ACTIVE
     }
     # If the epoch stays, the member may still not have received it.
-    has_advanced = following.member_epoch != current.member_epoch
+    has_advanced = next_state.member_epoch != current.member_epoch
     previous = current.member_epoch if has_advanced else current.previous_epoch
-    return replace(following, previous_epoch=previous, assigned=assigned, active_since=active_since)
+    return replace(
+        next_state, previous_epoch=previous, assigned=assigned, active_since=active_since
+    )
 
 
 def as_granted(owned: Tasks | None, current: CurrentTasks) -> Tasks | None:
@@ -58,10 +60,10 @@ def _as_standby(tasks: Tasks) -> Tasks:
 
 
 def _taken(group: StreamsGroup, member_id: str, wanted: Tasks) -> set[TaskCopy]:
-    """Return a set with those of `wanted` that another member must give up first."""
-    taken: set[TaskCopy] = set()
+    """Return the tasks in `wanted` that another member must revoke first."""
+    blocked: set[TaskCopy] = set()
     if not wanted:
-        return taken
+        return blocked
     process_id = group.members[member_id].process_id
     active = {(task, role) for task, role in wanted if role == ACTIVE}
     any_role = {(task, role) for task, _ in wanted for role in (ACTIVE, STANDBY)}
@@ -72,5 +74,5 @@ def _taken(group: StreamsGroup, member_id: str, wanted: Tasks) -> set[TaskCopy]:
             assigned = conflicts & current.assigned
             being_revoked = conflicts & current.pending_revocation
             for task, _ in assigned | being_revoked:
-                taken |= {(task, ACTIVE), (task, STANDBY)}
-    return taken
+                blocked |= {(task, ACTIVE), (task, STANDBY)}
+    return blocked

@@ -49,9 +49,9 @@ def place_standbys(
                 counts[member] += 1
     loads = _Loads(counts, domains)
     spread = min(_SPREAD_MAX, len(set(domains.values())))
-    for _, of_one_owner in groupby(used, key=lambda task: placed[task][0]):
+    for _, owner_tasks in groupby(used, key=lambda task: placed[task][0]):
         recent: set[str] = set()
-        for task in paced(of_one_owner):
+        for task in paced(owner_tasks):
             while len(taken := used[task]) <= replicas:
                 if len(taken | recent) >= spread:
                     recent.clear()

@@ -60,7 +60,7 @@ def _with_records(
         begin = done
         while done < len(letters) and letters[done].offset <= header.last_offset:
             done += 1
-        found: dict[int, Record | None] = {one.offset: None for one in letters[begin:done]}
+        found: dict[int, Record | None] = {letter.offset: None for letter in letters[begin:done]}
         if found and not header.is_control:
             with suppress(DecodeError):  # workers may have rejected the batch for this reason
                 for record in iter_records(source, position, header):
