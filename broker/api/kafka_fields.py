@@ -32,6 +32,8 @@ Bytes: TypeAlias = bytes | memoryview
 
 @dataclass(frozen=True, slots=True)
 class Encoding:
+    """The functions that read and write counts and strings in one of the two encodings."""
+
     read_count: Callable[[Bytes, int], tuple[int, int]]
     read_text: Callable[[Bytes, int], tuple[str, int]]
     count: Callable[[int], bytes]

@@ -1,7 +1,7 @@
 """Finds the partitions and coordinators whose requests this broker keeps refusing.
 
 Clients retry a retriable error silently, so nobody else would report it. Only errors arrive here.
-A successful request costs nothing, and therefore ends no refusal: a pause without errors does.
+Successful requests are not tracked, for speed. A refusal ends after a pause without errors.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Listens to refusals and changes, and makes the entries of the audit log from them.
+"""Creates the entries of the audit log from refused requests and from changes.
 
 Dispatch passes the table of handlers through `wrap`, which replaces the handlers of these
 APIs:
@@ -62,7 +62,7 @@ _RESOURCES: Final = {
 }
 _CREATE_ON_DEMAND: Final = (Operation.CREATE, True)
 _CREATED: Final = (ErrorCode.NONE, ErrorCode.LEADER_NOT_AVAILABLE)
-"""What Metadata reports of a topic that it has just created."""
+"""The error codes that Metadata reports for a topic that it has just created."""
 _LOGIN: Final = (ApiKey.SASL_HANDSHAKE, ApiKey.SASL_AUTHENTICATE)
 _OF_TOKENS: Final = (ApiKey.RENEW_DELEGATION_TOKEN, ApiKey.EXPIRE_DELEGATION_TOKEN)
 _HTTP: Final = "HTTP"
@@ -75,7 +75,7 @@ Look: TypeAlias = Callable[[HandlerSpec, "BrokerServices", RequestContext, Any, 
 
 
 class Audit:
-    """Makes the entries, and passes each to all journals."""
+    """Creates the audit entries, and passes each to all journals."""
 
     def __init__(self, *journals: Journal, logins: bool = False, http_reads: bool = False) -> None:
         self.journals = journals
@@ -102,18 +102,18 @@ class Audit:
 
     def wrap(self, spec: HandlerSpec, *, has_authorizer: bool) -> HandlerSpec:
         """Return `spec`, or a copy of it whose handler also makes audit entries."""
-        row = CHANGES.get(spec.api_key)
-        if row is not None:
-            return dataclasses.replace(spec, handle=partial(self._change, spec, row))
+        change_spec = CHANGES.get(spec.api_key)
+        if change_spec is not None:
+            return dataclasses.replace(spec, handle=partial(self._change, spec, change_spec))
         if spec.api_key is ApiKey.FETCH and self._has_http_reads:
             spec = dataclasses.replace(spec, handle=partial(self._read, spec))
         elif spec.api_key is ApiKey.STREAMS_GROUP_HEARTBEAT:
             spec = dataclasses.replace(spec, handle=partial(_listen, spec, self._look_for_topics))
-        elif _CREATE_ON_DEMAND in ((one.operation, one.by_handler) for one in spec.access):
+        elif _CREATE_ON_DEMAND in ((access.operation, access.by_handler) for access in spec.access):
             spec = dataclasses.replace(spec, handle=partial(self._find, spec))
         if spec.api_key in _LOGIN:
             return dataclasses.replace(spec, handle=partial(_listen, spec, self._look_at_login))
-        if not has_authorizer or not any(one.by_handler for one in spec.access):
+        if not has_authorizer or not any(access.by_handler for access in spec.access):
             return spec
         if spec.api_key is ApiKey.FETCH:
             return dataclasses.replace(spec, handle=partial(self._fetch, spec))
@@ -126,7 +126,9 @@ class Audit:
         self, services: BrokerServices, context: RequestContext, spec: HandlerSpec, response: Any
     ) -> None:
         """Make entries of the refusals in the response to a fetch that bypassed `wrap`."""
-        if any(one.error_code for topic in response.responses for one in topic.partitions):
+        if any(
+            partition.error_code for topic in response.responses for partition in topic.partitions
+        ):
             self._refuse(services, context, spec, refused(response))
 
     def note_refused(
@@ -167,9 +169,11 @@ class Audit:
 
         `change` has a few short values, such as the version and the id, and never a schema.
         """
-        shown = {key: cut(one) if isinstance(one, str) else one for key, one in change.items()}
+        shortened = {
+            key: cut(value) if isinstance(value, str) else value for key, value in change.items()
+        }
         entry = _http_entry(session, operation, resource, name, error)
-        self._note(dataclasses.replace(entry, change=shown) if is_change(error) else entry)
+        self._note(dataclasses.replace(entry, change=shortened) if is_change(error) else entry)
 
     def note_login(self, session: Session, api: str, mechanism: str | None = None) -> None:
         """Make an entry for a login, if logins are audited. `api` is SASL_AUTHENTICATE, TLS or
@@ -210,17 +214,17 @@ class Audit:
     def _change(
         self,
         spec: HandlerSpec,
-        row: Change,
+        change_spec: Change,
         services: BrokerServices,
         context: RequestContext,
         request: Any,
     ) -> Reply[Response]:
-        if row.applies is not None and not row.applies(request):
+        if change_spec.applies is not None and not change_spec.applies(request):
             return spec.handle(services, context, request)
         if spec.api_key in _OF_TOKENS and services.tokens is not None:
             # the token may not exist after the request
             token = services.tokens.with_hmac(request.hmac)
-            row = dataclasses.replace(row, name=lambda _: token and token.token_id)
+            change_spec = dataclasses.replace(change_spec, name=lambda _: token and token.token_id)
         reply: Reply[Response] | Exception
         try:
             reply = spec.handle(services, context, request)
@@ -228,12 +232,12 @@ class Audit:
             reply = error
         if spec.api_key is ApiKey.OFFSET_COMMIT:
             request = dataclasses.replace(request, topics=[*_named(services, request.topics)])
-        return self._finish(spec, row, context, request, reply)
+        return self._finish(spec, change_spec, context, request, reply)
 
     async def _finish(
         self,
         spec: HandlerSpec,
-        row: Change,
+        change_spec: Change,
         context: RequestContext,
         request: Any,
         reply: Reply[Response] | Exception,
@@ -251,28 +255,35 @@ class Audit:
             code = error.code
             raise
         finally:
-            changes = changed(row, request, response, code)
-            await self._note_changes(spec, row, context, request, changes)
+            changes = changed(change_spec, request, response, code)
+            await self._note_changes(spec, change_spec, context, request, changes)
 
     async def _note_changes(
         self,
         spec: HandlerSpec,
-        row: Change,
+        change_spec: Change,
         context: RequestContext,
         request: Any,
         changes: Iterable[Changed],
     ) -> None:
-        is_trial = getattr(request, "validate_only", False)
+        is_dry_run = getattr(request, "validate_only", False)
         operation = spec.access[0].operation.name if spec.access else None
         try:
-            for number, one in enumerate(changes, 1):
-                if not is_trial or one.error in DENIED:
-                    change = one.change if is_change(one.error) else None
-                    name = _text(one.name)
-                    right = one.operation or operation
-                    entry = _entry(context, right, one.resource_type, name, one.error, change)
-                    if row.is_frequent:
-                        entry = dataclasses.replace(entry, series=one.places)
+            for number, changed_resource in enumerate(changes, 1):
+                if not is_dry_run or changed_resource.error in DENIED:
+                    change = changed_resource.change if is_change(changed_resource.error) else None
+                    name = _text(changed_resource.name)
+                    right = changed_resource.operation or operation
+                    entry = _entry(
+                        context,
+                        right,
+                        changed_resource.resource_type,
+                        name,
+                        changed_resource.error,
+                        change,
+                    )
+                    if change_spec.is_frequent:
+                        entry = dataclasses.replace(entry, series=changed_resource.places)
                     self._note(entry)
                 if number % _SLICE == 0:
                     await asyncio.sleep(0)
@@ -385,7 +396,7 @@ class Audit:
         request: Any,
         outcome: Any,
     ) -> None:
-        """Make entries of what the response, or the error of the handler, refuses."""
+        """Make an entry for each resource that the response or the handler's error refuses."""
         found: Iterable[tuple[str | bytes, int]]
         if isinstance(outcome, ProtocolError):
             found = [("", outcome.code)] if outcome.code in DENIED else []
@@ -403,67 +414,67 @@ class Audit:
         refusals: Iterable[tuple[str | bytes | None, int]],
     ) -> None:
         """Make an entry for each resource (a name or a topic id) and error code."""
-        left = iter(refusals)
-        for named, code in islice(left, OF_CLIENT_MAX):
+        remaining = iter(refusals)
+        for name_or_id, code in islice(remaining, OF_CLIENT_MAX):
             resource = _RESOURCES.get(code)
-            name = _text(named)
+            name = _text(name_or_id)
             if resource is ResourceType.CLUSTER:
                 name = CLUSTER_NAME
-            elif isinstance(named, bytes):
-                topic = services.metadata.state.topics.get(named)
+            elif isinstance(name_or_id, bytes):
+                topic = services.metadata.state.topics.get(name_or_id)
                 name = name if topic is None else topic.name
             operation = next(
                 (
-                    one.operation.name
-                    for one in spec.access
-                    if one.resource is resource
+                    access.operation.name
+                    for access in spec.access
+                    if access.resource is resource
                     and not services.authorizer.allows(
-                        context.session, one.operation, one.resource, name or ""
+                        context.session, access.operation, access.resource, name or ""
                     )
                 ),
                 None,
             )
             kind = None if resource is None else resource.name
             self._note(_entry(context, operation, kind, name, code))
-        self._note_loss(sum(1 for _ in paced(left)))
+        self._note_loss(sum(1 for _ in paced(remaining)))
 
 
 def _listen(
     spec: HandlerSpec,
-    look: Look,
+    observer: Look,
     services: BrokerServices,
     context: RequestContext,
     request: Any,
 ) -> Reply[Response]:
-    """Call the handler, and pass its response to `look` as soon as it is known."""
-    see = partial(look, spec, services, context, request)
+    """Call the handler, and pass its response to `observer` as soon as it is known."""
+    observe = partial(observer, spec, services, context, request)
     try:
         reply = spec.handle(services, context, request)
     except ProtocolError as error:
-        see(error)
+        observe(error)
         raise
     if isinstance(reply, Coroutine):
-        return _seen(reply, see)
+        return _seen(reply, observe)
     if isinstance(reply, asyncio.Future):
-        reply.add_done_callback(partial(_see_when_done, see))
+        reply.add_done_callback(partial(_see_when_done, observe))
     else:
-        see(reply)
+        observe(reply)
     return reply
 
 
-async def _seen(reply: Coroutine[Any, Any, Response], see: Callable[[Any], None]) -> Response:
+async def _seen(reply: Coroutine[Any, Any, Response], observe: Callable[[Any], None]) -> Response:
     try:
         response = await reply
     except ProtocolError as error:
-        see(error)
+        observe(error)
         raise
-    see(response)
+    observe(response)
     return response
 
 
-def _see_when_done(see: Callable[[Any], None], reply: asyncio.Future[Any]) -> None:
+def _see_when_done(observe: Callable[[Any], None], reply: asyncio.Future[Any]) -> None:
     if not reply.cancelled():
-        see(reply.exception() or reply.result())
+        observe(reply.exception() or reply.result())
 
 
 def _entry(

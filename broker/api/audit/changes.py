@@ -1,7 +1,8 @@
-"""What requests change: a table with a row for each API that changes something.
+"""The table of the APIs that change something, by which the audit log finds their changes.
 
-A row describes where the request lists the changed resources, and where the response has their
-results. Each resource becomes one entry of the audit log, or one for each result of its partitions.
+A `Change` describes where the request lists the changed resources, and where the response has
+their results. Each resource becomes one entry of the audit log, or one for each result of its
+partitions.
 """
 
 from __future__ import annotations
@@ -74,77 +75,80 @@ class Changed:
     """The right that the change needs, if it is not the first right of the API."""
 
 
-def changed(row: Change, request: Any, response: Any, error: int) -> Iterator[Changed]:
+def changed(spec: Change, request: Any, response: Any, error: int) -> Iterator[Changed]:
     """Yield the resources that `request` changed.
 
     `response` is None if the handler failed as a whole, with the code `error`.
     """
     error = error or getattr(response, "error_code", 0)
-    results = getattr(response, row.results, None) or []
-    if row.describe is not None:
-        yield from row.describe(request, error)
-    elif row.is_in_response and response is not None:
-        asked = summary(request, _LEFT_OUT) if row.has_partitions else {}
-        asked.pop("topic_partitions", None)
+    results = getattr(response, spec.results, None) or []
+    if spec.describe is not None:
+        yield from spec.describe(request, error)
+    elif spec.is_in_response and response is not None:
+        request_summary = summary(request, _LEFT_OUT) if spec.has_partitions else {}
+        request_summary.pop("topic_partitions", None)
         for part in results or [response]:
-            if row.has_partitions and results:
-                yield from _by_partitions(row, part, [*leaves(part, error=error)], asked)
+            if spec.has_partitions and results:
+                yield from _by_partitions(spec, part, [*leaves(part, error=error)], request_summary)
             else:
-                shown = asked | summary(part, _LEFT_OUT)
-                yield _changed(row, part, first_error(part) or error, shown)
-    elif row.has_partitions and not error:
-        request = request if row.completed is None else row.completed(request, response)
-        codes = Results(response, is_in_order=row.is_in_order, repeats_first=row.repeats_first)
-        for _, part in _parts(row, request):
-            found = [
+                details = request_summary | summary(part, _LEFT_OUT)
+                yield _changed(spec, part, first_error(part) or error, details)
+    elif spec.has_partitions and not error:
+        request = request if spec.completed is None else spec.completed(request, response)
+        codes = Results(response, is_in_order=spec.is_in_order, repeats_first=spec.repeats_first)
+        for _, part in _parts(spec, request):
+            part_leaves = [
                 leaf._replace(error=code)
                 for leaf in leaves(part)
-                if (code := codes.take(leaf)) is not None
+                if (code := codes.pop_code(leaf)) is not None
             ]
-            yield from _by_partitions(row, part, found, {})
+            yield from _by_partitions(spec, part, part_leaves, {})
     else:
-        yield from _by_resources(row, request, results, error)
+        yield from _by_resources(spec, request, results, error)
 
 
 def _by_partitions(
-    row: Change, part: Any, found: list[Leaf], asked: dict[str, Any]
+    spec: Change, part: Any, part_leaves: list[Leaf], request_summary: dict[str, Any]
 ) -> Iterator[Changed]:
-    for error, some, places in split(part, found):
-        yield replace(_changed(row, some, error, asked | summary(some, _LEFT_OUT)), places=places)
+    for error, subset, places in split(part, part_leaves):
+        yield replace(
+            _changed(spec, subset, error, request_summary | summary(subset, _LEFT_OUT)),
+            places=places,
+        )
 
 
-def _by_resources(row: Change, request: Any, results: list[Any], error: int) -> Iterator[Changed]:
+def _by_resources(spec: Change, request: Any, results: list[Any], error: int) -> Iterator[Changed]:
     by_key: defaultdict[Any, deque[Any]] = defaultdict(deque)
     for index, result in enumerate(paced(results)):
-        by_key[index if row.is_in_order else row.name(result)].append(result)
-    for index, (field, part) in enumerate(_parts(row, request)):
+        by_key[index if spec.is_in_order else spec.name(result)].append(result)
+    for index, (field, part) in enumerate(_parts(spec, request)):
         # If the request repeats a name, the response has one result for it, or one for each time.
-        own = by_key.get(index if row.is_in_order else row.name(part))
-        if own is None:
+        matching = by_key.get(index if spec.is_in_order else spec.name(part))
+        if matching is None:
             result = None
         else:
-            result = own.popleft() if len(own) > 1 else own[0]
-        shown = {} if isinstance(part, str) else summary(part, _LEFT_OUT)
-        if row.details and result is not None:
-            shown |= summary(result, _LEFT_OUT)
-        if len(row.lists) > 1:
-            shown = {field: shown}
-        yield _changed(row, part, error if result is None else first_error(result), shown)
+            result = matching.popleft() if len(matching) > 1 else matching[0]
+        details = {} if isinstance(part, str) else summary(part, _LEFT_OUT)
+        if spec.details and result is not None:
+            details |= summary(result, _LEFT_OUT)
+        if len(spec.lists) > 1:
+            details = {field: details}
+        yield _changed(spec, part, error if result is None else first_error(result), details)
 
 
-def _parts(row: Change, request: Any) -> Iterator[tuple[str, Any]]:
+def _parts(spec: Change, request: Any) -> Iterator[tuple[str, Any]]:
     """Yield the parts of the request, each with the name of its list."""
-    if not row.lists:
-        for part in [request] if row.parts is None else row.parts(request):
+    if not spec.lists:
+        for part in [request] if spec.parts is None else spec.parts(request):
             yield "", part
-    for field in row.lists:
+    for field in spec.lists:
         for part in getattr(request, field):
             yield field, part
 
 
-def _changed(row: Change, part: Any, error: int, shown: dict[str, Any]) -> Changed:
-    resource = row.resource if isinstance(row.resource, str) else row.resource(part)
-    return Changed(resource, row.name(part), error, shown)
+def _changed(spec: Change, part: Any, error: int, details: dict[str, Any]) -> Changed:
+    resource = spec.resource if isinstance(spec.resource, str) else spec.resource(part)
+    return Changed(resource, spec.name(part), error, details)
 
 
 def _with_offsets(request: Any, response: Any) -> Any:
@@ -154,8 +158,8 @@ def _with_offsets(request: Any, response: Any) -> Any:
     topics = []
     for topic, results in zip(request.topics, response.topics, strict=True):
         partitions = [
-            replace(one, offset=result.low_watermark) if one.offset < 0 else one
-            for one, result in zip(topic.partitions, paced(results.partitions), strict=True)
+            replace(partition, offset=result.low_watermark) if partition.offset < 0 else partition
+            for partition, result in zip(topic.partitions, paced(results.partitions), strict=True)
         ]
         topics.append(replace(topic, partitions=partitions))
     return replace(request, topics=topics)
@@ -176,7 +180,7 @@ def _removes_members(request: Any) -> bool:
     members = request.members
     if len(members) > 1:
         return True
-    return any(not one.member_id or "by an admin" in (one.reason or "") for one in members)
+    return any(not member.member_id or "by an admin" in (member.reason or "") for member in members)
 
 
 def _quota_name(part: Any) -> str:
@@ -184,7 +188,9 @@ def _quota_name(part: Any) -> str:
 
     The name of a default is empty.
     """
-    return ",".join(f"{one.entity_type}={one.entity_name or ''}" for one in paced(part.entity))
+    return ",".join(
+        f"{entity.entity_type}={entity.entity_name or ''}" for entity in paced(part.entity)
+    )
 
 
 def _of_call(request: Any, error: int) -> Iterator[Changed]:

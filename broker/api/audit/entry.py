@@ -34,9 +34,9 @@ from typing import Any, Final
 from ottla.core.errors import ErrorCode, code_name
 
 LINE_BYTES_MAX: Final = 65_536
-"""A longer line is written without `change`."""
+"""The longest line. A longer line is written without `change`."""
 TEXT_CHARACTERS_MAX: Final = 1_000
-"""Longer texts are cut."""
+"""The longest text in an entry. Longer texts are truncated."""
 
 DENIED: Final = frozenset(
     code

@@ -68,7 +68,7 @@ WAITING_BYTES_MAX: Final = 8 * 1024 * 1024
 COUNT_SECONDS: Final = 1.0
 """How long equal entries are counted before their line is written."""
 SERIES_SECONDS: Final = 60.0
-"""The period of `Series`."""
+"""How long the events of a series are joined before their line is written."""
 RETRY_SECONDS: Final = 1.0
 LINES_MAX: Final = 1_000
 """How many lines are written at once."""

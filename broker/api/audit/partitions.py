@@ -26,6 +26,8 @@ Place: TypeAlias = tuple[str | None, int | None]
 
 
 class Leaf(NamedTuple):
+    """An innermost entry of a request or a response, usually a partition."""
+
     place: Place
     path: tuple[int, ...]
     """The position in each list on the way to the leaf."""
@@ -34,7 +36,7 @@ class Leaf(NamedTuple):
 
 
 class Results:
-    """The error codes of a response. Each is taken once, since a request may repeat a partition.
+    """The error codes of a response. Each is used once, since a request may repeat a partition.
 
     With `is_in_order`, the response has the order of the request. With `repeats_first`, it reports
     the repetitions of a partition before the partition's first entry.
@@ -42,17 +44,17 @@ class Results:
 
     def __init__(self, response: Any, *, is_in_order: bool, repeats_first: bool) -> None:
         self._is_in_order = is_in_order
-        self._take = deque.pop if repeats_first else deque.popleft
+        self._pop = deque.pop if repeats_first else deque.popleft
         self._codes: defaultdict[Place | None, deque[int]] = defaultdict(deque)
         for leaf in leaves(response):
             self._codes[None if is_in_order else leaf.place].append(leaf.error)
 
-    def take(self, leaf: Leaf) -> int | None:
+    def pop_code(self, leaf: Leaf) -> int | None:
         """Remove and return the code for a leaf of the request, or None if the response has no
         further code.
         """
         codes = self._codes.get(None if self._is_in_order else leaf.place)
-        return self._take(codes) if codes else None
+        return self._pop(codes) if codes else None
 
 
 def leaves(
@@ -80,10 +82,14 @@ def split(part: Any, found: Sequence[Leaf]) -> Iterator[tuple[int, Any, tuple[Pl
     by_error: defaultdict[int, list[Leaf]] = defaultdict(list)
     for leaf in paced(found):
         by_error[leaf.error].append(leaf)
-    for error, equal in by_error.items():
-        for start in range(0, len(equal), ITEMS_MAX):
-            some = equal[start : start + ITEMS_MAX]
-            yield error, _only(part, [one.path for one in some]), tuple(one.place for one in some)
+    for error, same_error in by_error.items():
+        for start in range(0, len(same_error), ITEMS_MAX):
+            chunk = same_error[start : start + ITEMS_MAX]
+            yield (
+                error,
+                _only(part, [leaf.path for leaf in chunk]),
+                tuple(leaf.place for leaf in chunk),
+            )
 
 
 def _only(message: Any, paths: list[tuple[int, ...]]) -> Any:

@@ -27,7 +27,7 @@ from ottla.protocol.extensions.deleted_topics import UNDELETE
 from storage.process.slicing import pause
 
 ITEMS_MAX: Final = 100
-"""Longer lists are cut."""
+"""The most items of a list that a summary shows."""
 _HIDDEN: Final = "(hidden)"
 
 _NEVER_SHOWN: Final = frozenset(
@@ -55,7 +55,7 @@ _WORDS: Final[Mapping[str, type[IntEnum]]] = {
     "resource_type": ResourceType,
     "resource_type_filter": ResourceType,
 }
-"""What the numbers in these fields mean."""
+"""The enum that names the numbers of each field."""
 _KNOWN: Final = frozenset(
     {*TOPIC_CONFIGS, *GROUP_CONFIGS, *CLIENT_METRICS_CONFIGS, *RUN_TIME_BROKER_CONFIGS}
     | {UNDELETE, ARGUMENTS, SCRUB_ARGUMENTS, JOIN, LEAVE, CUT_OFF}
@@ -71,18 +71,18 @@ _SUBJECT_BYTES_MAX: Final = 1 << 19
 def summary(message: Any, without: Container[str] = ()) -> dict[str, Any]:
     """Return the fields of `message` that have a value, without those that `without` names."""
     pause()
-    shown: dict[str, Any] = {}
+    fields: dict[str, Any] = {}
     for name in type(message).__slots__:
         value = getattr(message, name)
         if name in without or name in _NEVER_SHOWN:
             continue
         if value in (None, "", []) or isinstance(value, bytes | memoryview):
             continue
-        shown[name] = word(_WORDS[name], value) if name in _WORDS else _shown(value)
+        fields[name] = word(_WORDS[name], value) if name in _WORDS else _shown(value)
     if isinstance(getattr(message, "value", None), str) and message.name not in _KNOWN:
         is_mirror = message.name == MIRROR_ARGUMENTS
-        shown["value"] = _without_secrets(message.value) if is_mirror else _HIDDEN
-    return shown
+        fields["value"] = _without_secrets(message.value) if is_mirror else _HIDDEN
+    return fields
 
 
 def call_arguments(arguments: bytes, *, has_secrets: bool) -> str:
@@ -114,7 +114,7 @@ def _public(name: str, value: object) -> object:
     An address is hidden if it may contain a password.
     """
     if isinstance(value, dict):
-        return {key: _public(key, one) for key, one in value.items() if one not in (None, "")}
+        return {key: _public(key, item) for key, item in value.items() if item not in (None, "")}
     is_public = name in _PUBLIC_ARGUMENTS or (name == "bootstrap" and "@" not in str(value))
     return value if is_public or isinstance(value, bool) else _HIDDEN
 

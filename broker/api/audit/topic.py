@@ -1,4 +1,4 @@
-"""The topic of the audit log."""
+"""Writes the lines of the audit log to a topic, which it creates on demand."""
 
 from __future__ import annotations
 
@@ -115,8 +115,8 @@ class AuditTopic:
     def _led(self) -> Partition | None:
         """Return a partition of the topic that this broker leads, or None."""
         topic = self._metadata.state.topic_named(self._name)
-        for one in topic.partitions if topic is not None else ():
-            partition = self._replicas.maybe_partition(self._name, one.index)
+        for info in topic.partitions if topic is not None else ():
+            partition = self._replicas.maybe_partition(self._name, info.index)
             if partition is not None and partition.is_leader:
                 return partition
         return None
@@ -130,17 +130,19 @@ class AuditTopic:
         for _ in range(int(LEADER_SECONDS / _LOOK_SECONDS)):
             topic = self._metadata.state.topic_named(self._name)
             partitions = () if topic is None else topic.partitions
-            own = next((one for one in partitions if one.replicas[0] == self._node_id), None)
-            if own is None and self._node_id in self._closed_brokers():
-                own = min(partitions, key=lambda one: one.leader_id is None, default=None)
-            if own is None:
+            assigned = next(
+                (info for info in partitions if info.replicas[0] == self._node_id), None
+            )
+            if assigned is None and self._node_id in self._closed_brokers():
+                assigned = min(partitions, key=lambda info: info.leader_id is None, default=None)
+            if assigned is None:
                 await self._add_partition(topic)
             elif (
-                own.leader_id not in (None, self._node_id)
+                assigned.leader_id not in (None, self._node_id)
                 and rules_of(self._metadata.state) >= Level.AUDIT_TOPIC
             ):
-                assert own.leader_id is not None
-                return own.leader_id
+                assert assigned.leader_id is not None
+                return assigned.leader_id
             partition = self._led()
             if partition is not None:
                 return partition
@@ -153,14 +155,16 @@ class AuditTopic:
 
     async def _add_partition(self, topic: TopicMetadata | None) -> None:
         if topic is None:
-            new = NewTopic(
+            new_topic = NewTopic(
                 self._name, assignments={0: self._choose(self._replica_count)}, configs=CONFIGS
             )
-            results = await self._controller.create_topics([new], timeout_ms=_TIMEOUT_MS)
+            results = await self._controller.create_topics([new_topic], timeout_ms=_TIMEOUT_MS)
         elif len(topic.partitions) < PARTITIONS_MAX:
             replicas = self._choose(len(topic.partitions[0].target_replicas))
-            more = NewPartitions(self._name, len(topic.partitions) + 1, [replicas])
-            results = await self._controller.create_partitions([more], timeout_ms=_TIMEOUT_MS)
+            new_partitions = NewPartitions(self._name, len(topic.partitions) + 1, [replicas])
+            results = await self._controller.create_partitions(
+                [new_partitions], timeout_ms=_TIMEOUT_MS
+            )
         else:
             raise ProtocolError(ErrorCode.INVALID_PARTITIONS, "the topic has too many partitions")
         for result in results:
@@ -178,9 +182,14 @@ class AuditTopic:
         drained = drained_brokers(self._metadata.state)
         cordoned = cordoned_brokers(self._metadata.state)
         others = sorted(
-            (one.broker_id in drained, one.fenced, one.broker_id <= self._node_id, one.broker_id)
-            for one in brokers
-            if one.broker_id != self._node_id
+            (
+                broker.broker_id in drained,
+                broker.fenced,
+                broker.broker_id <= self._node_id,
+                broker.broker_id,
+            )
+            for broker in brokers
+            if broker.broker_id != self._node_id
         )
         ranked = [self._node_id, *(broker_id for *_, broker_id in others)]
         usable = [broker_id for broker_id in ranked if broker_id not in cordoned]

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from broker.api.configs.group_bounds import GroupBounds
     from broker.control.client import ControllerClient
 
-Row = TypeVar("Row")
+EntryT = TypeVar("EntryT")
 ALTER_MS: Final = 30_000
 """How long a response waits for the controller. The requests have no time-out of their own."""
 
@@ -71,7 +71,7 @@ async def alter(
     """
     pairs = list(wanted)
     check_count(pairs, "resources")
-    counts = Counter((r.resource_type, r.resource_name) for r, _ in pairs)
+    counts = Counter((resource.resource_type, resource.resource_name) for resource, _ in pairs)
     outcomes = []
     for resource, changes in paced(pairs):
         try:
@@ -114,14 +114,21 @@ async def alter(
     return outcomes
 
 
-def rows(outcomes: Iterable[Outcome], row: Callable[[int, str | None, int, str], Row]) -> list[Row]:
+def rows(
+    outcomes: Iterable[Outcome], make_entry: Callable[[int, str | None, int, str], EntryT]
+) -> list[EntryT]:
     """Return the outcomes as entries of a response.
 
-    `row` creates an entry from a code, a message, and the type and name of the resource.
+    `make_entry` creates an entry from a code, a message, and the type and name of the resource.
     """
     return [
-        row(int(one.code), one.message, one.resource.resource_type, one.resource.resource_name)
-        for one in paced(outcomes)
+        make_entry(
+            int(outcome.code),
+            outcome.message,
+            outcome.resource.resource_type,
+            outcome.resource.resource_name,
+        )
+        for outcome in paced(outcomes)
     ]
 
 
@@ -129,6 +136,8 @@ def _check(resource: Resource, changes: Sequence[ConfigChange]) -> None:
     check_name(resource.resource_type, resource.resource_name)
     check_count(changes, "settings")
     counts = Counter(change.key for change in changes)
-    twice = [key for key, count in counts.items() if count > 1]
-    if twice:
-        raise ProtocolError(ErrorCode.INVALID_REQUEST, f"{shown(twice[0])} is given more than once")
+    duplicates = [key for key, count in counts.items() if count > 1]
+    if duplicates:
+        raise ProtocolError(
+            ErrorCode.INVALID_REQUEST, f"{shown(duplicates[0])} is given more than once"
+        )

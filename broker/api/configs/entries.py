@@ -63,7 +63,7 @@ _DERIVED: Final = {
 }
 """Kafka's other names of numbers, such as log.retention.hours. Monitoring tools read them."""
 _THROTTLES: Final = frozenset(
-    one.name for one in (LEADER_THROTTLED_RATE, FOLLOWER_THROTTLED_RATE, ALTER_LOG_DIRS_RATE)
+    config.name for config in (LEADER_THROTTLED_RATE, FOLLOWER_THROTTLED_RATE, ALTER_LOG_DIRS_RATE)
 )
 
 Synonyms = list[DescribeConfigsSynonym]
@@ -149,7 +149,7 @@ class ConfigView:
         # Elections use the settings file of the active controller, not that of this node.
         self._elections = state.election_defaults()
 
-    def own(
+    def resource_entry(
         self, config: ConfigSpec, values: Mapping[str, str], source: int
     ) -> DescribeConfigsResourceResult:
         """Return a setting of a resource that has its own `values`, such as a topic. `source` is
@@ -178,7 +178,9 @@ class ConfigView:
         As in Kafka, the full list omits a throttle that nobody has set. Tools would mistake its
         default for a throttle that is left over.
         """
-        known = self._file.keys() | {name for name, ours in _DERIVED.items() if ours in self._file}
+        known = self._file.keys() | {
+            name for name, canonical_name in _DERIVED.items() if canonical_name in self._file
+        }
         wanted = known if names is None else [name for name in names if name in known]
         entries = [
             self._derived_entry(name) if name in _DERIVED else self._broker_entry(self._file[name])
@@ -186,7 +188,11 @@ class ConfigView:
         ]
         if names is not None:
             return entries
-        return [e for e in entries if e.name not in _THROTTLES or e.config_source != _FROM_DEFAULT]
+        return [
+            entry
+            for entry in entries
+            if entry.name not in _THROTTLES or entry.config_source != _FROM_DEFAULT
+        ]
 
     def of_all_brokers(self, names: Iterable[str] | None) -> list[DescribeConfigsResourceResult]:
         """Return only the settings that were changed for all brokers at run time."""
@@ -215,7 +221,7 @@ class ConfigView:
         value, source = synonyms[0].value, synonyms[0].source
         if setting.secret:
             value = None
-            synonyms = [dataclasses.replace(s, value=None) for s in synonyms]
+            synonyms = [dataclasses.replace(synonym, value=None) for synonym in synonyms]
         return DescribeConfigsResourceResult(
             name=setting.name,
             value=value,
@@ -233,8 +239,8 @@ class ConfigView:
         It is never reported as a run-time value, because tools send such values back when they
         change another setting.
         """
-        ours, factor = OTHER_NAMES[name]
-        entry = self._broker_entry(self._file[ours])
+        canonical_name, factor = OTHER_NAMES[name]
+        entry = self._broker_entry(self._file[canonical_name])
         value = str(min(int(entry.value or 0) // factor, _INT_MAX))  # -1 stays -1
         source = max(entry.config_source, _FROM_BROKER)
         return DescribeConfigsResourceResult(
@@ -244,7 +250,7 @@ class ConfigView:
             config_source=source,
             synonyms=[DescribeConfigsSynonym(name, value, source)],
             config_type=ConfigType.INT.value,
-            documentation=f"Derived from {ours}, for tools that read this name.",
+            documentation=f"Derived from {canonical_name}, for tools that read this name.",
         )
 
     def _synonyms(self, name: str, default: str | None) -> Synonyms:
@@ -252,21 +258,21 @@ class ConfigView:
 
         The last is the default.
         """
-        found: Synonyms = []
+        synonyms: Synonyms = []
         if name in self._of_broker:
-            found.append(
+            synonyms.append(
                 DescribeConfigsSynonym(name, self._of_broker[name], _FROM_BROKER_AT_RUN_TIME)
             )
         if name in self._of_all:
-            found.append(
+            synonyms.append(
                 DescribeConfigsSynonym(name, self._of_all[name], _FROM_ALL_BROKERS_AT_RUN_TIME)
             )
         file = self._file.get(name)
         value = self._elections.get(name, None if file is None else file.value)
         if value is not None and value != default:
-            found.append(DescribeConfigsSynonym(name, value, _FROM_BROKER))
-        found.append(DescribeConfigsSynonym(name, default, _FROM_DEFAULT))
-        return found
+            synonyms.append(DescribeConfigsSynonym(name, value, _FROM_BROKER))
+        synonyms.append(DescribeConfigsSynonym(name, default, _FROM_DEFAULT))
+        return synonyms
 
 
 def _public_text(value: object) -> str | None:

@@ -83,14 +83,14 @@ class GroupBounds:
 
         The message begins as Kafka's does, because programs match it.
         """
-        lowest, highest = _BOUNDS[name]
-        low = 0 if lowest is None else self._values[lowest]
-        high = self._values[highest]
+        min_setting, max_setting = _BOUNDS[name]
+        low = 0 if min_setting is None else self._values[min_setting]
+        high = self._values[max_setting]
         if not low <= value <= high:
             rule = (
-                f"greater than or equal to {lowest}"
+                f"greater than or equal to {min_setting}"
                 if value < low
-                else f"less than or equal to {highest}"
+                else f"less than or equal to {max_setting}"
             )
             raise ProtocolError(
                 ErrorCode.INVALID_CONFIG,

@@ -1,4 +1,4 @@
-"""This node's `HostReport`."""
+"""Reports the facts about this node's host that the doctor checks, such as volatile disks."""
 
 from __future__ import annotations
 

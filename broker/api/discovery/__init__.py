@@ -1,1 +1,1 @@
-"""Which brokers a client learns of: live ones, by the address that it can reach."""
+"""Decides which brokers and addresses the responses report to a client."""

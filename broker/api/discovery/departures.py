@@ -19,7 +19,7 @@ _NOBODY: Final[frozenset[int]] = frozenset()
 
 
 class Departures:
-    """The brokers that left, and when.
+    """Tracks the brokers that were just fenced, or whose process has just died.
 
     The metadata alone does not let clients fail over quickly. Responses therefore treat two kinds
     of brokers differently, each for a limited time:

@@ -26,7 +26,7 @@ FENCE_MS_MAX: Final = 100
 
 
 class PeerCheck:
-    """Dials the leaders that a response is about to name.
+    """Connects to the leaders that a response is about to name, to find dead ones.
 
     When a leader dies, its clients request metadata within a millisecond. No broker has noticed the
     death by then, and the controller fences the leader much later. If a response names the dead
@@ -79,7 +79,9 @@ class PeerCheck:
         state = self._metadata.state
         dead = self._departures.dead(state, now_ms)
         requested = set(broker_ids)
-        due = [one for one in sorted(requested - dead) if self._is_due(one, now_ms)]
+        due = [
+            broker_id for broker_id in sorted(requested - dead) if self._is_due(broker_id, now_ms)
+        ]
         if due or self._wait_ms(requested & dead):
             return self._check(requested, due)
         return None
@@ -130,7 +132,7 @@ LOOK_UP_MS_MAX: Final = 50
 
 
 class KnownAddresses:
-    """A `Refuses` with a cache of addresses.
+    """Checks whether a host refuses connections, and caches the addresses of its name.
 
     The addresses of a name are cached for `KNOWN_MS`, and so is a failed look-up. If a cached
     address refuses a connection, this proves nothing: the name may have a new address, and the old
@@ -156,11 +158,11 @@ class KnownAddresses:
         known = self._addresses(host)
         if known is not None and not await self._all_refuse(known, port):
             return False
-        looking = self._looking.get(host)
-        if looking is None:
-            looking = self._looking[host] = asyncio.create_task(self._look_up(host))
-        await asyncio.wait([looking], timeout=LOOK_UP_MS_MAX / 1000)
-        return looking.done() and await self._all_refuse(self._addresses(host) or [], port)
+        look_up = self._looking.get(host)
+        if look_up is None:
+            look_up = self._looking[host] = asyncio.create_task(self._look_up(host))
+        await asyncio.wait([look_up], timeout=LOOK_UP_MS_MAX / 1000)
+        return look_up.done() and await self._all_refuse(self._addresses(host) or [], port)
 
     def _addresses(self, host: str) -> list[str] | None:
         until_ms, addresses = self._known.get(host, (0, []))

@@ -75,7 +75,7 @@ class FetchedPartition:
     """
 
     @classmethod
-    def at(cls, topic: TopicKey, position: Position) -> FetchedPartition:
+    def from_position(cls, topic: TopicKey, position: Position) -> FetchedPartition:
         index, leader_epoch, fetch_offset, bytes_max = position
         return cls(topic, index, fetch_offset, bytes_max, leader_epoch)
 
@@ -110,7 +110,7 @@ class FetchedPartition:
 
 
 class FetchSession:
-    """The partitions of a client. A fetch without a session has one that is closed already."""
+    """The partitions that one client fetches. A fetch without a session uses a closed session."""
 
     lists_all = False
     """Whether each response also includes the idle partitions."""
@@ -137,40 +137,48 @@ class FetchSession:
 
     def put(self, requested: FetchedPartition) -> FetchedPartition:
         """Add a partition, or change its position. Return the session's own object for it."""
-        held = self.partitions.setdefault((requested.topic, requested.index), requested)
-        if held is requested:
-            held.session, held.rank = self, next(self._ranks)
+        partition = self.partitions.setdefault((requested.topic, requested.index), requested)
+        if partition is requested:
+            partition.session, partition.rank = self, next(self._ranks)
         else:
-            held.fetch_offset = requested.fetch_offset
-            held.bytes_max = requested.bytes_max
-            held.current_leader_epoch = requested.current_leader_epoch
-            held.last_fetched_epoch = requested.last_fetched_epoch
-            held.reader = held.idle_offset = None  # a last fetched epoch needs the handler
-        self.changed[held] = None
-        return held
+            partition.fetch_offset = requested.fetch_offset
+            partition.bytes_max = requested.bytes_max
+            partition.current_leader_epoch = requested.current_leader_epoch
+            partition.last_fetched_epoch = requested.last_fetched_epoch
+            partition.reader = partition.idle_offset = (
+                None  # a last fetched epoch needs the handler
+            )
+        self.changed[partition] = None
+        return partition
 
     def move(self, topic: TopicKey, position: Position) -> FetchedPartition | None:
         """Change a partition's position like `put`, without a new object.
 
         Returns the partition, or None if the session lacks it.
         """
-        held = self.partitions.get((topic, position[0]))
-        if held is None:
+        partition = self.partitions.get((topic, position[0]))
+        if partition is None:
             return None
-        _, leader_epoch, held.fetch_offset, held.bytes_max = position
-        is_alike = leader_epoch == held.current_leader_epoch and held.reader == self.reader
-        if held.fetch_offset == held.idle_offset and is_alike and held.known is not None:
-            self.changed.pop(held, None)
-            self.note_idle(held, held.known)
+        _, leader_epoch, partition.fetch_offset, partition.bytes_max = position
+        is_same_reader = (
+            leader_epoch == partition.current_leader_epoch and partition.reader == self.reader
+        )
+        if (
+            partition.fetch_offset == partition.idle_offset
+            and is_same_reader
+            and partition.known is not None
+        ):
+            self.changed.pop(partition, None)
+            self.note_idle(partition, partition.known)
         else:
-            held.current_leader_epoch, held.last_fetched_epoch = leader_epoch, -1
-            held.idle_offset = None
-            self.changed[held] = None
-        return held
+            partition.current_leader_epoch, partition.last_fetched_epoch = leader_epoch, -1
+            partition.idle_offset = None
+            self.changed[partition] = None
+        return partition
 
     def forget(self, key: PartitionKey) -> None:
-        if (held := self.partitions.pop(key, None)) is not None:
-            self._release(held)
+        if (partition := self.partitions.pop(key, None)) is not None:
+            self._release(partition)
 
     def listed(self) -> list[FetchedPartition]:
         """Return all partitions, in the order of a full response."""

@@ -48,38 +48,42 @@ class ImplicitSession(FetchSession):
         """
         self._topics = []
         changes_left = CHANGES_MAX
-        named: list[FetchedPartition] = []
+        requested: list[FetchedPartition] = []
         for topic, data in topics:
             if not data:
                 continue
             pieces = self._split(data)
-            found: list[Any] = [*map(self._by_bytes.get(topic, {}).get, pieces)]
+            partitions: list[Any] = [*map(self._by_bytes.get(topic, {}).get, pieces)]
             at = 0
-            for _ in range(found.count(None)):
+            for _ in range(partitions.count(None)):
                 if not changes_left:
                     return False
                 changes_left -= 1
-                at = found.index(None, at)
-                found[at] = self._change(topic, pieces[at])
-            self._topics.append((topic, found))
-            named += found
-        distinct = set(named)
+                at = partitions.index(None, at)
+                partitions[at] = self._change(topic, pieces[at])
+            self._topics.append((topic, partitions))
+            requested += partitions
+        distinct = set(requested)
         if len(distinct) < len(self.partitions):
-            gone = [one for one in self.partitions.values() if one not in distinct]
-            for one in gone[:changes_left]:
-                self.forget(one.key)
-        has_duplicates = len(distinct) < len(named)
+            removed = [
+                partition for partition in self.partitions.values() if partition not in distinct
+            ]
+            for partition in removed[:changes_left]:
+                self.forget(partition.key)
+        has_duplicates = len(distinct) < len(requested)
         return not has_duplicates and len(distinct) == len(self.partitions)
 
     def _change(self, topic: TopicKey, request_bytes: bytes) -> FetchedPartition:
         """Add a partition, or change its position."""
         (position,) = self.codec.positions(request_bytes)
-        held = self.move(topic, position) or self.put(FetchedPartition.at(topic, position))
-        known = self._by_bytes.setdefault(topic, {})
-        known.pop(held.request_bytes, None)
-        known[request_bytes] = held
-        held.request_bytes = request_bytes
-        return held
+        partition = self.move(topic, position) or self.put(
+            FetchedPartition.from_position(topic, position)
+        )
+        by_bytes = self._by_bytes.setdefault(topic, {})
+        by_bytes.pop(partition.request_bytes, None)
+        by_bytes[request_bytes] = partition
+        partition.request_bytes = request_bytes
+        return partition
 
     def listed(self) -> list[FetchedPartition]:
         return [*chain.from_iterable(partitions for _, partitions in self._topics)]
@@ -107,7 +111,7 @@ class ImplicitSession(FetchSession):
 
     def _release(self, partition: FetchedPartition) -> None:
         super()._release(partition)
-        known = self._by_bytes[partition.topic]
-        del known[partition.request_bytes]
-        if not known:
+        by_bytes = self._by_bytes[partition.topic]
+        del by_bytes[partition.request_bytes]
+        if not by_bytes:
             del self._by_bytes[partition.topic]

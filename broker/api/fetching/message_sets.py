@@ -72,24 +72,26 @@ def message_set(
     slice at a later offset. The result is None if no record is found. Raises CORRUPT_MESSAGE if the
     first batch with records cannot be read. A later batch of that kind ends the result.
     """
-    found: LogSlice | None = first
+    log_slice: LogSlice | None = first
     for _ in range(SLICES_MAX):
-        if found is None:
+        if log_slice is None:
             return None
         try:
-            converted = computed(found.base_offset, partial(_convert, found, fetch_offset, version))
+            converted = computed(
+                log_slice.base_offset, partial(_convert, log_slice, fetch_offset, version)
+            )
         except DecodeError as error:
             raise ProtocolError(ErrorCode.CORRUPT_MESSAGE, str(error)) from error
         if converted.size:
             return converted
-        found = read(converted.end_offset)
+        log_slice = read(converted.end_offset)
     return None
 
 
-def _convert(found: LogSlice, fetch_offset: int, version: int, pace: Pace) -> MessageSet:
+def _convert(log_slice: LogSlice, fetch_offset: int, version: int, pace: Pace) -> MessageSet:
     out = bytearray()
-    end_offset = found.end_offset
-    batches = memoryview(read_bytes(found.read, found.size, pace))
+    end_offset = log_slice.end_offset
+    batches = memoryview(read_bytes(log_slice.read, log_slice.size, pace))
     for position, header in iter_headers(batches):
         pace.step(_RECORD_STEPS)
         if header.is_control:

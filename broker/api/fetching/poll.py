@@ -1,4 +1,4 @@
-"""A fetch waits until there are enough records, a leader changes, or its time-out expires."""
+"""Delays a fetch until there are enough records, a leader changes, or its time-out expires."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 class Fetch(Protocol):
-    """The fetch that waits."""
+    """The operations of a fetch request that its wait needs."""
 
     @property
     def max_wait_ms(self) -> int: ...

@@ -1,4 +1,4 @@
-"""The bytes of the usual Fetch, versions 9 to 18, without an object for each partition.
+"""A fast codec for the usual Fetch, versions 9 to 18, without an object for each partition.
 
     request                                       response
     replica id (up to 14)                         throttle time · error · session id
@@ -78,7 +78,7 @@ Request: TypeAlias = tuple[Options, int, int, list[Topic]]
 
 
 class Codec:
-    """The layout of one version."""
+    """Decodes the requests and encodes the responses of one version of Fetch."""
 
     def __init__(self, version: int) -> None:
         is_flexible = version >= _FIRST_FLEXIBLE

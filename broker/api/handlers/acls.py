@@ -57,7 +57,7 @@ def describe(
 ) -> DescribeAclsResponse:
     if services.authorizer.allows_all:
         raise no_authorizer("No Authorizer is configured on the broker")
-    wanted = _filter(
+    acl_filter = _filter(
         request.resource_type_filter,
         request.pattern_type_filter,
         request.resource_name_filter,
@@ -67,8 +67,8 @@ def describe(
         request.permission_type,
     )
     resources: dict[tuple[ResourceType, PatternType, str], DescribeAclsResource] = {}
-    has_subjects = wanted.resource is ResourceType.SUBJECT or _knows_subjects(context.session)
-    for acl in filter(wanted.matches, paced([*services.metadata.state.acls])):
+    has_subjects = acl_filter.resource is ResourceType.SUBJECT or _knows_subjects(context.session)
+    for acl in filter(acl_filter.matches, paced([*services.metadata.state.acls])):
         if acl.resource is ResourceType.SUBJECT and not has_subjects:
             continue
         key = (acl.resource, acl.pattern, acl.name)
@@ -86,12 +86,12 @@ async def create(
     if services.authorizer.allows_all:
         raise no_authorizer()
     check_count(request.creations, "access control entries")
-    acls = [_entry(one) for one in paced(request.creations)]
-    call = services.controller.acls.create([a for a in acls if isinstance(a, Acl)], ALTER_MS)
+    acls = [_entry(creation) for creation in paced(request.creations)]
+    call = services.controller.acls.create([acl for acl in acls if isinstance(acl, Acl)], ALTER_MS)
     decided = iter(await ask(call, ALTER_MS))
-    results = [next(decided) if isinstance(one, Acl) else one for one in acls]
+    results = [next(decided) if isinstance(acl, Acl) else acl for acl in acls]
     return CreateAclsResponse(
-        results=[AclCreationResult(int(one.code), one.message) for one in results]
+        results=[AclCreationResult(int(result.code), result.message) for result in results]
     )
 
 
@@ -110,26 +110,30 @@ async def delete(
     if services.authorizer.allows_all:
         raise no_authorizer()
     check_count(request.filters, "filters")
-    filters = [_deletion(one) for one in paced(request.filters)]
-    valid = [one for one in filters if isinstance(one, AclFilter)]
-    of_subjects = {}
+    filters = [_deletion(requested) for requested in paced(request.filters)]
+    valid = [acl_filter for acl_filter in filters if isinstance(acl_filter, AclFilter)]
+    subject_filters = {}
     if _knows_subjects(context.session) and rules_of(services.metadata.state) >= Level.SCHEMAS:
-        of_subjects = {
-            index: replace(one, resource=ResourceType.SUBJECT)
-            for index, one in enumerate(paced(valid))
-            if one.resource is ResourceType.ANY
+        subject_filters = {
+            index: replace(acl_filter, resource=ResourceType.SUBJECT)
+            for index, acl_filter in enumerate(paced(valid))
+            if acl_filter.resource is ResourceType.ANY
         }
-    call = services.controller.acls.delete([*valid, *of_subjects.values()], ALTER_MS)
-    found = list(await ask(call, ALTER_MS))
-    for index, more in zip(of_subjects, found[len(valid) :], strict=True):
-        worst = more if more.code else found[index]
-        found[index] = worst._replace(removed=(*found[index].removed, *more.removed))
-    decided = iter(found)
-    results = [next(decided) if isinstance(one, AclFilter) else one for one in filters]
+    call = services.controller.acls.delete([*valid, *subject_filters.values()], ALTER_MS)
+    outcomes = list(await ask(call, ALTER_MS))
+    for index, subject_result in zip(subject_filters, outcomes[len(valid) :], strict=True):
+        worst = subject_result if subject_result.code else outcomes[index]
+        outcomes[index] = worst._replace(
+            removed=(*outcomes[index].removed, *subject_result.removed)
+        )
+    decided = iter(outcomes)
+    results = [
+        next(decided) if isinstance(acl_filter, AclFilter) else acl_filter for acl_filter in filters
+    ]
     return DeleteAclsResponse(
         filter_results=[
-            DeleteAclsFilterResult(int(one.code), one.message, _removed(one.removed))
-            for one in results
+            DeleteAclsFilterResult(int(result.code), result.message, _removed(result.removed))
+            for result in results
         ]
     )
 
@@ -154,32 +158,32 @@ def _knows_subjects(session: Session) -> bool:
     return (major, minor) >= (0, 3)
 
 
-def _entry(one: AclCreation) -> Acl | AclResult:
+def _entry(creation: AclCreation) -> Acl | AclResult:
     """Return the ACL entry, or its error if a type is unknown. The controller checks the rest."""
     try:
         return Acl(
-            ResourceType(one.resource_type),
-            PatternType(one.resource_pattern_type),
-            one.resource_name,
-            one.principal,
-            one.host,
-            Operation(one.operation),
-            AclPermission(one.permission_type),
+            ResourceType(creation.resource_type),
+            PatternType(creation.resource_pattern_type),
+            creation.resource_name,
+            creation.principal,
+            creation.host,
+            Operation(creation.operation),
+            AclPermission(creation.permission_type),
         )
     except ValueError as error:
         return AclResult(ErrorCode.INVALID_REQUEST, f"the entry has an unknown type: {error}")
 
 
-def _deletion(one: DeleteAclsFilter) -> AclFilter | AclResult:
+def _deletion(requested: DeleteAclsFilter) -> AclFilter | AclResult:
     try:
         return _filter(
-            one.resource_type_filter,
-            one.pattern_type_filter,
-            one.resource_name_filter,
-            one.principal_filter,
-            one.host_filter,
-            one.operation,
-            one.permission_type,
+            requested.resource_type_filter,
+            requested.pattern_type_filter,
+            requested.resource_name_filter,
+            requested.principal_filter,
+            requested.host_filter,
+            requested.operation,
+            requested.permission_type,
         )
     except ProtocolError as error:
         return AclResult(error.code, error.message)

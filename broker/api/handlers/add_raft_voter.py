@@ -30,7 +30,8 @@ async def handle(
     try:
         check_cluster(services, request.cluster_id)
         listeners = {
-            one.name.upper(): Address(one.host, one.port) for one in paced(request.listeners)
+            listener.name.upper(): Address(listener.host, listener.port)
+            for listener in paced(request.listeners)
         }
         raft = listeners.get("RAFT")
         if raft is None and len(listeners) == 1:

@@ -36,13 +36,13 @@ async def handle(
     targets: dict[tuple[str, int], list[int] | None] = {}
     results: list[PartitionResult] = []
     for topic in request.topics:
-        for wanted in paced(topic.partitions):
-            name = (topic.name, wanted.partition_index)
+        for partition in paced(topic.partitions):
+            name = (topic.name, partition.partition_index)
             if name in targets:
                 message = "the request names the partition twice"
                 results.append(PartitionResult(*name, ErrorCode.INVALID_REQUEST, message))
             else:
-                targets[name] = wanted.replicas
+                targets[name] = partition.replicas
     if targets:
         timeout_ms = bounded_timeout(request.timeout_ms)
         try:
@@ -66,10 +66,10 @@ def _response(
     results: list[PartitionResult],
 ) -> AlterPartitionReassignmentsResponse:
     by_topic: dict[str, ReassignableTopicResponse] = {}
-    for one in paced(results):
-        topic = by_topic.setdefault(one.topic, ReassignableTopicResponse(one.topic))
+    for result in paced(results):
+        topic = by_topic.setdefault(result.topic, ReassignableTopicResponse(result.topic))
         topic.partitions.append(
-            ReassignablePartitionResponse(one.index, int(one.code), one.message)
+            ReassignablePartitionResponse(result.index, int(result.code), result.message)
         )
     return AlterPartitionReassignmentsResponse(
         allow_replication_factor_change=request.allow_replication_factor_change,

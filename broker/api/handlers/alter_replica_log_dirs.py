@@ -57,10 +57,10 @@ async def handle(
     if accepted:
         await moves.save()
         for result in paced(response.results):
-            for row in paced(result.partitions):
-                change = accepted.get((result.topic_name, row.partition_index))
-                if change is not None and not row.error_code and not moves.confirm(*change):
-                    row.error_code = int(ErrorCode.KAFKA_STORAGE_ERROR)
+            for partition in paced(result.partitions):
+                change = accepted.get((result.topic_name, partition.partition_index))
+                if change is not None and not partition.error_code and not moves.confirm(*change):
+                    partition.error_code = int(ErrorCode.KAFKA_STORAGE_ERROR)
                     services.errors.note(
                         ApiKey.ALTER_REPLICA_LOG_DIRS, ErrorCode.KAFKA_STORAGE_ERROR
                     )

@@ -40,8 +40,11 @@ async def handle(
     check_count(request.deletions, "credentials")
     call = services.controller.users.alter(
         [
-            *((one.name, one.mechanism, _credential(one)) for one in paced(request.upsertions)),
-            *((one.name, one.mechanism, None) for one in request.deletions),
+            *(
+                (upsertion.name, upsertion.mechanism, _credential(upsertion))
+                for upsertion in paced(request.upsertions)
+            ),
+            *((deletion.name, deletion.mechanism, None) for deletion in request.deletions),
         ],
         ALTER_MS,
     )
@@ -54,16 +57,19 @@ async def handle(
     )
 
 
-def _credential(wanted: ScramCredentialUpsertion) -> ScramCredential:
+def _credential(upsertion: ScramCredentialUpsertion) -> ScramCredential:
     """Derive the credential to store.
 
     If the mechanism or the password is missing, the credential has no keys, and the controller
     reports the error.
     """
-    if wanted.mechanism not in _MECHANISMS or not wanted.salted_password:
-        return ScramCredential(wanted.salt, b"", b"", wanted.iterations)
+    if upsertion.mechanism not in _MECHANISMS or not upsertion.salted_password:
+        return ScramCredential(upsertion.salt, b"", b"", upsertion.iterations)
     return ScramCredential.from_salted_password(
-        ScramMechanism(wanted.mechanism), wanted.salted_password, wanted.salt, wanted.iterations
+        ScramMechanism(upsertion.mechanism),
+        upsertion.salted_password,
+        upsertion.salt,
+        upsertion.iterations,
     )
 
 
@@ -71,7 +77,9 @@ def fail(
     request: AlterUserScramCredentialsRequest, version: int, code: ErrorCode, message: str | None
 ) -> AlterUserScramCredentialsResponse:
     """Return a response with the same error for every user."""
-    users = [one.name for one in request.deletions] + [one.name for one in request.upsertions]
+    users = [deletion.name for deletion in request.deletions] + [
+        upsertion.name for upsertion in request.upsertions
+    ]
     results = {
         user: AlterUserScramCredentialsResult(user, int(code), message) for user in paced(users)
     }

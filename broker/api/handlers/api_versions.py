@@ -51,7 +51,10 @@ MIN_VERSION: Final = 0
 MAX_VERSION: Final = 5
 _TELEMETRY: Final = frozenset({ApiKey.GET_TELEMETRY_SUBSCRIPTIONS, ApiKey.PUSH_TELEMETRY})
 _SUPPORTED: Final = (
-    *(SupportedFeatureKey(name, one.level_min, one.level_max) for name, one in FEATURES.items()),
+    *(
+        SupportedFeatureKey(name, feature.level_min, feature.level_max)
+        for name, feature in FEATURES.items()
+    ),
     *(SupportedFeatureKey(name, 0, level) for name, level in {**FOLLOWING, **IMPLIED}.items()),
 )
 _SOFTWARE: Final = re.compile(r"[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?")
@@ -61,9 +64,9 @@ def api_versions_handler(others: Sequence[Handler]) -> HandlerSpec:
     """Return the handler that reports `others` and itself."""
     table = [(spec.api_key, spec.min_version, spec.max_version) for spec in others]
     table.append((ApiKey.API_VERSIONS, MIN_VERSION, MAX_VERSION))
-    with_own = [ApiVersion(int(key), low, high) for key, low, high in sorted(table)]
-    everything = [one for one in with_own if one.api_key != ApiKey.OTTLA_CALL]
-    without_telemetry = [one for one in everything if one.api_key not in _TELEMETRY]
+    with_ottla_call = [ApiVersion(int(key), low, high) for key, low, high in sorted(table)]
+    kafka_apis = [api for api in with_ottla_call if api.api_key != ApiKey.OTTLA_CALL]
+    without_telemetry = [api for api in kafka_apis if api.api_key not in _TELEMETRY]
 
     def handle(
         services: BrokerServices, context: RequestContext, request: ApiVersionsRequest
@@ -78,16 +81,16 @@ def api_versions_handler(others: Sequence[Handler]) -> HandlerSpec:
         if code is not ErrorCode.NONE:
             return ApiVersionsResponse(error_code=int(code))
         # Clients below version 4 fail on a supported feature whose range begins with 0.
-        tells_from_zero = context.api_version >= 4
+        accepts_level_zero = context.api_version >= 4
         changed = services.metadata.state.features
         levels = {**finalized_levels(changed), **following_levels(changed), **IMPLIED}
         telemetry = services.telemetry
         is_subscribed = telemetry is not None and telemetry.instances.has_subscriptions
-        offered = everything if is_subscribed else without_telemetry
+        offered = kafka_apis if is_subscribed else without_telemetry
         return ApiVersionsResponse(
-            api_keys=with_own if asks_for_calls else offered,
+            api_keys=with_ottla_call if asks_for_calls else offered,
             supported_features=[
-                one for one in _SUPPORTED if one.min_version > 0 or tells_from_zero
+                feature for feature in _SUPPORTED if feature.min_version > 0 or accepts_level_zero
             ],
             finalized_features_epoch=max(services.metadata.offset, 0),
             finalized_features=[

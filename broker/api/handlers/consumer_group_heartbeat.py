@@ -46,15 +46,15 @@ def handle(
     if not services.settings.groups.allows("consumer"):
         return fail(request, context.api_version, ErrorCode.UNSUPPORTED_VERSION, None)
     member_id = request.member_id
-    makes_id = context.api_version < _OWN_IDS and request.member_epoch == JOIN_EPOCH
-    if not member_id and makes_id:
+    broker_creates_id = context.api_version < _OWN_IDS and request.member_epoch == JOIN_EPOCH
+    if not member_id and broker_creates_id:
         member_id = services.groups.new_member_id(context.client_id or "")
     owned = request.topic_partitions
     topics = request.subscribed_topic_names
     may_describe = Permission(services.authorizer, context.session, _DESCRIBE_TOPIC)
     for name in paced(topics or ()):
         may_describe.check(name)
-    beat = ConsumerHeartbeat(
+    heartbeat = ConsumerHeartbeat(
         group_id=request.group_id,
         member_id=member_id,
         member_epoch=request.member_epoch,
@@ -74,7 +74,7 @@ def handle(
         may_describe=may_describe.covers,
     )
     return respond_when_done(
-        services.groups.ask(beat),
+        services.groups.ask(heartbeat),
         _succeed,
         partial(fail, request, context.api_version),
     )

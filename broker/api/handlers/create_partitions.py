@@ -33,50 +33,54 @@ async def handle(
     services: BrokerServices, context: RequestContext, request: CreatePartitionsRequest
 ) -> CreatePartitionsResponse:
     check_count(request.topics, "topics")
-    twice = repeated(topic.name for topic in request.topics)
+    duplicates = repeated(topic.name for topic in request.topics)
     results = [
         _result(name, ErrorCode.INVALID_REQUEST, "the request names the topic more than once")
-        for name in sorted(twice)
+        for name in sorted(duplicates)
     ]
     quota = MutationQuota(
         None if request.validate_only else services.quotas,
         context.quota_client(),
         is_strict=context.api_version >= _STRICT_SINCE,
     )
-    wanted = []
+    new_partitions = []
     for topic in paced(request.topics):
-        if topic.name in twice:
+        if topic.name in duplicates:
             continue
         known = services.metadata.state.topic_named(topic.name)
         try:
-            quota.take(topic.name, 0 if known is None else topic.count - len(known.partitions))
+            quota.charge(topic.name, 0 if known is None else topic.count - len(known.partitions))
         except ProtocolError as error:
             results.append(_result(topic.name, error.code, error.message))
             continue
         assignments = topic.assignments
-        wanted.append(
+        new_partitions.append(
             NewPartitions(
                 topic.name,
                 topic.count,
-                None if assignments is None else [tuple(one.broker_ids) for one in assignments],
+                None
+                if assignments is None
+                else [tuple(assignment.broker_ids) for assignment in assignments],
             )
         )
-    if wanted:
+    if new_partitions:
         timeout_ms = bounded_timeout(request.timeout_ms)
         try:
-            done = await ask(
+            outcomes = await ask(
                 services.controller.create_partitions(
-                    wanted, validate_only=request.validate_only, timeout_ms=timeout_ms
+                    new_partitions, validate_only=request.validate_only, timeout_ms=timeout_ms
                 ),
                 timeout_ms,
             )
         except ProtocolError as error:
-            results += [_result(topic.name, error.code, error.message) for topic in wanted]
+            results += [_result(topic.name, error.code, error.message) for topic in new_partitions]
         else:
-            results += [_result(one.name, one.code, one.message) for one in done]
+            results += [
+                _result(created.name, created.code, created.message) for created in outcomes
+            ]
     for result in results:
         if result.error_code:
-            quota.give_back(result.name)
+            quota.refund(result.name)
     return CreatePartitionsResponse(quota.throttle_ms(), results)
 
 

@@ -55,10 +55,10 @@ async def handle(
     services: BrokerServices, context: RequestContext, request: CreateTopicsRequest
 ) -> CreateTopicsResponse:
     check_count(request.topics, "topics")
-    twice = repeated(topic.name for topic in request.topics)
+    duplicates = repeated(topic.name for topic in request.topics)
     results = {
         name: _error(name, ErrorCode.INVALID_REQUEST, "the request names the topic more than once")
-        for name in twice
+        for name in duplicates
     }
     quota = MutationQuota(
         None if request.validate_only else services.quotas,
@@ -68,22 +68,22 @@ async def handle(
     requested: dict[str, CreatableTopic] = {}
     topics = []
     for topic in paced(request.topics):
-        if topic.name in twice:
+        if topic.name in duplicates:
             continue
         try:
-            new = _new_topic(topic)
-            check_tiering(services, topic.name, new.configs, replace_all=True)
-            if UNDELETE in new.configs:
-                new = undeletion_of(services, context.session, new)
-            quota.take(topic.name, _partition_count(new, services.settings.controller))
-            topics.append(new)
+            new_topic = _new_topic(topic)
+            check_tiering(services, topic.name, new_topic.configs, replace_all=True)
+            if UNDELETE in new_topic.configs:
+                new_topic = undeletion_of(services, context.session, new_topic)
+            quota.charge(topic.name, _partition_count(new_topic, services.settings.controller))
+            topics.append(new_topic)
             requested[topic.name] = topic
         except ProtocolError as error:
             results[topic.name] = _error(topic.name, error.code, error.message)
     if topics:
         timeout_ms = bounded_timeout(request.timeout_ms)
         try:
-            made = await ask(
+            outcomes = await ask(
                 services.controller.create_topics(
                     topics, validate_only=request.validate_only, timeout_ms=timeout_ms
                 ),
@@ -96,11 +96,11 @@ async def handle(
             sources = _sources_of_defaults(services)
             results |= {
                 result.name: _result(result, requested.get(result.name), may_describe, sources)
-                for result in paced(made)
+                for result in paced(outcomes)
             }
     for name, result in results.items():
         if result.error_code:
-            quota.give_back(name)
+            quota.refund(name)
     return CreateTopicsResponse(quota.throttle_ms(), list(results.values()))
 
 
@@ -150,7 +150,7 @@ def _sources_of_defaults(services: BrokerServices) -> dict[str, int]:
     """Return the source that DescribeConfigs reports for each setting that a topic does not set."""
     view = ConfigView(services.node_id, services.settings, services.metadata.state)
     return {
-        name: view.own(config, {}, FROM_TOPIC).config_source
+        name: view.resource_entry(config, {}, FROM_TOPIC).config_source
         for name, config in TOPIC_CONFIGS.items()
     }
 
@@ -170,7 +170,7 @@ def _result(
             error_message=None,
             topic_config_error_code=int(ErrorCode.TOPIC_AUTHORIZATION_FAILED),
         )
-    given = (
+    explicit_names = (
         frozenset(config.name for config in requested.configs)
         if requested is not None
         else frozenset()
@@ -183,7 +183,7 @@ def _result(
         replication_factor=result.replication_factor,
         configs=[
             CreatableTopicConfigs(
-                name, value, config_source=FROM_TOPIC if name in given else sources[name]
+                name, value, config_source=FROM_TOPIC if name in explicit_names else sources[name]
             )
             for name, value in sorted(result.configs.items())
         ],

@@ -87,7 +87,9 @@ async def create(
         if owner != requester:
             Permission(services.authorizer, context.session, _CREATE_FOR_OTHERS).check(owner)
         check_count(request.renewers, "renewers")
-        renewers = [f"{one.principal_type}:{one.principal_name}" for one in request.renewers]
+        renewers = [
+            f"{renewer.principal_type}:{renewer.principal_name}" for renewer in request.renewers
+        ]
         _check_users(owner, *renewers)
         tokens = _tokens(services)
         creation = services.controller.tokens.create(
@@ -153,18 +155,24 @@ def describe(
     """
     _check_allowed(context)
     tokens = _tokens(services)
-    wanted = None
+    owners = None
     if request.owners is not None:
-        wanted = {f"{one.principal_type}:{one.principal_name}" for one in paced(request.owners)}
+        owners = {
+            f"{owner.principal_type}:{owner.principal_name}" for owner in paced(request.owners)
+        }
     session = context.session
-    describes = Permission(services.authorizer, session, _DESCRIBE)
-    describes_of = Permission(services.authorizer, session, _DESCRIBE_OF_USER)
+    may_describe_token = Permission(services.authorizer, session, _DESCRIBE)
+    may_describe_owner = Permission(services.authorizer, session, _DESCRIBE_OF_USER)
     described = []
     for token in paced(list(services.metadata.state.delegation_tokens.values())):
-        if wanted is not None and wanted.isdisjoint(token.principals):
+        if owners is not None and owners.isdisjoint(token.principals):
             continue
         is_own = session.principal in token.principals
-        if is_own or describes.covers(token.token_id) or describes_of.covers(token.owner):
+        if (
+            is_own
+            or may_describe_token.covers(token.token_id)
+            or may_describe_owner.covers(token.owner)
+        ):
             hmac = tokens.hmac_of(token.token_id)
             described.append(_description(token, hmac, context.api_version))
     return DescribeDelegationTokenResponse(tokens=described)

@@ -1,4 +1,4 @@
-"""DeleteRecords (key 21), versions 0–2 (KIP-107): hide a partition's oldest records for good.
+"""DeleteRecords (key 21), versions 0–2 (KIP-107): delete a partition's oldest records.
 
 The offset is the first one kept; -1 means the high watermark. The log start moves at once. The
 response waits until no live replica has the records any more, not even after a crash. It reports
@@ -86,11 +86,13 @@ def handle(
                     raise ProtocolError(ErrorCode.INVALID_TOPIC_EXCEPTION)
                 services.metadata.state.check_writable(partition.topic_id)
                 check_unprotected(services.metadata.state, topic.name)
-                wanted = _Requested(partition, check_deletion(partition, requested.offset), result)
+                deletion = _Requested(
+                    partition, check_deletion(partition, requested.offset), result
+                )
                 if needs_floor(partition):
-                    tiered.append(wanted)
+                    tiered.append(deletion)
                 else:
-                    waiting.append(_delete_locally(wanted))
+                    waiting.append(_delete_locally(deletion))
             except ProtocolError as error:
                 result.error_code = int(error.code)
         topics.append(DeleteRecordsTopicResult(topic.name, results))
@@ -101,10 +103,10 @@ def handle(
     return _wait(response, waiting, timeout_ms) if waiting else response
 
 
-def _delete_locally(wanted: _Requested) -> _Deletion:
-    partition = wanted.partition
-    done = delete_before(partition, wanted.offset)
-    return _Deletion(done, partition, partition.log_start_offset, wanted.result)
+def _delete_locally(deletion: _Requested) -> _Deletion:
+    partition = deletion.partition
+    done = delete_before(partition, deletion.offset)
+    return _Deletion(done, partition, partition.log_start_offset, deletion.result)
 
 
 async def _delete_tiered(
@@ -115,21 +117,21 @@ async def _delete_tiered(
     timeout_ms: int,
 ) -> DeleteRecordsResponse:
     floors: dict[tuple[Uuid, int], int] = {}
-    for wanted in paced(tiered):
-        key = (wanted.partition.topic_id, wanted.partition.index)
-        floors[key] = max(wanted.offset, floors.get(key, 0))
+    for deletion in paced(tiered):
+        key = (deletion.partition.topic_id, deletion.partition.index)
+        floors[key] = max(deletion.offset, floors.get(key, 0))
     floor_ms = max(timeout_ms, _OWN_DISK_MS_MAX)
     try:
         await ask(services.controller.archive.delete_before(floors, floor_ms), floor_ms)
     except ProtocolError as error:
-        for wanted in tiered:
-            wanted.result.error_code = int(error.code)
+        for deletion in tiered:
+            deletion.result.error_code = int(error.code)
     else:
-        for wanted in paced(tiered):
+        for deletion in paced(tiered):
             try:
-                waiting.append(_delete_locally(wanted))
+                waiting.append(_delete_locally(deletion))
             except ProtocolError as error:
-                wanted.result.error_code = int(error.code)
+                deletion.result.error_code = int(error.code)
     return await _wait(response, waiting, timeout_ms)
 
 

@@ -50,38 +50,40 @@ async def handle(
     services: BrokerServices, context: RequestContext, request: DeleteTopicsRequest
 ) -> DeleteTopicsResponse:
     requested = _requested(request, context.api_version)
-    twice = repeated(name if isinstance(name, str) else name.hex() for name in requested)
+    duplicates = repeated(name if isinstance(name, str) else name.hex() for name in requested)
     results = []
     quota = MutationQuota(
         services.quotas,
         context.quota_client(),
         is_strict=context.api_version >= _STRICT_SINCE,
     )
-    wanted: list[str | Uuid] = []
+    to_delete: list[str | Uuid] = []
     for name in paced(dict.fromkeys(paced(requested))):
-        if (name if isinstance(name, str) else name.hex()) in twice:
+        if (name if isinstance(name, str) else name.hex()) in duplicates:
             message = "the request names the topic more than once"
             results.append(_error(name, ErrorCode.INVALID_REQUEST, message))
             continue
         try:
             _check_access(services, context, name)
-            quota.take(name, _partition_count(services, name))
+            quota.charge(name, _partition_count(services, name))
         except ProtocolError as error:
             results.append(_error(name, error.code, error.message))
         else:
-            wanted.append(name)
-    if wanted:
+            to_delete.append(name)
+    if to_delete:
         timeout_ms = bounded_timeout(request.timeout_ms)
         try:
-            done = await ask(services.controller.delete_topics(wanted, timeout_ms), timeout_ms)
+            outcomes = await ask(
+                services.controller.delete_topics(to_delete, timeout_ms), timeout_ms
+            )
         except ProtocolError as error:
-            for name in paced(wanted):
-                quota.give_back(name)
+            for name in paced(to_delete):
+                quota.refund(name)
                 results.append(_error(name, error.code, error.message))
         else:
-            for name, result in paced(zip(wanted, done, strict=True)):
+            for name, result in paced(zip(to_delete, outcomes, strict=True)):
                 if result.code:
-                    quota.give_back(name)
+                    quota.refund(name)
                 results.append(
                     DeletableTopicResult(
                         result.name or None, result.topic_id, int(result.code), result.message

@@ -162,7 +162,9 @@ _TABLES: Final = {
 def handle(
     services: BrokerServices, context: RequestContext, request: DescribeConfigsRequest
 ) -> Reply[DescribeConfigsResponse]:
-    if [(one.resource_type, one.resource_name) for one in request.resources[:2]] == [_HIDDEN]:
+    if [(resource.resource_type, resource.resource_name) for resource in request.resources[:2]] == [
+        _HIDDEN
+    ]:
         from broker.api.handlers.calls.old_form import describe_hidden
 
         return describe_hidden(services, context.session, request.resources[0])
@@ -194,18 +196,18 @@ def _may_be_controller(services: BrokerServices, resource: DescribeConfigsResour
     if resource.resource_type != _BROKER or not name.isdecimal() or name == str(services.node_id):
         return False
     brokers = services.metadata.state.brokers
-    return all(broker.fenced or name != str(one) for one, broker in brokers.items())
+    return all(broker.fenced or name != str(broker_id) for broker_id, broker in brokers.items())
 
 
 async def _with_controllers(
     services: BrokerServices, context: RequestContext, request: DescribeConfigsRequest
 ) -> DescribeConfigsResponse:
-    found = await ask(services.controller.voters.describe(WAIT_MS), WAIT_MS)
-    problems = {found.leader_id: found.problems} if found.HasField("problems") else {}
+    quorum = await ask(services.controller.voters.describe(WAIT_MS), WAIT_MS)
+    problems = {quorum.leader_id: quorum.problems} if quorum.HasField("problems") else {}
     voters = {
-        str(one.node_id): (one.software, problems.get(one.node_id))
-        for one in found.voters
-        if one.HasField("software")
+        str(voter.node_id): (voter.software, problems.get(voter.node_id))
+        for voter in quorum.voters
+        if voter.HasField("software")
     }
     return _respond(services, context, request, voters)
 
@@ -219,14 +221,14 @@ def _respond(
     view = ConfigView(services.node_id, services.settings, services.metadata.state)
     in_flight = InFlightEntries(services, context.session)
     defaults: Defaults = {}
-    left = ENTRIES_MAX
+    entries_left = ENTRIES_MAX
     results = []
     for resource in request.resources:
         result = DescribeConfigsResult(
             resource_type=resource.resource_type, resource_name=resource.resource_name
         )
         try:
-            if left <= 0:
+            if entries_left <= 0:
                 raise ProtocolError(
                     ErrorCode.INVALID_REQUEST,
                     f"a response has at most {ENTRIES_MAX} settings: ask for fewer resources",
@@ -250,7 +252,7 @@ def _respond(
             result.configs = entries
         except ProtocolError as error:
             result.error_code, result.error_message = int(error.code), error.message
-        left -= len(result.configs)
+        entries_left -= len(result.configs)
         pause(1 + len(result.configs))
         for config in result.configs:
             if not request.include_synonyms:
@@ -337,10 +339,10 @@ def _describe(
     entries = []
     for key in wanted:
         if key in values:
-            entries.append(view.own(configs[key], values, source))
+            entries.append(view.resource_entry(configs[key], values, source))
         else:
             if (kind, key) not in defaults:
-                defaults[kind, key] = view.own(configs[key], {}, source)
+                defaults[kind, key] = view.resource_entry(configs[key], {}, source)
             entries.append(defaults[kind, key])
     if (
         kind == TOPIC

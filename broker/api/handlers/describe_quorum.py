@@ -38,13 +38,13 @@ WAIT_MS: Final = 10_000
 async def handle(
     services: BrokerServices, context: RequestContext, request: DescribeQuorumRequest
 ) -> DescribeQuorumResponse:
-    found = await ask(services.controller.voters.describe(WAIT_MS), WAIT_MS)
+    quorum = await ask(services.controller.voters.describe(WAIT_MS), WAIT_MS)
     now_ms = services.clock.timestamp_ms()
     topics = [
         TopicData(
             topic.topic_name,
             [
-                _metadata_log(found, now_ms, context.api_version)
+                _metadata_log(quorum, now_ms, context.api_version)
                 if (topic.topic_name, partition.partition_index) == (METADATA_TOPIC, 0)
                 else PartitionData(
                     partition.partition_index,
@@ -65,33 +65,38 @@ async def handle(
                 if address.host
             ],
         )
-        for node in found.nodes
+        for node in quorum.nodes
     ]
     return DescribeQuorumResponse(topics=topics, nodes=nodes if context.api_version >= 2 else [])
 
 
 def _metadata_log(
-    found: control_pb2.DescribeQuorumResponse, now_ms: int, version: int
+    quorum: control_pb2.DescribeQuorumResponse, now_ms: int, version: int
 ) -> PartitionData:
-    end = max((one.log_end_offset for one in found.voters), default=-1)
+    end = max((voter.log_end_offset for voter in quorum.voters), default=-1)
     return PartitionData(
         partition_index=0,
-        leader_id=found.leader_id,
-        leader_epoch=found.leader_epoch,
-        high_watermark=found.high_watermark,
-        current_voters=[_replica(one, end, now_ms, version) for one in found.voters],
-        observers=[_replica(one, found.high_watermark, now_ms, version) for one in found.observers],
+        leader_id=quorum.leader_id,
+        leader_epoch=quorum.leader_epoch,
+        high_watermark=quorum.high_watermark,
+        current_voters=[_replica(voter, end, now_ms, version) for voter in quorum.voters],
+        observers=[
+            _replica(observer, quorum.high_watermark, now_ms, version)
+            for observer in quorum.observers
+        ],
     )
 
 
-def _replica(one: control_pb2.QuorumReplica, end: int, now_ms: int, version: int) -> ReplicaState:
-    responded_ms = now_ms - one.silent_ms if one.HasField("silent_ms") else -1
-    state = ReplicaState(one.node_id, log_end_offset=one.log_end_offset)
+def _replica(
+    replica: control_pb2.QuorumReplica, end: int, now_ms: int, version: int
+) -> ReplicaState:
+    responded_ms = now_ms - replica.silent_ms if replica.HasField("silent_ms") else -1
+    state = ReplicaState(replica.node_id, log_end_offset=replica.log_end_offset)
     if version >= 1:
         state.last_fetch_timestamp = responded_ms
-        state.last_caught_up_timestamp = responded_ms if one.log_end_offset >= end else -1
+        state.last_caught_up_timestamp = responded_ms if replica.log_end_offset >= end else -1
     if version >= 2:
-        state.replica_directory_id = one.directory_id
+        state.replica_directory_id = replica.directory_id
     return state
 
 

@@ -48,7 +48,9 @@ async def handle(
     services: BrokerServices, context: RequestContext, request: DescribeShareGroupOffsetsRequest
 ) -> DescribeShareGroupOffsetsResponse:
     groups = []
-    for group_id, group in {one.group_id: one for one in paced(request.groups)}.items():
+    for group_id, group in {
+        requested.group_id: requested for requested in paced(request.groups)
+    }.items():
         try:
             topics = await _topics(services, context, group)
             groups.append(DescribeShareGroupOffsetsResponseGroup(group_id, topics))

@@ -48,7 +48,7 @@ _DESCRIBE: Final = Access(
 def handle(
     services: BrokerServices, context: RequestContext, request: DescribeTopicPartitionsRequest
 ) -> DescribeTopicPartitionsResponse:
-    left = max(min(request.response_partition_limit, PARTITIONS_MAX), 1)
+    partitions_left = max(min(request.response_partition_limit, PARTITIONS_MAX), 1)
     live, dead = reachable_brokers(services, context.session.listener_name)
     response = DescribeTopicPartitionsResponse()
     state = services.metadata.state
@@ -64,16 +64,16 @@ def handle(
             if request.topics:  # else it was deleted during a pause
                 response.topics.append(_unknown(name))
             continue
-        if left == 0:
+        if partitions_left == 0:
             response.next_cursor = Cursor(name, start)
             break
-        some = topic.partitions[start : start + left]
-        left -= len(some)
+        page = topic.partitions[start : start + partitions_left]
+        partitions_left -= len(page)
         response.topics.append(
-            _topic(topic, [_partition(p, live, dead) for p in paced(some)]),
+            _topic(topic, [_partition(p, live, dead) for p in paced(page)]),
         )
-        if start + len(some) < len(topic.partitions):
-            response.next_cursor = Cursor(name, start + len(some))
+        if start + len(page) < len(topic.partitions):
+            response.next_cursor = Cursor(name, start + len(page))
             break
     report_operations(services, context, response.topics)
     return response
@@ -136,17 +136,17 @@ def _topic(
 def _partition(
     partition: PartitionMetadata, live: set[int], dead: frozenset[int]
 ) -> DescribeTopicPartitionsResponsePartition:
-    told = partition_entry(partition, live, dead, _METADATA_VERSION)
+    entry = partition_entry(partition, live, dead, _METADATA_VERSION)
     return DescribeTopicPartitionsResponsePartition(
-        error_code=told.error_code,
-        partition_index=told.partition_index,
-        leader_id=told.leader_id,
-        leader_epoch=told.leader_epoch,
-        replica_nodes=told.replica_nodes,
-        isr_nodes=told.isr_nodes,
+        error_code=entry.error_code,
+        partition_index=entry.partition_index,
+        leader_id=entry.leader_id,
+        leader_epoch=entry.leader_epoch,
+        replica_nodes=entry.replica_nodes,
+        isr_nodes=entry.isr_nodes,
         eligible_leader_replicas=list(partition.elr),
         last_known_elr=_last_known(partition),
-        offline_replicas=told.offline_replicas,
+        offline_replicas=entry.offline_replicas,
     )
 
 

@@ -50,7 +50,9 @@ async def handle(
 
 
 def _described(name: str, stored: StoredTransaction, may_describe: Permission) -> TransactionState:
-    topics = [one for one in paced(by_topic(stored.partitions)) if may_describe.covers(one[0])]
+    topics = [
+        topic for topic in paced(by_topic(stored.partitions)) if may_describe.covers(topic[0])
+    ]
     return TransactionState(
         error_code=0,
         transactional_id=name,

@@ -34,10 +34,12 @@ def handle(
 ) -> DescribeUserScramCredentialsResponse:
     state = services.metadata.state
     names = [user.name for user in request.users or ()]
-    twice = repeated(names)
+    duplicates = repeated(names)
     results = {}
-    for user in paced(names) if names else paced_sorted(one for one, _ in state.scram_credentials):
-        if user in twice:
+    for user in (
+        paced(names) if names else paced_sorted(name for name, _ in state.scram_credentials)
+    ):
+        if user in duplicates:
             result = _failure(
                 user, ErrorCode.DUPLICATE_RESOURCE, f"the request names '{user}' twice"
             )

@@ -76,9 +76,11 @@ def fail(
 
 def _by_topic(results: Iterable[PartitionResult]) -> list[ReplicaElectionResult]:
     by_topic: dict[str, ReplicaElectionResult] = {}
-    for one in paced(results):
-        topic = by_topic.setdefault(one.topic, ReplicaElectionResult(one.topic))
-        topic.partition_result.append(PartitionResponse(one.index, int(one.code), one.message))
+    for result in paced(results):
+        topic = by_topic.setdefault(result.topic, ReplicaElectionResult(result.topic))
+        topic.partition_result.append(
+            PartitionResponse(result.index, int(result.code), result.message)
+        )
     return [*by_topic.values()]
 
 

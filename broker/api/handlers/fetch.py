@@ -272,13 +272,13 @@ class Fetch:
                 may_follow=self._reader.may_follow,
             )
 
-        found = read(requested.fetch_offset)
-        if found is None or self._version > VERSION_MAX:
-            return found
+        log_slice = read(requested.fetch_offset)
+        if log_slice is None or self._version > VERSION_MAX:
+            return log_slice
         try:
-            return message_set(found, requested.fetch_offset, self._version, read)
+            return message_set(log_slice, requested.fetch_offset, self._version, read)
         except OSError as error:
-            partition.fail_reading(found, error)
+            partition.fail_reading(log_slice, error)
 
     def read_changed(self) -> list[Read]:
         """Read the changed partitions of the session. Omit those that become idle."""
@@ -287,18 +287,23 @@ class Fetch:
         touched = session.partitions if is_full or session.reader != self._key else session.changed
         if len(touched) > _SMALL_SESSION_MAX and current_work() is None:
             raise TooLong
-        changed, reads, done, left = session.to_read(self._key), [], 0, self._reader.bytes_max
+        changed, reads, read_count, bytes_left = (
+            session.to_read(self._key),
+            [],
+            0,
+            self._reader.bytes_max,
+        )
         count = 1 if self._version <= VERSION_MAX else _GROUP  # a conversion takes longer
-        while group := changed[done : done + count]:
+        while group := changed[read_count : read_count + count]:
             pause(_GROUP)
             try:
-                found = briefly(partial(self._read_each, group, left))
+                found = briefly(partial(self._read_each, group, bytes_left))
             except TooLong:
-                found = [self.read(group[0], left, left == self._reader.bytes_max)]
-            done += len(found)
+                found = [self.read(group[0], bytes_left, bytes_left == self._reader.bytes_max)]
+            read_count += len(found)
             for read in found:
                 if read.records is not None:
-                    left = _left_after(read.records, left)
+                    bytes_left = _left_after(read.records, bytes_left)
                 is_idle = self._is_idle(read)
                 if read.partition is not None:
                     session.note_read(
@@ -324,12 +329,14 @@ class Fetch:
             and session.reader == self._key
         )
 
-    def _read_each(self, group: list[FetchedPartition], left: int) -> list[Read]:
+    def _read_each(self, group: list[FetchedPartition], bytes_left: int) -> list[Read]:
         reads = []
         for requested in group:
-            reads.append(read := self._read(requested, left, left == self._reader.bytes_max))
+            reads.append(
+                read := self._read(requested, bytes_left, bytes_left == self._reader.bytes_max)
+            )
             if read.records is not None:
-                left = _left_after(read.records, left)
+                bytes_left = _left_after(read.records, bytes_left)
         return reads
 
     def is_satisfied(self, reads: list[Read]) -> bool:
@@ -349,21 +356,21 @@ class Fetch:
     def check(self, reads: list[Read]) -> bool:
         """Check the old records. Return False if an error has replaced some of them."""
         self._confirm_log_ends(reads)
-        old = [read for read in paced(reads) if read.records and needs_check(read.records)]
-        if not old:
+        unchecked = [read for read in paced(reads) if read.records and needs_check(read.records)]
+        if not unchecked:
             return True
-        if current_work() is None and sum(read.size for read in old) > PIECE_BYTES // 4:
+        if current_work() is None and sum(read.size for read in unchecked) > PIECE_BYTES // 4:
             raise TooLong
         clock, size, are_intact = self._services.clock, 0, True
         ends_ms = clock.now_ms() + _CHECK_MS_MAX
-        for read in paced(old):
-            found, partition = cast("LogSlice", read.records), cast("Partition", read.partition)
+        for read in paced(unchecked):
+            log_slice, partition = cast("LogSlice", read.records), cast("Partition", read.partition)
             if size >= _CHECKED_BYTES_MIN and clock.now_ms() >= ends_ms:
                 read.records, read.aborted = None, []
                 continue
-            size += found.size
+            size += log_slice.size
             try:
-                read.records = _checked(partition, found)
+                read.records = _checked(partition, log_slice)
             except ProtocolError as error:
                 read.records, read.aborted, read.error, are_intact = None, [], error, False
         return are_intact
@@ -422,15 +429,15 @@ class Fetch:
     ) -> Iterator[tuple[TopicKey, PartitionData]]:
         fetched, by_partition = self.fetched, {read.requested: read for read in paced(reads)}
         reads.clear()
-        for one in paced(fetched.session.listed() if fetched.is_full else [*by_partition]):
-            if (read := by_partition.pop(one, None)) is not None:
+        for partition in paced(fetched.session.listed() if fetched.is_full else [*by_partition]):
+            if (read := by_partition.pop(partition, None)) is not None:
                 offsets = None if read.is_news or read.error is not None else read.offsets
-                if fetched.note_response(one, offsets, read.size):
-                    yield one.topic, self._partition_data(read, endpoints)
-            elif one.known is not None:
-                data = PartitionData(one.index, 0, *one.known, records=b"")
+                if fetched.note_response(partition, offsets, read.size):
+                    yield partition.topic, self._partition_data(read, endpoints)
+            elif partition.known is not None:
+                data = PartitionData(partition.index, 0, *partition.known, records=b"")
                 data.aborted_transactions = [] if self._reader.committed_only else None
-                yield one.topic, data
+                yield partition.topic, data
 
     def _throttled(self, throttle_ms: int) -> FetchResponse:
         """Return an empty response with the throttle time (KIP-219), and begin no session."""
@@ -485,18 +492,18 @@ class Fetch:
             )
 
 
-def _checked(partition: Partition, found: LogSlice) -> LogSlice:
+def _checked(partition: Partition, log_slice: LogSlice) -> LogSlice:
     try:
-        return checked(found)
+        return checked(log_slice)
     except OSError as error:
-        partition.fail_reading(found, error)
+        partition.fail_reading(log_slice, error)
 
 
-def _left_after(records: LogSlice | MessageSet, left: int) -> int:
+def _left_after(records: LogSlice | MessageSet, bytes_left: int) -> int:
     """Return the bytes that a response has left after these records."""
     if type(records) is MemorySlice:
-        left = min(left, _REMOTE_BYTES_MAX, budget.response_bytes_max)
-    return left - records.size
+        bytes_left = min(bytes_left, _REMOTE_BYTES_MAX, budget.response_bytes_max)
+    return bytes_left - records.size
 
 
 def _requested(request: FetchRequest, by_id: bool) -> list[FetchedPartition]:

@@ -102,14 +102,14 @@ async def _create_and_find(
 def _find(
     services: BrokerServices, context: RequestContext, request: FindCoordinatorRequest
 ) -> FindCoordinatorResponse:
-    found = []
+    coordinators = []
     for key in _keys(request, context.api_version):
         pause(1 + len(key) // _CHARACTERS_PER_STEP)
         try:
-            found.append(_coordinator(services, context, request, key))
+            coordinators.append(_coordinator(services, context, request, key))
         except ProtocolError as error:
-            found.append(_failed(key, error.code, error.message))
-    return _response(context.api_version, found)
+            coordinators.append(_failed(key, error.code, error.message))
+    return _response(context.api_version, coordinators)
 
 
 def _permission(
@@ -159,16 +159,16 @@ def _failed(key: str, code: ErrorCode, message: str | None) -> Coordinator:
     return Coordinator(key, -1, "", -1, int(code), message)
 
 
-def _response(version: int, found: list[Coordinator]) -> FindCoordinatorResponse:
+def _response(version: int, coordinators: list[Coordinator]) -> FindCoordinatorResponse:
     if version >= 4:
-        return FindCoordinatorResponse(coordinators=found)
-    only = found[0]
+        return FindCoordinatorResponse(coordinators=coordinators)
+    coordinator = coordinators[0]
     return FindCoordinatorResponse(
-        error_code=only.error_code,
-        error_message=only.error_message,
-        node_id=only.node_id,
-        host=only.host,
-        port=only.port,
+        error_code=coordinator.error_code,
+        error_message=coordinator.error_message,
+        node_id=coordinator.node_id,
+        host=coordinator.host,
+        port=coordinator.port,
     )
 
 

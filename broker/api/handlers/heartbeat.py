@@ -24,11 +24,11 @@ if TYPE_CHECKING:
 def handle(
     services: BrokerServices, context: RequestContext, request: HeartbeatRequest
 ) -> Reply[HeartbeatResponse]:
-    beat = Beat(
+    heartbeat = Beat(
         request.group_id, request.generation_id, request.member_id, request.group_instance_id
     )
     return respond_when_done(
-        services.groups.heartbeat(beat),
+        services.groups.heartbeat(heartbeat),
         lambda _: HeartbeatResponse(),
         partial(fail, request, context.api_version),
     )

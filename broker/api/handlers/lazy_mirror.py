@@ -14,6 +14,8 @@ if TYPE_CHECKING:
 
 
 class LazyMirror:
+    """A proxy that creates the mirror service when it is first needed."""
+
     def __init__(self, metadata: MetadataCache, create: Callable[[], MirrorService]) -> None:
         self.service: MirrorService | None = None
         self._metadata = metadata

@@ -1,4 +1,4 @@
-"""What the broker does only for librdkafka, to keep known bugs of that client from stalling it.
+"""Workarounds for known bugs of librdkafka, which would otherwise stall that client.
 
 docs/develop/clients.md describes the bugs for users. Other clients get none of this.
 """

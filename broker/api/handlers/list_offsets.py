@@ -140,35 +140,35 @@ def _find(
     `ends` collects the end offsets of all attempts. A search keeps the first end offset, since it
     would otherwise restart for ever in a partition that grows.
     """
-    wanted = requested.timestamp
+    timestamp = requested.timestamp
     log, tiered = partition.consumer_view.readable_log, partition.consumer_view.tiered_log
-    if wanted == _EARLIEST:
+    if timestamp == _EARLIEST:
         if tiered is not None:
             tiered.check_known()
         return _at(log, partition.consumer_view.start_offset)
-    if wanted == _EARLIEST_LOCAL and version >= _SINCE_VERSION[wanted]:
+    if timestamp == _EARLIEST_LOCAL and version >= _SINCE_VERSION[timestamp]:
         return _at(log, max(partition.consumer_view.start_offset, partition.log_start_offset))
-    if wanted >= 0 or wanted == _LATEST or version >= _SINCE_VERSION.get(wanted, 128):
+    if timestamp >= 0 or timestamp == _LATEST or version >= _SINCE_VERSION.get(timestamp, 128):
         _check_high_watermark_is_known(partition, version)
     end_offset = (
         partition.consumer_view.last_stable_offset if committed_only else partition.high_watermark
     )
-    if wanted == _LATEST:
+    if timestamp == _LATEST:
         return -1, end_offset, partition.leader_epoch
-    if wanted in (_LATEST_TIERED, _EARLIEST_PENDING) and version >= _SINCE_VERSION[wanted]:
+    if timestamp in (_LATEST_TIERED, _EARLIEST_PENDING) and version >= _SINCE_VERSION[timestamp]:
         archived_end = None if tiered is None else tiered.archived_end_offset()
-        if wanted == _LATEST_TIERED or tiered is None:
+        if timestamp == _LATEST_TIERED or tiered is None:
             return (-1, -1, -1) if archived_end is None else _at(log, archived_end - 1)
         return _at(log, archived_end or log.log_start_offset)
     ends.append(end_offset)
     end_offset = min(ends)
-    if wanted == _MAX_TIMESTAMP and version >= _SINCE_VERSION[wanted]:
+    if timestamp == _MAX_TIMESTAMP and version >= _SINCE_VERSION[timestamp]:
         found = log.max_timestamp_offset(end_offset)
-    elif wanted >= 0:
-        found = log.offset_for_timestamp(wanted, end_offset)
+    elif timestamp >= 0:
+        found = log.offset_for_timestamp(timestamp, end_offset)
     else:
         raise ProtocolError(
-            ErrorCode.UNSUPPORTED_VERSION, f"the special timestamp {wanted} is unknown"
+            ErrorCode.UNSUPPORTED_VERSION, f"the special timestamp {timestamp} is unknown"
         )
     return found if found is not None else (-1, -1, -1)
 

@@ -50,13 +50,13 @@ async def handle(
     return ListTransactionsResponse(
         unknown_state_filters=sorted(states - _STATES),
         transaction_states=[
-            TransactionState(one.transactional_id, one.producer_id, one.state)
-            for one in paced(listings)
-            if (not states or one.state in states)
-            and (not producers or one.producer_id in producers)
-            and (request.duration_filter < 0 or one.duration_ms > request.duration_filter)
-            and (pattern is None or pattern.fullmatch(one.transactional_id))
-            and may_describe.covers(one.transactional_id)
+            TransactionState(listing.transactional_id, listing.producer_id, listing.state)
+            for listing in paced(listings)
+            if (not states or listing.state in states)
+            and (not producers or listing.producer_id in producers)
+            and (request.duration_filter < 0 or listing.duration_ms > request.duration_filter)
+            and (pattern is None or pattern.fullmatch(listing.transactional_id))
+            and may_describe.covers(listing.transactional_id)
         ],
     )
 

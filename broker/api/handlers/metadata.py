@@ -104,10 +104,12 @@ def handle(
         needs_names=context.session.client_software.startswith("apache-kafka-java/"),
     )
     verdict, confirmation = context.verdict, services.confirmation
-    if requested.topics and confirmation and (standing := confirmation.standing):
+    if requested.topics and confirmation and (isolation_verdict := confirmation.standing):
         state = services.metadata.state
-        topics = filter(None, (_find(state, wanted) for wanted in paced(requested.topics)))
-        move_stuck_client(context.session, topics, state, standing, services.clock.now_ms())
+        topics = filter(None, (_find(state, name_or_id) for name_or_id in paced(requested.topics)))
+        move_stuck_client(
+            context.session, topics, state, isolation_verdict, services.clock.now_ms()
+        )
     if verdict and confirmation and (confirmation.is_refusing or not verdict.is_metadata_current):
         return _referral(services, context, requested, verdict, confirmation.survey)
     if requested.topics is not None:
@@ -193,7 +195,9 @@ def _leaders(state: ClusterState, requested: tuple[str | Uuid, ...] | None) -> I
     """Return the brokers that the response may name as leaders."""
     if requested is None:
         return tuple(state.brokers)
-    found = [topic for wanted in paced(requested) if (topic := _find(state, wanted)) is not None]
+    found = [
+        topic for name_or_id in paced(requested) if (topic := _find(state, name_or_id)) is not None
+    ]
     partitions = (partition for topic in found for partition in topic.partitions)
     return {p.leader_id for p in partitions if p.leader_id is not None}
 
@@ -204,19 +208,19 @@ async def _create_and_respond(
     requested: _Requested,
     missing: list[str],
 ) -> MetadataResponse:
-    wanted = _creatable(services, context, missing)
+    creatable = _creatable(services, context, missing)
     is_current = True
-    if wanted and not services.authorizer.allows_all:
+    if creatable and not services.authorizer.allows_all:
         try:
             await services.controller.catch_up.wait(ON_DEMAND_CATCH_UP_MS)
         except ProtocolError:
             is_current = False
-        wanted = _creatable(services, context, wanted)
+        creatable = _creatable(services, context, creatable)
     codes = dict.fromkeys(paced(missing), ErrorCode.TOPIC_AUTHORIZATION_FAILED)
     # This code is for topics that are created but not yet known here. The client retries.
-    codes.update((name, ErrorCode.LEADER_NOT_AVAILABLE) for name in paced(wanted))
+    codes.update((name, ErrorCode.LEADER_NOT_AVAILABLE) for name in paced(creatable))
     if is_current:
-        first = wanted[:NAMES_MAX]  # the others are created when the client retries
+        first = creatable[:NAMES_MAX]  # the others are created when the client retries
         codes |= await services.topic_creation.create(services.controller, first, context.client())
     return _response(services, context, requested, codes)
 
@@ -298,16 +302,16 @@ def _response(
             if (topic := state.topic_named(name)) is not None:  # else deleted during a pause
                 topics.append(_topic(topic, live, dead, context.api_version))
     else:
-        for wanted in paced(requested.topics):
-            found = _find(state, wanted)
-            known_name = found.name if found is not None else wanted
+        for name_or_id in paced(requested.topics):
+            found = _find(state, name_or_id)
+            known_name = found.name if found is not None else name_or_id
             if isinstance(known_name, str) and not may_describe.covers(known_name):
                 services.errors.note(ApiKey.METADATA, ErrorCode.TOPIC_AUTHORIZATION_FAILED)
-                topics.append(_refused(wanted))
+                topics.append(_refused(name_or_id))
             elif found is not None:
                 topics.append(_topic(found, live, dead, context.api_version))
             else:
-                topics.append(_unknown(wanted, codes))
+                topics.append(_unknown(name_or_id, codes))
     if requested.needs_names:
         topics = [topic for topic in paced(topics) if topic.name is not None]
     response = MetadataResponse(
@@ -354,32 +358,36 @@ def _administrator(services: BrokerServices, listener: str, lingering: frozenset
     return services.node_id if other < 0 and services.node_id in lingering else other
 
 
-def _find(state: ClusterState, wanted: str | Uuid) -> TopicMetadata | None:
-    return state.topic_named(wanted) if isinstance(wanted, str) else state.topics.get(wanted)
+def _find(state: ClusterState, name_or_id: str | Uuid) -> TopicMetadata | None:
+    return (
+        state.topic_named(name_or_id)
+        if isinstance(name_or_id, str)
+        else state.topics.get(name_or_id)
+    )
 
 
-def _refused(wanted: str | Uuid) -> MetadataResponseTopic:
+def _refused(name_or_id: str | Uuid) -> MetadataResponseTopic:
     """Return the entry for a topic that the client may not describe.
 
     The entry contains only what the client sent. It does not reveal whether the topic exists, nor
     the name of a topic id or the id of a name.
     """
     code = int(ErrorCode.TOPIC_AUTHORIZATION_FAILED)
-    if isinstance(wanted, str):
-        return MetadataResponseTopic(error_code=code, name=wanted, topic_id=NIL_UUID)
-    return MetadataResponseTopic(error_code=code, name=None, topic_id=wanted)
+    if isinstance(name_or_id, str):
+        return MetadataResponseTopic(error_code=code, name=name_or_id, topic_id=NIL_UUID)
+    return MetadataResponseTopic(error_code=code, name=None, topic_id=name_or_id)
 
 
-def _unknown(wanted: str | Uuid, codes: dict[str, ErrorCode]) -> MetadataResponseTopic:
-    if not isinstance(wanted, str):
+def _unknown(name_or_id: str | Uuid, codes: dict[str, ErrorCode]) -> MetadataResponseTopic:
+    if not isinstance(name_or_id, str):
         return MetadataResponseTopic(
-            error_code=int(ErrorCode.UNKNOWN_TOPIC_ID), name=None, topic_id=wanted
+            error_code=int(ErrorCode.UNKNOWN_TOPIC_ID), name=None, topic_id=name_or_id
         )
-    if topic_name_fault(wanted) is not None:
+    if topic_name_fault(name_or_id) is not None:
         code = ErrorCode.INVALID_TOPIC_EXCEPTION
     else:
-        code = codes.get(wanted, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
-    return MetadataResponseTopic(error_code=int(code), name=wanted, topic_id=NIL_UUID)
+        code = codes.get(name_or_id, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
+    return MetadataResponseTopic(error_code=int(code), name=name_or_id, topic_id=NIL_UUID)
 
 
 def _topic(

@@ -66,7 +66,7 @@ def handle(
                     topic_id=topic.topic_id,
                 )
             )
-    committing = CommitRequest(
+    commit = CommitRequest(
         group_id=request.group_id,
         member_id=request.member_id,
         instance_id=request.group_instance_id,
@@ -76,7 +76,7 @@ def handle(
         is_old=version < _MEMBER_EPOCHS,
     )
     return respond_when_done(
-        services.groups.commit(committing),
+        services.groups.commit(commit),
         partial(_committed, request, codes),
         partial(_refuse, services, request, version),
     )
@@ -119,14 +119,16 @@ def _committed(
 
 def _response(request: OffsetCommitRequest, codes: list[ErrorCode]) -> OffsetCommitResponse:
     """Create the response from the `codes` of all partitions, in the order of the request."""
-    rest = iter(codes)
+    remaining_codes = iter(codes)
     return OffsetCommitResponse(
         topics=[
             OffsetCommitResponseTopic(
                 requested.name,
                 requested.topic_id,
                 [
-                    OffsetCommitResponsePartition(partition.partition_index, int(next(rest)))
+                    OffsetCommitResponsePartition(
+                        partition.partition_index, int(next(remaining_codes))
+                    )
                     for partition in paced(requested.partitions)
                 ],
             )

@@ -59,13 +59,15 @@ def _deleted(
     request: OffsetDeleteRequest, codes: list[ErrorCode | None], deleted: list[ErrorCode]
 ) -> OffsetDeleteResponse:
     results = iter(deleted)
-    rest = iter([next(results) if code is None else code for code in codes])
+    remaining_codes = iter([next(results) if code is None else code for code in codes])
     return OffsetDeleteResponse(
         topics=[
             OffsetDeleteResponseTopic(
                 requested.name,
                 [
-                    OffsetDeleteResponsePartition(partition.partition_index, int(next(rest)))
+                    OffsetDeleteResponsePartition(
+                        partition.partition_index, int(next(remaining_codes))
+                    )
                     for partition in paced(requested.partitions)
                 ],
             )

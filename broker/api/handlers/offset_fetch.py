@@ -64,7 +64,7 @@ def handle(
 ) -> Reply[OffsetFetchResponse]:
     version = context.api_version
     groups = _groups(request, version)
-    stable = request.require_stable
+    require_stable = request.require_stable
     may_describe = Permission(services.authorizer, context.session, _DESCRIBE_TOPIC)
     for group in groups:
         _name_topics(services, version, group)
@@ -81,19 +81,19 @@ def handle(
         return respond_when_done(
             _fetch(services, group),
             lambda fetched: respond(
-                _fetched(services, version, group, fetched, stable, may_describe)
+                _fetched(services, version, group, fetched, require_stable, may_describe)
             ),
             lambda code, _: respond(_failed(group, version, code)),
         )
     outcomes = outcomes_of(groups, partial(_fetch, services))
-    return _respond_to_many(services, version, outcomes, stable, may_describe)
+    return _respond_to_many(services, version, outcomes, require_stable, may_describe)
 
 
 async def _respond_to_many(
     services: BrokerServices,
     version: int,
     outcomes: AsyncIterator[tuple[OffsetFetchRequestGroup, list[FetchedOffset] | ProtocolError]],
-    stable: bool,
+    require_stable: bool,
     may_describe: Permission,
 ) -> OffsetFetchResponse:
     entries = []
@@ -102,7 +102,7 @@ async def _respond_to_many(
             services.errors.on_error(ApiKey.OFFSET_FETCH, result.code, group.group_id)
             entries.append(_failed(group, version, result.code))
         else:
-            entries.append(_fetched(services, version, group, result, stable, may_describe))
+            entries.append(_fetched(services, version, group, result, require_stable, may_describe))
     return _response(version, entries)
 
 
@@ -149,28 +149,28 @@ def _fetched(
     version: int,
     group: OffsetFetchRequestGroup,
     fetched: list[FetchedOffset],
-    stable: bool,
+    require_stable: bool,
     may_describe: Permission,
 ) -> OffsetFetchResponseGroup:
-    partitions = [_partition(services, offset, stable) for offset in paced(fetched)]
+    partitions = [_partition(services, offset, require_stable) for offset in paced(fetched)]
     if group.topics is None:
         return _everything(services, version, group, fetched, partitions, may_describe)
     topics: list[OffsetFetchResponseTopics] = []
     refused: list[OffsetFetchResponseTopics] = []  # they come last, as in Kafka
-    rest = iter(partitions)
+    remaining = iter(partitions)
     for requested in paced(group.topics):
         name = None if version >= _BY_ID and not requested.name else requested.name
-        found = [next(rest) for _ in requested.partition_indexes]
+        entries = [next(remaining) for _ in requested.partition_indexes]
         is_refused = name is None or not may_describe.covers(name)
         if is_refused:
             code = (
                 ErrorCode.UNKNOWN_TOPIC_ID if name is None else ErrorCode.TOPIC_AUTHORIZATION_FAILED
             )
-            found = [
+            entries = [
                 OffsetFetchResponsePartitions(index, _NO_OFFSET, -1, "", int(code))
                 for index in paced(requested.partition_indexes)
             ]
-        entry = OffsetFetchResponseTopics(requested.name, requested.topic_id, found)
+        entry = OffsetFetchResponseTopics(requested.name, requested.topic_id, entries)
         (refused if is_refused else topics).append(entry)
     return OffsetFetchResponseGroup(group.group_id, topics + refused)
 
@@ -207,10 +207,10 @@ def _everything(
 
 
 def _partition(
-    services: BrokerServices, fetched: FetchedOffset, stable: bool
+    services: BrokerServices, fetched: FetchedOffset, require_stable: bool
 ) -> OffsetFetchResponsePartitions:
     committed = fetched.committed
-    if stable and fetched.is_unstable:
+    if require_stable and fetched.is_unstable:
         code = int(ErrorCode.UNSTABLE_OFFSET_COMMIT)
         return OffsetFetchResponsePartitions(fetched.partition, _NO_OFFSET, -1, "", code)
     if committed is None or not services.groups.is_current(fetched):
@@ -273,7 +273,7 @@ def _make_librdkafka_retry(group: OffsetFetchRequestGroup, entry: OffsetFetchRes
 def _response(version: int, groups: list[OffsetFetchResponseGroup]) -> OffsetFetchResponse:
     if version >= _MANY_GROUPS:
         return OffsetFetchResponse(groups=groups)
-    only = groups[0]
+    group = groups[0]
     return OffsetFetchResponse(
         topics=[
             OffsetFetchResponseTopic(
@@ -289,9 +289,9 @@ def _response(version: int, groups: list[OffsetFetchResponseGroup]) -> OffsetFet
                     for partition in paced(topic.partitions)
                 ],
             )
-            for topic in only.topics
+            for topic in group.topics
         ],
-        error_code=only.error_code,
+        error_code=group.error_code,
     )
 
 

@@ -1,4 +1,4 @@
-"""The batches of a Produce request, from their appends until its response.
+"""Appends the batches of a Produce request, waits for their replication, and responds.
 
 Every request takes this path, whichever codec has decoded it. Its batches are appended in order,
 and at once if possible. A batch may have to wait before its append:
@@ -305,7 +305,9 @@ class Produce:
         self._services.errors.note(ApiKey.PRODUCE, error.code, (batch.topic, batch.index))
         batch.error = error_result(batch.index, error.code, error.message, self._version)
         if self._version >= 8 and isinstance(error, RecordsRefused):
-            errors = [BatchIndexAndErrorMessage(*one) for one in error.record_errors]
+            errors = [
+                BatchIndexAndErrorMessage(*record_error) for record_error in error.record_errors
+            ]
             batch.error.record_errors = errors
 
     # ---- the wait
@@ -432,6 +434,6 @@ def error_result(
 
 
 def _first_error(batches: Sequence[Batch]) -> str:
-    topic, error = next((one.topic, one.error) for one in batches if one.error is not None)
+    topic, error = next((batch.topic, batch.error) for batch in batches if batch.error is not None)
     name = topic if isinstance(topic, str) else topic.hex()
     return f"Produce with acks=0 to {name}-{error.index}: {ErrorCode(error.error_code).name}"

@@ -38,7 +38,7 @@ class _Refusal(NamedTuple):
 
 
 class RefusedBatches:
-    """The refusals of one broker. `topic` is the name or id that the request uses."""
+    """The batches that this broker has refused. `topic` is the name or id in the request."""
 
     __slots__ = ("refusals",)
 

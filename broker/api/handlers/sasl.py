@@ -110,13 +110,13 @@ async def _step(
     if isinstance(exchange, PlainExchange):
         exchange.host = host
     try:
-        found = await exchange.step(token)
-        if isinstance(found, Challenge):
-            return SaslAuthenticateResponse(error_message=None, auth_bytes=found.token)
+        outcome = await exchange.step(token)
+        if isinstance(outcome, Challenge):
+            return SaslAuthenticateResponse(error_message=None, auth_bytes=outcome.token)
         await slow_down(is_right=True)
-        _check_admitted(services, found)
-        timestamp_ms = clock.timestamp_ms() if found.by_token else client_timestamp_ms(clock)
-        lifetime_ms = sasl.on_proof(found, clock.now_ms(), timestamp_ms)
+        _check_admitted(services, outcome)
+        timestamp_ms = clock.timestamp_ms() if outcome.by_token else client_timestamp_ms(clock)
+        lifetime_ms = sasl.on_proof(outcome, clock.now_ms(), timestamp_ms)
     except CannotCheck as error:
         # Clients take every error code for a wrong password, but reconnect after a close.
         raise CloseConnection(f"cannot authenticate clients at the moment: {error}") from None
@@ -126,7 +126,7 @@ async def _step(
         response = SaslAuthenticateResponse(int(ErrorCode.SASL_AUTHENTICATION_FAILED), str(error))
         return await _held_back(sasl, response)
     return SaslAuthenticateResponse(
-        error_message=None, auth_bytes=found.token, session_lifetime_ms=lifetime_ms
+        error_message=None, auth_bytes=outcome.token, session_lifetime_ms=lifetime_ms
     )
 
 

@@ -136,7 +136,9 @@ def _response(
         if result.delivery is not None:
             records = result.delivery.records
             data.records = records.data if isinstance(records, MemorySlice) else records
-            data.acquired_records = [AcquiredRecords(*one) for one in result.delivery.acquired]
+            data.acquired_records = [
+                AcquiredRecords(*acquired) for acquired in result.delivery.acquired
+            ]
             size += records.size
         hint = None
         if error := result.fetch_error:

@@ -35,7 +35,7 @@ def handle(
     may_describe = Permission(services.authorizer, context.session, _DESCRIBE_TOPIC)
     for name in paced(topics or ()):
         may_describe.check(name)
-    beat = ShareHeartbeat(
+    heartbeat = ShareHeartbeat(
         group_id=request.group_id,
         member_id=request.member_id,
         member_epoch=request.member_epoch,
@@ -44,7 +44,7 @@ def handle(
         rack_id=request.rack_id,
         topics=None if topics is None else tuple(topics),
     )
-    future = services.share_groups.open().heartbeat(beat)
+    future = services.share_groups.open().heartbeat(heartbeat)
     return respond_when_done(future, _succeed, partial(fail, request, context.api_version))
 
 

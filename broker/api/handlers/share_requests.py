@@ -1,4 +1,4 @@
-"""What the handlers of ShareFetch and ShareAcknowledge have in common."""
+"""The parsing and the checks that the handlers of ShareFetch and ShareAcknowledge share."""
 
 from __future__ import annotations
 

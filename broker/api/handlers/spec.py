@@ -90,7 +90,7 @@ RefusalFunction: TypeAlias = Callable[[memoryview, int], bytes]
 
 @dataclass(frozen=True, slots=True)
 class HandlerSpec:
-    """One row of the table of supported APIs, with the function that serves the API."""
+    """One entry of the table of supported APIs, with the function that serves the API."""
 
     api_key: ApiKey
     min_version: int
@@ -128,7 +128,7 @@ class HandlerSpec:
 
 
 class RareHandler:
-    """The row of an API whose module is loaded by the first request that needs it.
+    """The table entry of an API whose module is loaded by the first request that needs it.
 
     This saves a third of the CPU time until a node first responds. To measure it, call `load_all`
     before the node serves (tests/benchmark/start.py). The handler serves all versions that the
@@ -157,4 +157,4 @@ class RareHandler:
 
 
 Handler: TypeAlias = HandlerSpec | RareHandler
-"""A row of the table of supported APIs."""
+"""An entry of the table of supported APIs."""

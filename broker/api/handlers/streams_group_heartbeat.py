@@ -79,12 +79,12 @@ def handle(
     if not services.settings.groups.allows("streams"):
         return fail(request, context.api_version, ErrorCode.UNSUPPORTED_VERSION, None)
     check_level(services.metadata.state)
-    beat = _heartbeat(context, request)
-    if beat.topology is not None:
+    heartbeat = _heartbeat(context, request)
+    if heartbeat.topology is not None:
         may_describe = Permission(services.authorizer, context.session, _DESCRIBE_TOPIC)
-        for name in paced(beat.topology.topics):
+        for name in paced(heartbeat.topology.topics):
             may_describe.check(name)
-    return _respond(services, context, request, services.groups.ask(beat))
+    return _respond(services, context, request, services.groups.ask(heartbeat))
 
 
 def _heartbeat(context: RequestContext, request: StreamsGroupHeartbeatRequest) -> StreamsHeartbeat:
@@ -130,12 +130,14 @@ def _offsets(offsets: list[TaskOffset] | None) -> TaskOffsets | None:
     if offsets is None:
         return None
     _check_count(len(offsets), TASKS_MAX, "task offsets")
-    return {(one.subtopology_id, one.partition): one.offset for one in offsets}
+    return {(task.subtopology_id, task.partition): task.offset for task in offsets}
 
 
-def _check_count(count: int, most: int, what: str) -> None:
-    if count > most:
-        raise ProtocolError(ErrorCode.INVALID_REQUEST, f"a member may have at most {most} {what}")
+def _check_count(count: int, count_max: int, what: str) -> None:
+    if count > count_max:
+        raise ProtocolError(
+            ErrorCode.INVALID_REQUEST, f"a member may have at most {count_max} {what}"
+        )
 
 
 async def _respond(
@@ -188,7 +190,7 @@ async def _create(
         if topics and partitions > CREATED_PARTITIONS_MAX:
             break
         try:
-            quota.take(topic.name, topic.partition_count)
+            quota.charge(topic.name, topic.partition_count)
         except ProtocolError as error:
             failure = error.message
             break
@@ -199,7 +201,7 @@ async def _create(
     )
     context.created_topics = tuple(topic.name for topic in topics if topic.name not in errors)
     for name, refusal in errors.items():
-        quota.give_back(name)
+        quota.refund(name)
         if refusal.code is not ErrorCode.TOPIC_ALREADY_EXISTS:
             failure = f"{name} was not created: {refusal.message or refusal.code.name}"
     return failure

@@ -29,18 +29,16 @@ def handle(
     version = context.api_version
     if version >= 5 and (request.protocol_type is None or request.protocol_name is None):
         return fail(request, version, ErrorCode.INCONSISTENT_GROUP_PROTOCOL, None)
-    syncing = SyncRequest(
+    sync = SyncRequest(
         group_id=request.group_id,
         generation=request.generation_id,
         member_id=request.member_id,
         instance_id=request.group_instance_id,
         protocol_type=request.protocol_type,
         protocol=request.protocol_name,
-        assignments={given.member_id: given.assignment for given in paced(request.assignments)},
+        assignments={entry.member_id: entry.assignment for entry in paced(request.assignments)},
     )
-    return respond_when_done(
-        services.groups.sync(syncing), _synced, partial(fail, request, version)
-    )
+    return respond_when_done(services.groups.sync(sync), _synced, partial(fail, request, version))
 
 
 def _synced(result: SyncResult) -> SyncGroupResponse:

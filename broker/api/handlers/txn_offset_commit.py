@@ -76,7 +76,7 @@ def handle(
                     topic.topic_id,
                 )
             )
-    committing = CommitRequest(
+    commit = CommitRequest(
         group_id=request.group_id,
         member_id=request.member_id,
         instance_id=request.group_instance_id,
@@ -84,19 +84,19 @@ def handle(
         offsets=tuple(offsets),
         is_old=not by_id,
     )
-    return _respond(services, context, request, committing, codes)
+    return _respond(services, context, request, commit, codes)
 
 
 async def _respond(
     services: BrokerServices,
     context: RequestContext,
     request: TxnOffsetCommitRequest,
-    committing: CommitRequest,
+    commit: CommitRequest,
     codes: list[ErrorCode | None],
 ) -> TxnOffsetCommitResponse:
     respond = partial(_response, request)
     try:
-        committed = await _commit(services, context, request, committing)
+        committed = await _commit(services, context, request, commit)
     except ProtocolError as error:
         services.errors.on_error(ApiKey.TXN_OFFSET_COMMIT, error.code, request.group_id)
         return respond([error.code] * len(codes))
@@ -108,19 +108,17 @@ async def _commit(
     services: BrokerServices,
     context: RequestContext,
     request: TxnOffsetCommitRequest,
-    committing: CommitRequest,
+    commit: CommitRequest,
 ) -> list[ErrorCode]:
     groups = services.groups
-    where = await groups.wait_partition(request.group_id)
+    coordinator_partition = await groups.wait_partition(request.group_id)
     connections = services.transactions.offset_connections
     identity = ProducerIdentity(request.producer_id, request.producer_epoch)
     check_not_late(connections, context, request.transactional_id, identity)
-    await _wait_admitted(services, context, request, (TOPIC, where.index))
+    await _wait_admitted(services, context, request, (TOPIC, coordinator_partition.index))
     # The producer may have repeated the request meanwhile, and begun its next transaction.
     check_not_late(connections, context, request.transactional_id, identity)
-    return await groups.commit_in_transaction(
-        committing, request.producer_id, request.producer_epoch
-    )
+    return await groups.commit_in_transaction(commit, request.producer_id, request.producer_epoch)
 
 
 async def _wait_admitted(
@@ -179,13 +177,15 @@ def _offset_code(code: ErrorCode, version: int) -> ErrorCode:
 
 def _response(request: TxnOffsetCommitRequest, codes: list[ErrorCode]) -> TxnOffsetCommitResponse:
     """Create the response from the `codes` of all partitions, in the order of the request."""
-    rest = iter(codes)
+    remaining_codes = iter(codes)
     return TxnOffsetCommitResponse(
         topics=[
             TxnOffsetCommitResponseTopic(
                 requested.name,
                 [
-                    TxnOffsetCommitResponsePartition(partition.partition_index, int(next(rest)))
+                    TxnOffsetCommitResponsePartition(
+                        partition.partition_index, int(next(remaining_codes))
+                    )
                     for partition in paced(requested.partitions)
                 ],
                 requested.topic_id,

@@ -92,10 +92,12 @@ class Acceptor:
         start_task: StartTask,
         client_log: ClientLog,
     ) -> None:
-        self.sockets = tuple(socket.socket(fileno=os.dup(one.fileno())) for one in bound.sockets)
+        self.sockets = tuple(
+            socket.socket(fileno=os.dup(listening.fileno())) for listening in bound.sockets
+        )
         bound.close()
-        for one in self.sockets:
-            one.setblocking(False)
+        for listening in self.sockets:
+            listening.setblocking(False)
         self._make_protocol = make_protocol
         self._context = context
         self._listener_name = listener_name
@@ -110,11 +112,11 @@ class Acceptor:
         self._accepting: list[asyncio.Future[Any]] = []
 
     async def start_serving(self) -> None:
-        for one in self.sockets:
-            one.listen(self._backlog)
-            task = self._start_task(self._accept(one))
+        for listening in self.sockets:
+            listening.listen(self._backlog)
+            task = self._start_task(self._accept(listening))
             if task is not None:
-                task.add_done_callback(partial(_close, one))
+                task.add_done_callback(partial(_close, listening))
                 self._accepting.append(task)
 
     def close(self) -> None:
@@ -122,8 +124,8 @@ class Acceptor:
         for task in self._accepting:
             task.cancel()  # `_close` closes its socket once the loop does not use it
         if not self._accepting:
-            for one in self.sockets:
-                one.close()
+            for listening in self.sockets:
+                listening.close()
 
     async def _accept(self, listening: socket.socket) -> None:
         backlog = Backlog(listening)
@@ -140,22 +142,22 @@ class Acceptor:
                 await asyncio.sleep(_PAUSE_SECONDS)
                 continue
             has_failed = False
-            where = Address(str(host), int(port))
+            peer = Address(str(host), int(port))
             refusal = self._descriptors.descriptor_refusal(len(self._handshakes))
-            if refusal is not None and not self._descriptors.evict_for(where.host):
+            if refusal is not None and not self._descriptors.evict_for(peer.host):
                 client.close()
-                self._warn(where, f"refused: {refusal}")
+                self._warn(peer, f"refused: {refusal}")
                 continue
             if self._can_hang and len(self._handshakes) >= self._handshakes_max:
                 oldest = next(iter(self._handshakes.of_largest_owner()))
                 self._count(oldest, None)
                 oldest.displace()
             handshake = Handshake()
-            if (task := self._start_task(self._shake_hands(handshake, client, where))) is None:
+            if (task := self._start_task(self._shake_hands(handshake, client, peer))) is None:
                 client.close()
                 return
             handshake.task = task
-            self._count(handshake, where.host)
+            self._count(handshake, peer.host)
             for _ in range(0 if refusal is None else _CLOSING_TURNS):
                 await asyncio.sleep(0)  # or else a burst would use the descriptors of the logs
 
@@ -167,12 +169,12 @@ class Acceptor:
         else:
             self._handshakes.add(handshake, address)
 
-    def _warn(self, where: Address, what: str) -> None:
-        client = f"client at {where} on listener {self._listener_name}:"
-        self._client_log.warning(where.host, client, what)
+    def _warn(self, peer: Address, what: str) -> None:
+        client = f"client at {peer} on listener {self._listener_name}:"
+        self._client_log.warning(peer.host, client, what)
 
     async def _shake_hands(
-        self, handshake: Handshake, client: socket.socket, where: Address
+        self, handshake: Handshake, client: socket.socket, peer: Address
     ) -> None:
         loop = asyncio.get_running_loop()
         seconds_left = HANDSHAKE_SECONDS_MAX
@@ -180,10 +182,10 @@ class Acceptor:
             with contextlib.ExitStack() as undo:
                 undo.callback(client.close)
                 client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-                if is_trusted(where.host, self._proxies):
+                if is_trusted(peer.host, self._proxies):
                     async with asyncio.timeout(HANDSHAKE_SECONDS_MAX):
-                        where = await read_client(client) or where
-                    self._count(handshake, where.host)
+                        peer = await read_client(client) or peer
+                    self._count(handshake, peer.host)
                 elif self._context is not None:
                     deadline = loop.time() + HANDSHAKE_SECONDS_MAX
                     async with asyncio.timeout_at(deadline):
@@ -191,17 +193,17 @@ class Acceptor:
                     seconds_left = max(deadline - loop.time(), 0.001)
                 undo.pop_all()
             context = None if self._context is None else self._context()
-            make_protocol = partial(self._make_protocol, where)
+            make_protocol = partial(self._make_protocol, peer)
             await accept_tls(make_protocol, client, context, seconds_left)
         except DecodeError as error:
-            self._warn(where, f"refused: {error}")
+            self._warn(peer, f"refused: {error}")
         except (ssl.SSLError, ssl.CertificateError) as error:
-            self._warn(where, f"the TLS handshake failed: {handshake_fault(error)}")
+            self._warn(peer, f"the TLS handshake failed: {handshake_fault(error)}")
         except OSError as error:
             # Load balancers connect and disconnect to check whether the port is open.
-            logger.debug("client at %s left before its connection was ready: %s", where, error)
+            logger.debug("client at %s left before its connection was ready: %s", peer, error)
         except Exception:
-            logger.exception("client at %s: accepting the connection failed unexpectedly", where)
+            logger.exception("client at %s: accepting the connection failed unexpectedly", peer)
         finally:
             self._count(handshake, None)
 

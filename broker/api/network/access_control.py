@@ -45,10 +45,10 @@ class AccessControl:
         A request that is refused as a whole needs no controller, and does not wait.
         """
         access, version = exchange.route.row.spec.access, exchange.route.version
-        left, _ = permitted(
+        permitted_part, _ = permitted(
             authorizer, context.session, access, exchange.request, version, self._topic_name
         )
-        if left is None or is_call_without_controller(context.api_key, exchange.request):
+        if permitted_part is None or is_call_without_controller(context.api_key, exchange.request):
             return self.handle_permitted(self._services, exchange, context)
 
         async def when_current() -> Response:

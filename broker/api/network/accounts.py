@@ -1,8 +1,8 @@
-"""The account of all requests in flight on a node, and the part of each user.
+"""Counts and limits the requests in flight on a node, in total and for each user.
 
 A request is *in flight* from its dispatch until its response is passed to the writer. Only requests
 that have to wait are counted, since the response to any other is ready before the next request is
-read. Nor is a small request that waits alone on its connection. The bytes of a frame that is larger
+read. A small request that waits alone is not counted either. The bytes of a frame that is larger
 than a pooled buffer are counted before its buffer is allocated. A thousand clients that each
 announce 100 MB therefore cannot exhaust the memory.
 """
@@ -44,10 +44,10 @@ class NodeAccount:
         """Return the account of one user or address. The account exists while something refers to
         it.
         """
-        found = self._owners.get(owner)
-        if found is None:
-            found = self._owners[owner] = OwnerAccount(self)
-        return found
+        account = self._owners.get(owner)
+        if account is None:
+            account = self._owners[owner] = OwnerAccount(self)
+        return account
 
     def has_capacity(self) -> bool:
         """Return whether a connection that already has waiting requests may serve one more."""
@@ -80,7 +80,7 @@ ASSURED_PART: Final = 128
 that is 512 requests and 2 MiB.
 """
 OVERDRAFT_FACTOR: Final = 1.5
-"""The assured parts of all owners together may use at most this multiple of the limit of bytes."""
+"""The guaranteed shares of all owners together may use at most this multiple of the byte limit."""
 
 
 class OwnerAccount:

@@ -53,7 +53,7 @@ class BufferPool:
         self._taken += 1
         return self.spare
 
-    def give(self, buffer: memoryview, *, is_borrowed: bool = False) -> None:
+    def release(self, buffer: memoryview, *, is_borrowed: bool = False) -> None:
         """Return a buffer to the pool. `is_borrowed` means that a slice of it is still in use."""
         self._put_spare_away()
         self._taken -= 1
@@ -67,7 +67,7 @@ class BufferPool:
         """
         spare, self.spare = self.spare, None
         if spare is not None:
-            self.give(spare)
+            self.release(spare)
 
 
 def _new_buffer() -> memoryview:

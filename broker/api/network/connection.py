@@ -328,14 +328,14 @@ class Connection(asyncio.BufferedProtocol):
         self._set_reading(False)
         self._loop.call_later(delay_ms / 1000, self._maybe_close)
 
-    def hold(self, delay_ms: int) -> None:
+    def close_after_delay(self, delay_ms: int) -> None:
         """Serve nothing, and close after `delay_ms`."""
         self._is_ending = True
         self._set_reading(False)
         self._loop.call_later(delay_ms / 1000, self.abort)
 
     def displace(self) -> None:
-        """Close at once, for a new connection of another client."""
+        """Close at once, so that another client can connect."""
         self.end("the broker has no place for a new connection, and this client has the most")
         self.abort()
 

@@ -86,7 +86,7 @@ class ConnectionAccount:
                 return False
             self.large_bytes, self._large_account = counted, account
             frames.grow(wanted)
-        elif frames.settle():
+        elif frames.compact():
             self._release_large_bytes()
         return True
 

@@ -27,7 +27,7 @@ def enforce_cut_offs(server: Server, metadata: MetadataCache, effects: CutOffEff
             key, connected = metadata.state.cut_off_key, server.principals()
             effects.on_cut_off(delta.cut_off, connected, key)
             keys = {*map(key, delta.cut_off)}
-            spellings = {one for one in connected if key(one) in keys}
+            spellings = {principal for principal in connected if key(principal) in keys}
             delta = replace(delta, cut_off=delta.cut_off | spellings)
         if delta.cut_off or delta.old_passwords:
             server.disconnect(lambda session: reason_to_end(session, delta))

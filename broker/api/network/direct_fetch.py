@@ -49,7 +49,7 @@ _Updates: TypeAlias = dict[FetchedPartition, _Update]
 
 
 class DirectRequests:
-    """What a broker's direct requests share.
+    """The state that all Produce and Fetch requests share if they bypass the generated codec.
 
     `is_permitted` authorizes a request. `finish` receives a fetch handler's responses.
     """
@@ -83,7 +83,7 @@ class DirectRequests:
 
 
 class DirectFetch(Exchange):
-    """An exchange that waits in its fetch session, and in the node's deadlines."""
+    """A Fetch that bypasses the generated codec. It waits for records until its deadline."""
 
     _fetched = FetchSession(by_topic_id=False)
     """The fetch session. It is an empty session until the request is applied to its own session."""
@@ -108,13 +108,15 @@ class DirectFetch(Exchange):
             computed = Reader(services, self.route.context(0), options)
             checked.compare(self.route.session, reader.limits(), computed.limits())
         self._shared, self._codec, self._reader = shared, codec, reader
-        if (fetched := self._apply(request, len(body), now_ms)) is None:
+        if (fetch_session := self._apply(request, len(body), now_ms)) is None:
             return False
-        self._fetched = fetched
+        self._fetched = fetch_session
         self._wait_ms = reader.wait_ms(now_ms) if reader.expires else options.max_wait_ms
-        fetched.waiters[self] = None
+        fetch_session.waiters[self] = None
         self._is_due = self._wait_ms <= 0 or reader.min_bytes <= 0
-        is_idle = not fetched.changed and fetched.reader == reader.key and not self._is_due
+        is_idle = (
+            not fetch_session.changed and fetch_session.reader == reader.key and not self._is_due
+        )
         if is_idle or not self._attempt():
             services.deadlines.add(self, self._wait_ms)
         return True
@@ -131,17 +133,17 @@ class DirectFetch(Exchange):
         if size > _INCREMENTAL_BYTES_MAX:
             return None
         try:
-            fetched = sessions.advance(session_id, session_epoch, codec.by_topic_id, now_ms)
+            fetch_session = sessions.advance(session_id, session_epoch, codec.by_topic_id, now_ms)
         except ProtocolError:
             return None
         added = []
         for topic, data in topics:
             for position in codec.positions(data):
-                if fetched.move(topic, position) is None:
-                    added.append(FetchedPartition.at(topic, position))
+                if fetch_session.move(topic, position) is None:
+                    added.append(FetchedPartition.from_position(topic, position))
         if added or options.forgotten:
-            sessions.update(fetched, added, options.forgotten)
-        return fetched
+            sessions.update(fetch_session, added, options.forgotten)
+        return fetch_session
 
     def wake(self, partition: FetchedPartition | None) -> None:
         if self._sizes and partition is not None:
@@ -219,9 +221,9 @@ class DirectFetch(Exchange):
 
         The first value is None if the handler has to serve the fetch.
         """
-        fetched, reader = self._fetched, self._reader
-        is_current = fetched.reader == reader.key and reader.generation == resolved.generation
-        if not is_current or len(fetched.changed) > _CHANGED_MAX:
+        fetch_session, reader = self._fetched, self._reader
+        is_current = fetch_session.reader == reader.key and reader.generation == resolved.generation
+        if not is_current or len(fetch_session.changed) > _CHANGED_MAX:
             return None, 0
         bytes_max = min(reader.bytes_max, _RECORD_BYTES_MAX, budget.response_bytes_max)
         updates: _Updates = {}
@@ -240,17 +242,17 @@ class DirectFetch(Exchange):
             if found is None:
                 return None, 0
             offsets, records = found
-            if records or not (fetched.lists_all or offsets == partition.known):
+            if records or not (fetch_session.lists_all or offsets == partition.known):
                 updates[partition] = replica, offsets, records
                 size += len(records)
-            elif fetched.lists_all:
-                fetched.note_idle(partition, offsets)
+            elif fetch_session.lists_all:
+                fetch_session.note_idle(partition, offsets)
         return updates, size
 
     def _response(self, updates: _Updates, size: int) -> bytes | FetchResponse:
-        fetched, committed_only = self._fetched, self._reader.committed_only
+        fetch_session, committed_only = self._fetched, self._reader.committed_only
         if self._reader.quota_client is not None and (throttle_ms := self._reader.charge(size)):
-            return FetchResponse(throttle_time_ms=throttle_ms, session_id=fetched.session_id)
+            return FetchResponse(throttle_time_ms=throttle_ms, session_id=fetch_session.session_id)
         encoded = {}
         for partition, (replica, offsets, records) in updates.items():
             partition.known = offsets
@@ -258,25 +260,25 @@ class DirectFetch(Exchange):
                 partition.index, offsets, records, committed_only
             )
             if records:
-                fetched.note_records_sent(partition)
+                fetch_session.note_records_sent(partition)
                 high_watermark, last_stable_offset, _ = offsets
                 partition.idle_offset = last_stable_offset if committed_only else high_watermark
                 replica.traffic.bytes_out += len(records)
                 replica.traffic.records_out += partition.idle_offset - partition.fetch_offset
-        return fetched.response(self._codec, encoded)
+        return fetch_session.response(self._codec, encoded)
 
     def throttled_body(self) -> bytes:
         throttle = self.throttle_ms.to_bytes(4)
         return throttle + cast(bytes, self.reply)[len(throttle) :]
 
     def _pass_to_handler(self) -> None:
-        shared, fetched = self._shared, self._fetched
+        shared, fetch_session = self._shared, self._fetched
         left_ms = 0 if self._is_due else shared.services.deadlines.left_ms(self, self._wait_ms)
         reply = fetch.serve(
             shared.services,
             self.context(),
             cast(wire.Options, self._reader.options)._replace(max_wait_ms=left_ms),
-            FetchContext(fetched, is_full=fetched.lists_all),
+            FetchContext(fetch_session, is_full=fetch_session.lists_all),
             lambda response: cast(FetchResponse, shared.finish(self, response)),
         )
         self._leave()

@@ -1,4 +1,4 @@
-"""Decodes the usual Produce, versions 5 to 13, and encodes its response without messages.
+"""The fast path of Produce 5 to 13, which creates no request or response objects.
 
     request                             response
     transactional id · acks · time-out
@@ -45,6 +45,8 @@ _FLEXIBLE_END: Final = bytes(7)
 
 
 class DirectProduce(Exchange):
+    """A Produce that is decoded and encoded without the generated codec."""
+
     _produce: Produce | None = None
     """The produce that the exchange waits for. It is None while the exchange waits for a future
     instead.
@@ -112,9 +114,9 @@ class DirectProduce(Exchange):
         version = self.route.version
         parts: list[bytes] = []
         for gap, batch in zip(self._gaps, produce.batches, strict=True):
-            found = batch.appended
+            appended = batch.appended
             result = _RESULT.pack(
-                found.base_offset, found.log_append_time_ms, found.log_start_offset
+                appended.base_offset, appended.log_append_time_ms, appended.log_start_offset
             )
             parts += (gap, result, _NO_ERRORS[version])
         parts.append(_FLEXIBLE_END if version >= _FIRST_FLEXIBLE else _CLASSIC_END)

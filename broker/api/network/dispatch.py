@@ -82,7 +82,7 @@ _COPIED_BYTES_MAX: Final = 1 << 20
 
 
 class Dispatcher:
-    """Takes a request from its frame to its encoded response.
+    """Decodes each request, calls its handler, and encodes its response.
 
     All connections share one dispatcher.
     """
@@ -149,7 +149,7 @@ class Dispatcher:
         return self._serve_decoded(Exchange(route, correlation_id), body)
 
     def _serve_directly(self, exchange: DirectProduce | DirectFetch, body: memoryview) -> bool:
-        """Serve without messages. Return False if the request needs the codec and its handler."""
+        """Serve on the fast path. Return False if the request needs the codec and its handler."""
         route = exchange.route
         route.row.requests[route.version] += 1
         try:
@@ -166,16 +166,16 @@ class Dispatcher:
 
     def _serve_decoded(self, exchange: Exchange, body: memoryview) -> Exchange:
         route, context = exchange.route, exchange.context()
-        row, spec, version = route.row, route.row.spec, route.version
+        entry, spec, version = route.row, route.row.spec, route.version
         if not spec.min_version <= version <= spec.max_version:
             exchange.complete(_refusal(spec, version, body))
             return exchange
         if route.is_logged:
             _log_request(exchange, len(body))
         if route.header_bytes + len(body) <= SMALL_BYTES_MAX and not spec.sliced:
-            exchange.request, _ = row.request_type.decode_from(body, 0, version)
+            exchange.request, _ = entry.request_type.decode_from(body, 0, version)
         elif spec.borrows:  # usually a few large batches
-            exchange.request = decode_if_short(row.request_type, body, 0, version)
+            exchange.request = decode_if_short(entry.request_type, body, 0, version)
         services = self._services
         if (
             exchange.request is None
@@ -207,19 +207,19 @@ class Dispatcher:
         self, exchange: Exchange, context: RequestContext, services: BrokerServices
     ) -> Reply[Response]:
         """Authorize a decoded request, and call its handler."""
-        row, authorizer, request = exchange.route.row, self._authorizer, exchange.request
+        entry, authorizer, request = exchange.route.row, self._authorizer, exchange.request
         version = exchange.route.version
-        row.requests[version] += 1
+        entry.requests[version] += 1
         try:
-            if authorizer is not None and row.is_forwarded:
+            if authorizer is not None and entry.is_forwarded:
                 reply = self._access.handle_forwarded(authorizer, exchange, context)
             elif authorizer is None or self._access.is_permitted(exchange.route, request):
-                reply = row.spec.handle(services, context, request)
+                reply = entry.spec.handle(services, context, request)
             else:
                 reply = self._access.handle_permitted(services, exchange, context)
         except Exception as error:
             return self.failure(exchange, error)
-        if row.is_command and isinstance(reply, Coroutine):
+        if entry.is_command and isinstance(reply, Coroutine):
             return for_client(context.session.has_left, reply)
         return reply
 
@@ -289,15 +289,15 @@ class Dispatcher:
         return None
 
     def _encode_or_fail(self, exchange: Exchange, out: bytearray) -> list[Part] | None:
-        row = exchange.route.row
+        entry = exchange.route.row
         before = len(out)
         try:
             parts = self._encode(exchange, out)
-            if row.has_error_code and exchange.reply.__class__ is row.response_type:
+            if entry.has_error_code and exchange.reply.__class__ is entry.response_type:
                 code = exchange.reply.error_code
                 if code and not exchange.is_counted:
-                    key = coordinator_key(row.spec.api_key, exchange.request)
-                    self.errors.note(row.spec.api_key, code, key)
+                    key = coordinator_key(entry.spec.api_key, exchange.request)
+                    self.errors.note(entry.spec.api_key, code, key)
             return parts
         except Exception as error:
             del out[before:]
@@ -313,8 +313,8 @@ class Dispatcher:
 
     @staticmethod
     def _encode(exchange: Exchange, out: bytearray) -> list[Part] | None:
-        row, version, response = exchange.route.row, exchange.route.version, exchange.reply
-        if exchange.throttle_ms and response.__class__ is row.response_type:
+        entry, version, response = exchange.route.row, exchange.route.version, exchange.reply
+        if exchange.throttle_ms and response.__class__ is entry.response_type:
             _report_throttle(response, exchange.throttle_ms)
         start = len(out)
         out += exchange.route.response_head.pack(0, exchange.correlation_id)
@@ -324,7 +324,7 @@ class Dispatcher:
                 return [out, response.body, *response.rest]
             out += response.body
             return None
-        if not row.spec.sends_parts:
+        if not entry.spec.sends_parts:
             response.encode_into(out, version)
             _SIZE.pack_into(out, start, len(out) - start - SIZE_BYTES)
             return None

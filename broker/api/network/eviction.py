@@ -14,7 +14,7 @@ _OWNED_PER_GUEST: Final = 3
 
 
 class EvictionPolicy(Generic[T]):
-    """The connections of a broker.
+    """Tracks the connections of a broker by owner, and chooses one to close for a new one.
 
     A *guest* has not finished its handshake or its login, and counts for its address. Every other
     connection counts for its user, or for its address if it has no user.
@@ -46,9 +46,9 @@ class EvictionPolicy(Generic[T]):
         """
         assured = min(GUESTS_ASSURED, len(self._owned) // _OWNED_PER_GUEST)
         has_few_guests = len(self._guests) < assured
-        found = self._owned.displaced_by(address) if has_few_guests else None
-        if found is None:
-            found = next(iter(self._guests.of_largest_owner()), None)
-        if found is not None:
-            self.discard(found)
-        return found
+        victim = self._owned.displaced_by(address) if has_few_guests else None
+        if victim is None:
+            victim = next(iter(self._guests.of_largest_owner()), None)
+        if victim is not None:
+            self.discard(victim)
+        return victim

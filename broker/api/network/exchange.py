@@ -1,4 +1,8 @@
-"""A request from its dispatch until its response is encoded, and what it shares with others."""
+"""The state of a request from its dispatch until its response is encoded.
+
+An `Exchange` is one request. Similar requests of one connection share a `Route`, and all requests
+of one API share a `Row`.
+"""
 
 from __future__ import annotations
 
@@ -52,7 +56,7 @@ class Row:
     has_error_code: bool
     """Whether the response has an error code for the whole request."""
     access_checks: tuple[tuple[AccessCheck, ...], ...]
-    """What the authorizer is asked about a request, by version."""
+    """The authorization checks of a request, by version."""
     requests: list[int]
     """How many requests were received, by version."""
     durations: Durations
@@ -117,7 +121,7 @@ class Route:
 
 
 class Exchange:
-    """One request, and what its response needs. Most requests keep most of these defaults."""
+    """One request in progress, and its reply. The class attributes are defaults, for speed."""
 
     request: AnyRequest = None
     reply: ExchangeReply = None

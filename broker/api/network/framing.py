@@ -10,7 +10,7 @@ part of a frame, so an idle connection has none. A frame that does not fit gets 
 its size, which is allocated only after the length has been checked.
 
 This module does no I/O. The connection reads into `writable()` and calls `received(count)`. Then it
-calls `next_frame()` until that returns None, and `settle()` at the end.
+calls `next_frame()` until that returns None, and `compact()` at the end.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ FrameBounds: TypeAlias = tuple[int, int]
 
 
 class FrameBuffer:
-    """The received bytes of one connection. Slices of `view` are borrowed until `settle`."""
+    """The received bytes of one connection. Slices of `view` are borrowed until `compact`."""
 
     __slots__ = (
         "_end",
@@ -113,7 +113,7 @@ class FrameBuffer:
     def release_if_served(self) -> bool:
         """Make the buffer the pool's spare buffer if all of it is served.
 
-        If this returns False, the caller must use `settle`.
+        If this returns False, the caller must use `compact`.
         """
         if not 0 < self._start == self._end or self._large or self._pool.spare is not None:
             return False
@@ -143,12 +143,12 @@ class FrameBuffer:
         rest = self.view[self._start : self._end]
         buffer = single_use_buffer(total)
         buffer[: len(rest)] = rest
-        self._pool.give(self.view)
+        self._pool.release(self.view)
         self.view = buffer
         self._large = True
         self._start, self._end = 0, len(rest)
 
-    def settle(self) -> int:
+    def compact(self) -> int:
         """Release the buffer if it is empty, or else free space at its end.
 
         Call this after `next_frame` has returned None. Earlier frames must not be used afterwards.
@@ -174,7 +174,7 @@ class FrameBuffer:
             freed = len(self.view)
             self._large = False
         else:
-            self._pool.give(self.view, is_borrowed=is_borrowed)
+            self._pool.release(self.view, is_borrowed=is_borrowed)
         self.view = _NOTHING
         self._start = self._end = 0
         return freed

@@ -177,7 +177,7 @@ def _marked_partitions(
 
 
 def _first_offsets(request: ListOffsetsRequest) -> set[_TopicPartition]:
-    """Return the partitions of which a ListOffsets request asks only for the first offset."""
+    """Return the partitions for which a ListOffsets request asks only for the earliest offset."""
     first: set[_TopicPartition] = set()
     others: set[_TopicPartition] = set()
     for topic in paced(request.topics):

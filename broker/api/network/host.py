@@ -18,7 +18,7 @@ from ottla.core.clock import Clock
 
 
 class Host(Protocol):
-    """What a connection shares with the others of its server."""
+    """The server, with the resources that all its connections share."""
 
     @property
     def limits(self) -> NetworkLimits: ...

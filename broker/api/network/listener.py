@@ -180,7 +180,11 @@ class Server:
 
         Large frames count among the bytes.
         """
-        sizes = [size for one in self._connections if (size := one.responses.uncounted_bytes)]
+        sizes = [
+            size
+            for connection in self._connections
+            if (size := connection.responses.uncounted_bytes)
+        ]
         return WaitingRequests(self.account.requests + len(sizes), self.account.bytes + sum(sizes))
 
     def sessions(self) -> list[Session]:
@@ -242,7 +246,7 @@ class Server:
         )
 
     def set_connection_limits(self, limits: NetworkLimits) -> None:
-        """Take the limits for new connections from `limits`. Open connections stay open."""
+        """Apply these limits to new connections. Open connections stay open."""
         self._address_limits.configure(limits.connections_by_host)
         self.limits = replace(
             self.limits,
@@ -342,17 +346,17 @@ class Server:
         delay_ms = self.connection_delay_ms(address)
         if delay_ms:
             self.refused += 1
-            connection.hold(delay_ms)
+            connection.close_after_delay(delay_ms)
         return None
 
     def _refusal(self, address: str) -> str | None:
         if self._closing.is_set():
             return "the node is shutting down"
-        most, setting = self._address_limits.limit_of(address), "max.connections.per.ip.overrides"
-        if most is None:
-            most, setting = self.limits.connections_per_address_max, "max.connections.per.ip"
-        if self._by_address[address] >= most:
-            return f"{most} connections from this address are open ({setting})"
+        limit, setting = self._address_limits.limit_of(address), "max.connections.per.ip.overrides"
+        if limit is None:
+            limit, setting = self.limits.connections_per_address_max, "max.connections.per.ip"
+        if self._by_address[address] >= limit:
+            return f"{limit} connections from this address are open ({setting})"
         count = len(self._connections) - len(self._displaced)
         fitting = 0 if budget.is_short else budget.count_for(Use.CONNECTIONS, CONNECTION_BYTES)
         if count >= self.limits.connections_max:
@@ -380,14 +384,14 @@ class Server:
     def evict_for(self, address: str) -> bool:
         return self._displace(self._eviction.evict_for(address))
 
-    def _displace(self, found: Connection | Handshake | None) -> bool:
-        if found is None:
+    def _displace(self, victim: Connection | Handshake | None) -> bool:
+        if victim is None:
             return False
-        self._eviction.discard(found)
-        if not isinstance(found, Handshake):
-            self._open.discard(found)
-            self._displaced.add(found)
-        found.displace()
+        self._eviction.discard(victim)
+        if not isinstance(victim, Handshake):
+            self._open.discard(victim)
+            self._displaced.add(victim)
+        victim.displace()
         return True
 
     def descriptor_refusal(self, handshakes: int) -> str | None:
@@ -418,7 +422,7 @@ class Server:
             task.add_done_callback(lambda _: reply.close())
         return task
 
-    # --- inside ---
+    # --- internals ---
 
     async def _bind(self, listener: Listener) -> None:
         loop = asyncio.get_running_loop()
@@ -490,14 +494,14 @@ class Server:
     async def _drain(self) -> None:
         for server in self._servers:
             server.close()
-        gone = asyncio.Event()
+        connection_closed = asyncio.Event()
         for connection in tuple(self._connections):
-            connection.end(None, gone.set)
+            connection.end(None, connection_closed.set)
         try:
             async with asyncio.timeout(self._drain_ms / 1000):
                 while self._connections:
-                    gone.clear()
-                    await gone.wait()
+                    connection_closed.clear()
+                    await connection_closed.wait()
         except TimeoutError:
             logger.warning(
                 "closing %d connections that still wait for a response", len(self._connections)

@@ -22,7 +22,10 @@ AnyRequest: TypeAlias = Any
 
 
 class Need(Enum):
-    """What a successor of this broker could contradict in a response."""
+    """What must be confirmed before this broker serves a request.
+
+    Without that confirmation, a broker that has replaced this one could contradict the response.
+    """
 
     NOTHING = auto()
     """The request concerns only this process."""
@@ -141,7 +144,7 @@ def _need_of_call(name: str) -> Need:
     from ottla.protocol.calls.table import CALLS  # a node starts faster without it
 
     call = CALLS.get(name)
-    if call is None or call.reads_from is Source.BROKER:  # a probe has no row
+    if call is None or call.reads_from is Source.BROKER:  # a probe is not in the table
         return Need.NOTHING
     return Need.METADATA if call.reads_from is Source.METADATA else Need.COMMAND
 

@@ -40,25 +40,25 @@ def open_listeners(
     contexts: dict[ClientTlsSettings, Renewed[ssl.SSLContext]] = {}
     mechanisms = Mechanisms(credentials)
     listeners = []
-    for one in wanted:
-        bound = one.bound
-        if bound.uses_tls and one.tls not in contexts:
+    for listener in wanted:
+        bound = listener.bound
+        if bound.uses_tls and listener.tls not in contexts:
             purpose = f"clients of {bound.name}" if contexts else "clients"
-            same = (other for other in wanted if other.bound.uses_tls and other.tls == one.tls)
+            same = (other for other in wanted if other.bound.uses_tls and other.tls == listener.tls)
             hosts = [other.advertised_host for other in same]
-            contexts[one.tls] = one.tls.renewed(purpose, hosts)
+            contexts[listener.tls] = listener.tls.renewed(purpose, hosts)
         listeners.append(
             Listener(
                 bound.name,
                 bound.address.host,
                 bound.address.port,
-                contexts[one.tls].current if bound.uses_tls else None,
-                one.tls.principal_rules(),
+                contexts[listener.tls].current if bound.uses_tls else None,
+                listener.tls.principal_rules(),
                 SaslListener(
                     bound.name,
                     bound.security_protocol,
-                    one.sasl,
-                    mechanisms.offered(one.sasl),
+                    listener.sasl,
+                    mechanisms.offered(listener.sasl),
                 )
                 if bound.uses_sasl
                 else None,
@@ -75,18 +75,18 @@ Resolve = Callable[[str, int], object]
 def unresolved(settings: AddressSettings, resolve: Resolve) -> list[str]:
     """Return one sentence for each advertised name that does not resolve on this machine."""
     internal = settings.advertised_internal()
-    places = {("advertised.internal.listener", "other nodes", internal.host, internal.port)}
+    addresses = {("advertised.internal.listener", "other nodes", internal.host, internal.port)}
     for listener in settings.advertised():
         address = listener.address
-        places.add(("advertised.listeners", "clients", address.host, address.port))
+        addresses.add(("advertised.listeners", "clients", address.host, address.port))
     sentences = []
-    for setting, who, host, port in sorted(places):
+    for setting, audience, host, port in sorted(addresses):
         try:
             resolve(host, port)
         except OSError:
             sentences.append(
-                f"{setting} tells {who} to connect to {host}:{port}, a name that does not resolve "
-                "on this machine; correct it, unless it resolves for them"
+                f"{setting} tells {audience} to connect to {host}:{port}, a name that does not "
+                "resolve on this machine; correct it, unless it resolves for them"
             )
     return sentences
 
@@ -99,8 +99,8 @@ def warn_of_unresolved(settings: AddressSettings, resolve: Resolve = socket.geta
     only that their second connection fails.
     """
 
-    def look() -> None:
+    def log_unresolved() -> None:
         for sentence in unresolved(settings, resolve):
             logger.warning("%s", sentence)
 
-    threading.Thread(target=look, name="advertised-names", daemon=True).start()
+    threading.Thread(target=log_unresolved, name="advertised-names", daemon=True).start()

@@ -1,4 +1,4 @@
-"""The results of the tasks that run handlers' coroutines."""
+"""Turns the exception of a handler's coroutine into a result, so that other tasks continue."""
 
 from __future__ import annotations
 

@@ -126,23 +126,25 @@ async def refuse_header(client: socket.socket) -> None:
             raise DecodeError(UNEXPECTED_HEADER)
 
 
-def missing_bytes(begun: bytes) -> int:
+def missing_bytes(received: bytes) -> int:
     """Return how many more bytes the header has at least, or 0 if it is complete. Raises
     DecodeError.
     """
-    if _TEXT.startswith(begun[: len(_TEXT)]):
-        if begun.endswith(b"\r\n"):
+    if _TEXT.startswith(received[: len(_TEXT)]):
+        if received.endswith(b"\r\n"):
             return 0
-        if len(begun) >= _TEXT_BYTES_MAX:
+        if len(received) >= _TEXT_BYTES_MAX:
             raise DecodeError(f"its PROXY header has no end within {_TEXT_BYTES_MAX} bytes")
-        return max(1, len(_TEXT) - len(begun))
-    if not _BINARY.startswith(begun[: len(_BINARY)]):
+        return max(1, len(_TEXT) - len(received))
+    if not _BINARY.startswith(received[: len(_BINARY)]):
         raise DecodeError(
             f"its address is in {TRUSTED_PROXIES}, but it sent no PROXY header; turn the PROXY "
             "protocol on in the load balancer"
         )
-    length = int.from_bytes(begun[_LENGTH_AT:_FIXED_BYTES]) if len(begun) >= _FIXED_BYTES else 0
-    return _FIXED_BYTES + length - len(begun)
+    length = (
+        int.from_bytes(received[_LENGTH_AT:_FIXED_BYTES]) if len(received) >= _FIXED_BYTES else 0
+    )
+    return _FIXED_BYTES + length - len(received)
 
 
 def client_of(header: bytes) -> Address | None:
@@ -161,7 +163,7 @@ def _from_text(header: bytes) -> Address | None:
     if (found := _LINE.fullmatch(header.decode("ascii"))) is None:
         raise ValueError
     version, source, destination, source_port, destination_port = found.groups()
-    versions = {ipaddress.ip_address(one).version for one in (source, destination)}
+    versions = {ipaddress.ip_address(host).version for host in (source, destination)}
     if versions != {int(version)} or max(int(source_port), int(destination_port)) > 65_535:
         raise ValueError
     return Address(str(_address(source)), int(source_port))

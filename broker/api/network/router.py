@@ -72,7 +72,7 @@ class RequestCount(NamedTuple):
 
 
 class Router:
-    """Owns the table of handlers, with a `Row` of counters for each API that was requested.
+    """Owns the table of handlers, with a `Row` for each API that was requested.
 
     A handler is loaded at its first request. While `request_logger` is enabled for DEBUG, new
     routes log each request.
@@ -93,9 +93,9 @@ class Router:
         self._request_logger = request_logger
         self._handlers = {int(handler.api_key): handler for handler in handlers}
         self._rows: dict[int, Row] = {}
-        self._intercepted: dict[int, Row] = {}  # the original rows
+        self._intercepted: dict[int, Row] = {}  # the original entries
         self._fetch_row: Row | None = None
-        resolved.invalidate()  # a route refers to the rows of one router
+        resolved.invalidate()  # a route refers to the entries of one router
 
     def has_handler(self, api_key: int) -> bool:
         return api_key in self._handlers
@@ -112,35 +112,37 @@ class Router:
             for key in api_keys
             if key in self._handlers
         }
-        for key, row in self._intercepted.items():
-            self._rows[key] = replace(row, spec=replace(row.spec, handle=partial(serve, row.spec)))
+        for key, entry in self._intercepted.items():
+            self._rows[key] = replace(
+                entry, spec=replace(entry.spec, handle=partial(serve, entry.spec))
+            )
         resolved.invalidate()
 
     def requests(self) -> Iterator[RequestCount]:
         """Yield the number of requests for each API version that was requested."""
-        for row in self._rows.values():
-            for version, count in enumerate(row.requests):
+        for entry in self._rows.values():
+            for version, count in enumerate(entry.requests):
                 if count:
-                    yield RequestCount(row.spec.api_key, version, count)
+                    yield RequestCount(entry.spec.api_key, version, count)
 
     def durations(self) -> Iterator[tuple[ApiKey, Durations]]:
         """Yield how long requests took, for each API that was requested. Requests without a
         response (Produce with acks=0) are not included.
         """
-        for row in self._rows.values():
-            if row.durations.total_ns:
-                yield row.spec.api_key, row.durations
+        for entry in self._rows.values():
+            if entry.durations.total_ns:
+                yield entry.spec.api_key, entry.durations
 
     def resolve(self, session: Session, kind: int, request: memoryview) -> Route:
         """Decode a header, and decide how this connection's requests with it are served."""
         key, version, _, _ = _HEADER.unpack_from(request)
-        row = self._rows.get(key) or self._first_request(key)
+        entry = self._rows.get(key) or self._first_request(key)
         body = _read_client_id(session, request)
-        if not row.spec.min_version <= version <= row.spec.max_version:
-            return Route(session, row, version, request[:body])
-        if row.flexible_request[version]:
+        if not entry.spec.min_version <= version <= entry.spec.max_version:
+            return Route(session, entry, version, request[:body])
+        if entry.flexible_request[version]:
             body = _skip_tags(request, body, len(request))
-        route = Route(session, row, version, request[:body])
+        route = Route(session, entry, version, request[:body])
         route.is_logged = self._request_logger.isEnabledFor(logging.DEBUG)
         route.direct = self._direct_kind(route)
         route.has_quota = self._has_quota(route)
@@ -190,10 +192,10 @@ class Router:
         if self._audit is not None:
             has_authorizer = not self._services.authorizer.allows_all
             spec = self._audit.wrap(spec, has_authorizer=has_authorizer)
-        row = self._rows[key] = _row(spec)
+        entry = self._rows[key] = _row(spec)
         if loaded is fetch.HANDLER:
-            self._fetch_row = row
-        return row
+            self._fetch_row = entry
+        return entry
 
 
 def _row(spec: HandlerSpec) -> Row:

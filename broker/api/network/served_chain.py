@@ -1,4 +1,4 @@
-"""Faults of the authorities that a listener sends with its certificate.
+"""Finds faults in the certificate chain that a listener sends to its clients.
 
 A node does not know which authorities its clients trust. It therefore finds missing intermediates
 only by a comparison with the chain that is in use.
@@ -28,26 +28,32 @@ class ServedChain:
 
     def faults(self) -> list[str]:
         """Read the files, and return why clients would refuse the chain."""
-        shown = certificates_in(read_pem("ssl.certificate.location", self._certificate))
-        if len(shown) == 1 and self._authority:
-            shown += certificates_in(read_pem("ssl.ca.location", self._authority))
-        if not shown:
+        served = certificates_in(read_pem("ssl.certificate.location", self._certificate))
+        if len(served) == 1 and self._authority:
+            served += certificates_in(read_pem("ssl.ca.location", self._authority))
+        if not served:
             return []
         where = f"ssl.certificate.location: {self._certificate}"
-        above = signers(shown)
-        top = [shown[0], *above][-1]
-        intermediates = [one for one in above if one.issuer != one.subject]
-        is_open = top.issuer != top.subject
+        issuers = signers(served)
+        top = [served[0], *issuers][-1]
+        intermediates = [signer for signer in issuers if signer.issuer != signer.subject]
+        lacks_root = top.issuer != top.subject
         # An authority above a kept intermediate may be a cross-signed root, which can be dropped.
-        if is_open and not above and self._intermediates:
-            lack = (
+        if lacks_root and not issuers and self._intermediates:
+            message = (
                 f"{where} lacks the intermediate authorities that the previous file had; append "
                 f"the certificate of {top.issuer.rfc4514_string()!r}"
             )
-            if any(has_signed(one, top) for one in self._intermediates):
-                return [f"{lack}, or clients that trust only the root cannot connect"]
-            logger.warning("%s, unless clients trust that authority itself", lack)
-        elif is_open and (lost := [one for one in self._intermediates if has_signed(one, top)]):
+            if any(has_signed(intermediate, top) for intermediate in self._intermediates):
+                return [f"{message}, or clients that trust only the root cannot connect"]
+            logger.warning("%s, unless clients trust that authority itself", message)
+        elif lacks_root and (
+            lost := [
+                intermediate
+                for intermediate in self._intermediates
+                if has_signed(intermediate, top)
+            ]
+        ):
             logger.warning(
                 "%s lacks the authority %r of the previous file; append it, unless clients trust "
                 "it themselves",
@@ -55,10 +61,11 @@ class ServedChain:
                 lost[0].subject.rfc4514_string(),
             )
         faults = [
-            f"{where} depends on the authority {one.subject.rfc4514_string()!r}, which expired on "
-            f"{one.not_valid_after_utc:%Y-%m-%d}; replace it with its current certificate"
-            for one in intermediates
-            if one.not_valid_after_utc < datetime.now(UTC)
+            f"{where} depends on the authority {intermediate.subject.rfc4514_string()!r}, which "
+            f"expired on {intermediate.not_valid_after_utc:%Y-%m-%d}; replace it with its current "
+            "certificate"
+            for intermediate in intermediates
+            if intermediate.not_valid_after_utc < datetime.now(UTC)
         ]
         self._intermediates = intermediates
         return faults

@@ -103,8 +103,8 @@ class SocketBuffers:
                 _set(transport, option, SMALL_BYTES)
 
     def _enlarge(self, transport: asyncio.BaseTransport) -> None:
-        found = _socket_of(transport)
-        can_grow = found is not None and let_buffers_grow(found)
+        sock = _socket_of(transport)
+        can_grow = sock is not None and let_buffers_grow(sock)
         for option, size in self._sizes.items():
             if size != AUTOMATIC:
                 _set(transport, option, size)
@@ -148,10 +148,10 @@ def queued_bytes(transport: asyncio.BaseTransport) -> int:
     reports them.
     """
     total = 0
-    if (found := _socket_of(transport)) is not None:
+    if (sock := _socket_of(transport)) is not None:
         with contextlib.suppress(OSError, ValueError):
             for request in (termios.FIONREAD, termios.TIOCOUTQ):
-                (count,) = struct.unpack("i", fcntl.ioctl(found.fileno(), request, bytes(4)))
+                (count,) = struct.unpack("i", fcntl.ioctl(sock.fileno(), request, bytes(4)))
                 total += count
     return total
 
@@ -161,6 +161,6 @@ def _socket_of(transport: asyncio.BaseTransport) -> socket.socket | None:
 
 
 def _set(transport: asyncio.BaseTransport, option: int, value: int | bytes) -> None:
-    if (found := _socket_of(transport)) is not None:
+    if (sock := _socket_of(transport)) is not None:
         with contextlib.suppress(OSError):
-            found.setsockopt(socket.SOL_SOCKET, option, value)
+            sock.setsockopt(socket.SOL_SOCKET, option, value)

@@ -49,15 +49,15 @@ def restrict(context: CheckedContext, protocols: Sequence[str], suites: Sequence
 
 def _by_protocol(suites: Sequence[str]) -> dict[str, list[str]]:
     """Return OpenSSL's names of the suites by protocol, in the given order."""
-    every = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    every.set_ciphers(EVERY_SUITE)
-    known = {one["name"]: one["protocol"] for one in every.get_ciphers()}
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.set_ciphers(EVERY_SUITE)
+    known = {cipher["name"]: cipher["protocol"] for cipher in context.get_ciphers()}
     chosen: dict[str, list[str]] = {name: [] for name in PROTOCOLS}
-    for given in (part for one in suites for part in one.split(":") if part != _NO_SUITE):
-        name = _openssl_name(given.upper())
+    for suite in (part for entry in suites for part in entry.split(":") if part != _NO_SUITE):
+        name = _openssl_name(suite.upper())
         if name not in known:
             raise ConfigError(
-                f"ssl.cipher.suites: {given!r} is unknown or too weak; expected names such as "
+                f"ssl.cipher.suites: {suite!r} is unknown or too weak; expected names such as "
                 "TLS_AES_256_GCM_SHA384 and TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384"
             )
         chosen["TLSv1.3" if known[name] == "TLSv1.3" else "TLSv1.2"].append(name)
@@ -80,7 +80,9 @@ def _restrict_tls_1_3(context: CheckedContext, names: Sequence[str]) -> None:
     Python's ssl cannot choose these suites. The server picks the first of its suites that the
     client has, and closes the connection after the handshake if that suite is not among `names`.
     """
-    offered = [one["name"] for one in context.get_ciphers() if one["protocol"] == "TLSv1.3"]
+    offered = [
+        cipher["name"] for cipher in context.get_ciphers() if cipher["protocol"] == "TLSv1.3"
+    ]
     if offered[0] not in names:
         raise ConfigError(
             f"ssl.cipher.suites: with TLSv1.3, the list must contain {offered[0]}, because "

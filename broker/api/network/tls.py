@@ -79,15 +79,15 @@ def _check_suites(
     suites: Sequence[str],
 ) -> None:
     """Raise ConfigError if the certificate's key fits none of the suites."""
-    serving = CheckedContext(ssl.PROTOCOL_TLS_SERVER)
-    load_identity(serving, certificate, key, password)
-    restrict(serving, protocols, suites)
-    dialing = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    dialing.check_hostname = False
-    dialing.verify_mode = ssl.CERT_NONE
-    dialing.set_ciphers(EVERY_SUITE)
+    server = CheckedContext(ssl.PROTOCOL_TLS_SERVER)
+    load_identity(server, certificate, key, password)
+    restrict(server, protocols, suites)
+    client = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    client.check_hostname = False
+    client.verify_mode = ssl.CERT_NONE
+    client.set_ciphers(EVERY_SUITE)
     try:
-        shake_hands(serving, dialing)
+        shake_hands(server, client)
     except ssl.SSLError:
         raise ConfigError(
             f"ssl.cipher.suites: no suite fits the key of {certificate}; an RSA key needs a suite "

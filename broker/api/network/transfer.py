@@ -1,4 +1,4 @@
-"""The send side of one connection.
+"""Writes the responses of one connection to its socket, with sendfile where possible.
 
 The writer sends slices of log files with sendfile, and other bytes through the transport. The
 transport's write buffer has a high-water mark of 0, so `pause_writing` means that the buffer is not
@@ -359,13 +359,13 @@ class ResponseWriter:
     def _read_ahead(self, descriptor: int, position: int, count: int) -> None:
         self._busy = True
         # The thread reads from a duplicate, since the segment may be closed meanwhile.
-        own = os.dup(descriptor)
+        duplicate = os.dup(descriptor)
 
         def read() -> None:
             try:
-                os.pread(own, count, position)
+                os.pread(duplicate, count, position)
             finally:
-                os.close(own)
+                os.close(duplicate)
                 self._loop.call_soon_threadsafe(self._continue)
 
         self._executor.submit(read)

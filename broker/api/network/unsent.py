@@ -7,12 +7,14 @@ from typing import Final, Protocol
 from storage.process.memory import UNLIMITED, MemoryBudget
 
 SMALL_BYTES: Final = 16 * 1024
-"""While responses take half of their bound, further ones copy only this much at a time."""
+"""How much a response copies at a time while unsent responses use half of their limit."""
 UNCOUNTED_BYTES: Final = 2 * SMALL_BYTES
-"""Each connection may hold this much, so that a crowd of slow clients loses no connection."""
+"""The unsent bytes of each connection that are not counted, so that many slow clients can stay."""
 
 
 class Sender(Protocol):
+    """A connection that can be closed to free the memory of its responses."""
+
     def shed(self, reason: str) -> None:
         """Close at once."""
         ...
@@ -34,16 +36,16 @@ class UnsentResponses:
 
     def note(self, sender: Sender, held_bytes: int, *, has_sent: bool = False) -> None:
         """Record that `sender` has `held_bytes` in memory. A single response may have any size."""
-        held = self._held
+        bytes_by_sender = self._held
         count = max(held_bytes - UNCOUNTED_BYTES, 0)
-        self.bytes += count - held.get(sender, 0)
+        self.bytes += count - bytes_by_sender.get(sender, 0)
         if has_sent or not count:
-            held.pop(sender, None)  # it loses its place in the order
+            bytes_by_sender.pop(sender, None)  # it loses its place in the order
         if count:
-            held[sender] = count
-        while self.bytes > self.bytes_max and len(held) > 1:
-            slowest = next(iter(held))
-            self.bytes -= held.pop(slowest)
+            bytes_by_sender[sender] = count
+        while self.bytes > self.bytes_max and len(bytes_by_sender) > 1:
+            slowest = next(iter(bytes_by_sender))
+            self.bytes -= bytes_by_sender.pop(slowest)
             slowest.shed(
                 "the client does not receive its responses, and memory for them is used up"
             )

@@ -111,7 +111,7 @@ class ClientQuotas:
         return 0 if bucket is None else bucket.throttle_ms(self._clock.now_ms())
 
     def take_mutations(self, client: Client, partitions: int) -> None:
-        """Count partitions that are created or deleted. A negative number takes them back."""
+        """Count partitions that are created or deleted. A negative number refunds them."""
         bucket = self._bucket(client)
         if bucket is not None:
             bucket.take(partitions, self._clock.now_ms())
@@ -168,13 +168,13 @@ def client_of(principal: str, client_id: str | None) -> Client:
 
 
 class MutationQuota:
-    """The charges of one request of `client`.
+    """Charges one request against the client's quota for creating and deleting partitions.
 
     If `quotas` is None, nothing is charged. `is_strict` says that the version of the request allows
     the error THROTTLING_QUOTA_EXCEEDED.
 
     The broker charges a request topic by topic, in its order, before it sends the request to the
-    controller. It takes back the charge for topics that the controller refuses. Once the quota is
+    controller. It refunds the charge for topics that the controller refuses. Once the quota is
     used up, each further topic fails with THROTTLING_QUOTA_EXCEEDED, so that the client retries it.
     API versions older than KIP-599 do not know this error. The broker serves such requests in full
     and then pauses their connection while the quota recovers.
@@ -189,7 +189,7 @@ class MutationQuota:
         self._taken: dict[object, int] = {}
         self._has_refused = False
 
-    def take(self, topic: object, partitions: int) -> None:
+    def charge(self, topic: object, partitions: int) -> None:
         """Charge the partitions to create or delete in a topic.
 
         Raises THROTTLING_QUOTA_EXCEEDED if the quota is used up and the request is strict.
@@ -206,8 +206,8 @@ class MutationQuota:
         self._quotas.take_mutations(self._client, partitions)
         self._taken[topic] = partitions
 
-    def give_back(self, topic: object) -> None:
-        """Take back the charge for a topic that the controller did not change."""
+    def refund(self, topic: object) -> None:
+        """Refund the charge for a topic that the controller did not change."""
         partitions = self._taken.pop(topic, 0)
         if partitions and self._quotas is not None:
             self._quotas.take_mutations(self._client, -partitions)

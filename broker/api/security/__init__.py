@@ -1,1 +1,1 @@
-"""Who a client is and what it may do. Handlers and dispatch ask here; nothing here knows them."""
+"""Authentication and authorization of clients. This package does not import the handlers."""

@@ -1,4 +1,4 @@
-"""What an API does to which resources, in the terms of Kafka's ACLs."""
+"""Declares the rights that an API needs, as operations on the resources of Kafka's ACLs."""
 
 from __future__ import annotations
 

@@ -108,7 +108,9 @@ class AclAuthorizer:
         self._cache = cache
         budget.when_short(self._forget)
         self._assigned = {
-            one.principal: one.groups for one in cache.state.accounts.values() if one.groups
+            account.principal: account.groups
+            for account in cache.state.accounts.values()
+            if account.groups
         }
         """The groups by principal. This copy changes in the same step as the entries, so that the
         new members of a group do not get rights that the group has lost before they joined."""

@@ -16,6 +16,8 @@ AT_ONCE_MAX: Final = 10
 
 
 class CutOffEffects:
+    """How many connections and console sessions each recent cut-off of a user has ended."""
+
     def __init__(self) -> None:
         self.end_sessions: Callable[[], Iterable[str]] = tuple
         """Ends the console sessions that are cut off. Returns the principal of each session that
@@ -34,16 +36,18 @@ class CutOffEffects:
         in_console = [*self.end_sessions()]
         connections = Counter(map(key, connected))
         sessions = Counter(map(key, in_console))
-        names = {one.removeprefix("User:"): key(one) for one in (*connected, *in_console)}
+        names = {name.removeprefix("User:"): key(name) for name in (*connected, *in_console)}
         # A restore or a snapshot can cut off thousands, and nobody asks about those.
         for principal in [*principals][:AT_ONCE_MAX]:
-            own, ending = key(principal), principal.removeprefix("User:").casefold()
+            principal_key, suffix = key(principal), principal.removeprefix("User:").casefold()
             similar = sorted(
-                one for one in names if names[one] != own and one.casefold().endswith(ending)
+                name
+                for name in names
+                if names[name] != principal_key and name.casefold().endswith(suffix)
             )
             self.by_principal.pop(principal, None)
             self.by_principal[principal] = CutOffEffect(
-                connections[own], sessions[own], tuple(similar[:SIMILAR_MAX])
+                connections[principal_key], sessions[principal_key], tuple(similar[:SIMILAR_MAX])
             )
             if len(self.by_principal) > REMEMBERED_MAX:
                 del self.by_principal[next(iter(self.by_principal))]

@@ -68,7 +68,7 @@ def subject_name(certificate: bytes) -> str:
             del fields[0]
         _serial_number, _signature, _issuer, _validity, subject, *_ = fields
         parts = [
-            "+".join(_attribute(one.content) for one in _elements(part.content))
+            "+".join(_attribute(attribute.content) for attribute in _elements(part.content))
             for part in _elements(subject.content)
         ]
     except (IndexError, StopIteration, ValueError):

@@ -55,7 +55,7 @@ class _Failures:
 
 
 class Guesses:
-    """The wrong passwords that one broker has seen, on all its listeners and over HTTP."""
+    """Counts the wrong passwords on all listeners of a broker and over HTTP, and delays logins."""
 
     def __init__(self) -> None:
         self._by_pair = _Failures(free=5)

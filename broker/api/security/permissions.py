@@ -44,23 +44,23 @@ def access_checks(
     access: Sequence[Access], request_type: type[Any], version: int
 ) -> Iterator[AccessCheck]:
     """Yield the checks for a request that needs `access`."""
-    for one in access:
-        kind = (one.operation, one.resource)
-        if one.by_handler:
+    for right in access:
+        kind = (right.operation, right.resource)
+        if right.by_handler:
             continue
-        if one.resource is ResourceType.CLUSTER:
+        if right.resource is ResourceType.CLUSTER:
             yield AccessCheck(
                 kind,
                 lambda _: CLUSTER_NAME,
                 get_name=None,
                 has_ids=False,
-                or_cluster=one.or_cluster,
+                or_cluster=right.or_cluster,
             )
             continue
         for entity_type, path in paths(request_type, version):
-            if entity_type in ENTITY_TYPES[one.resource]:
+            if entity_type in ENTITY_TYPES[right.resource]:
                 has_ids = entity_type is EntityType.TOPIC_ID
-                yield AccessCheck(kind, *_getters(request_type, path), has_ids, one.or_cluster)
+                yield AccessCheck(kind, *_getters(request_type, path), has_ids, right.or_cluster)
 
 
 def _getters(
@@ -139,7 +139,7 @@ ENTITY_TYPES: Final = {
 }
 
 Refused: TypeAlias = tuple[Any, ErrorCode]
-"""A request with only what was refused, and why."""
+"""A copy of a request with only its refused part, and the error code of that part."""
 
 
 def permitted(
@@ -157,24 +157,24 @@ def permitted(
     lacks the id, and report that.
     """
     refused: list[Refused] = []
-    for one in access:
-        if one.by_handler or (
-            one.or_cluster is not None
-            and authorizer.allows(session, one.or_cluster, ResourceType.CLUSTER, CLUSTER_NAME)
+    for right in access:
+        if right.by_handler or (
+            right.or_cluster is not None
+            and authorizer.allows(session, right.or_cluster, ResourceType.CLUSTER, CLUSTER_NAME)
         ):
             continue
-        code = REFUSAL_CODES[one.resource]
-        if one.resource is ResourceType.CLUSTER:
-            if authorizer.allows(session, one.operation, one.resource, CLUSTER_NAME):
+        code = REFUSAL_CODES[right.resource]
+        if right.resource is ResourceType.CLUSTER:
+            if authorizer.allows(session, right.operation, right.resource, CLUSTER_NAME):
                 continue
             return None, [(request, code)]
 
-        def keeps(named: str | Uuid, one: Access = one) -> bool:
+        def is_allowed(named: str | Uuid, right: Access = right) -> bool:
             pause()
             name = named if isinstance(named, str) else topic_name(named)
-            return name is None or authorizer.allows(session, one.operation, one.resource, name)
+            return name is None or authorizer.allows(session, right.operation, right.resource, name)
 
-        request, parts = split(request, version, ENTITY_TYPES[one.resource], keeps)
+        request, parts = split(request, version, ENTITY_TYPES[right.resource], is_allowed)
         refused += [(part, code) for part in parts]
         if request is None:
             return None, refused

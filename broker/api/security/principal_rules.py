@@ -97,7 +97,8 @@ def _check_without_subject(certificate: bytes) -> None:
 
     extensions = x509.load_der_x509_certificate(certificate).extensions
     if len(extensions) and not any(
-        one.critical and isinstance(one.value, x509.SubjectAlternativeName) for one in extensions
+        extension.critical and isinstance(extension.value, x509.SubjectAlternativeName)
+        for extension in extensions
     ):
         raise ValueError(
             "the certificate has no subject, and so its subjectAltName must be critical"

@@ -166,7 +166,7 @@ class Session:
         self.used_ns = 0
         """The event loop's time for this client that `ClientTimes` has not collected yet."""
         self.rights: Rights | None = None
-        """What the authorizer has decided about the principal. Only the authorizer uses it."""
+        """The authorizer's cached decisions for this client. Only the authorizer uses them."""
         self._quota_client: Client | None = None
         self._quota_client_id: str | None = None
 
@@ -202,7 +202,7 @@ class Session:
         if self._waits is None:
             future.cancel()
         else:
-            self._waits = (*(one for one in self._waits if not one.done()), future)
+            self._waits = (*(wait for wait in self._waits if not wait.done()), future)
 
     def close(self) -> None:
         """Cancel the session's waits and call `on_close`, once the connection has closed."""

@@ -43,7 +43,7 @@ class AccessSettings:
 
     def super_principals(self) -> frozenset[str]:
         """Return the principals of super.users. Raises ConfigError if a principal has no type."""
-        found = frozenset(one.strip() for one in self.super_users.split(";") if one.strip())
+        found = frozenset(entry.strip() for entry in self.super_users.split(";") if entry.strip())
         for principal in found:
             if not all(principal.partition(":")):
                 raise ConfigError(

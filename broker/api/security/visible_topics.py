@@ -39,6 +39,8 @@ _ARGUMENT: Final = re.compile(r"(?<=--topic )[\w.-]+|(?<= )[\w.-]+(?=-recovered\
 
 
 class VisibleTopics:
+    """Masks the names of the topics that one user may not see."""
+
     def __init__(
         self,
         authorizer: Authorizer,
@@ -55,16 +57,16 @@ class VisibleTopics:
     def text(self, sentence: str) -> str:
         """Return the sentence with the hidden topics masked in lists, partitions and commands."""
 
-        def in_list(found: re.Match[str]) -> str:
+        def mask_list(found: re.Match[str]) -> str:
             opening, noun, names = found.groups()
             pattern = _NAME if noun == "topic" else _PARTITION
-            return opening + pattern.sub(lambda one: self.name(one[0]), names)
+            return opening + pattern.sub(lambda topic: self.name(topic[0]), names)
 
-        def elsewhere(found: re.Match[str]) -> str:
+        def mask_partition(found: re.Match[str]) -> str:
             return self.name(found[0]) if found[0] in self._existing else found[0]
 
         sentence = _ARGUMENT.sub(lambda found: self.name(found[0]), sentence)
-        return _PARTITION.sub(elsewhere, _LIST.sub(in_list, sentence))
+        return _PARTITION.sub(mask_partition, _LIST.sub(mask_list, sentence))
 
     def report(self, report: str) -> str:
         """Return a result of `encode_problems` without the hidden topics.

@@ -114,13 +114,17 @@ class ClientInstances:
         self.maybe_sweep(now_ms)
         instance = self._instances.get(instance_id)
         if instance is None or instance.version != self._version:
-            wanted = self._subscriptions.wanted(client)
+            subscription = self._subscriptions.wanted(client)
             if instance is None and len(self._instances) >= INSTANCES_MAX:
                 self._forget(self._instances.popitem(last=False)[0])
-            if instance is not None and instance.wanted != wanted:
+            if instance is not None and instance.wanted != subscription:
                 self._forget(instance_id)  # its old metrics may not be requested any more
             instance = ClientInstance(
-                instance_id, wanted, wanted.subscription_id(instance_id), self._version, now_ms
+                instance_id,
+                subscription,
+                subscription.subscription_id(instance_id),
+                self._version,
+                now_ms,
             )
             self._instances[instance_id] = instance
         instance.seen_ms = now_ms
@@ -132,7 +136,7 @@ class ClientInstances:
         if self._swept_ms is not None and now_ms - self._swept_ms < _SWEEP_MS:
             return False
         self._swept_ms = now_ms
-        silent = [key for key, one in self._instances.items() if one.is_silent(now_ms)]
+        silent = [key for key, instance in self._instances.items() if instance.is_silent(now_ms)]
         for instance_id in silent:
             del self._instances[instance_id]
             self._forget(instance_id)

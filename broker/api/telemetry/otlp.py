@@ -68,23 +68,25 @@ def read(
     except ProtobufError as error:
         raise DecodeError(f"the payload contains no OTLP metrics: {error}") from None
     reading = Reading()
-    looks = 0
+    message_count = 0
     for resource in message.resource_metrics:
         reading.resource.update(_attributes(resource.resource.attributes))
         for scope in resource.scope_metrics:
             for metric in scope.metrics:
-                looks += _read_metric(metric, wants, points_max, reading, LOOKS_MAX - looks)
-                if looks >= LOOKS_MAX:
+                message_count += _read_metric(
+                    metric, wants, points_max, reading, LOOKS_MAX - message_count
+                )
+                if message_count >= LOOKS_MAX:
                     return reading
-            looks += 1
-        looks += 1
-        if looks >= LOOKS_MAX:
+            message_count += 1
+        message_count += 1
+        if message_count >= LOOKS_MAX:
             return reading
     return reading
 
 
 def _read_metric(
-    metric: Any, wants: Callable[[str], bool], points_max: int, reading: Reading, looks_max: int
+    metric: Any, wants: Callable[[str], bool], points_max: int, reading: Reading, messages_max: int
 ) -> int:
     """Read one metric. Return the number of messages that were read."""
     kind = metric.WhichOneof("data")
@@ -96,10 +98,10 @@ def _read_metric(
         reading.left_out += len(data.data_points)
         return 1
     is_sum = kind == "sum"
-    looks = 1
+    message_count = 1
     for point in data.data_points:
-        looks += 1
-        if looks > looks_max:
+        message_count += 1
+        if message_count > messages_max:
             break
         value = _value(point)
         if value is None:
@@ -118,7 +120,7 @@ def _read_metric(
                 == AggregationTemporality.AGGREGATION_TEMPORALITY_DELTA,
             )
         )
-    return looks
+    return message_count
 
 
 def _value(point: Any) -> float | None:

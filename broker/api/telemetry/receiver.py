@@ -166,7 +166,7 @@ class TelemetryReceiver:
         self, instance: ClientInstance, selectors: Mapping[str, str], reading: Reading
     ) -> None:
         self.points_left_out += reading.left_out
-        own = {name: selectors[name] for name in ("client_id", "client_instance_id")}
+        identity_labels = {name: selectors[name] for name in ("client_id", "client_instance_id")}
         info = {
             name: selectors[name]
             for name in ("client_software_name", "client_software_version", "client_source_address")
@@ -174,7 +174,7 @@ class TelemetryReceiver:
         for name in _SHOWN_OF_RESOURCES:
             if name in reading.resource:
                 info[name] = reading.resource[name]
-        self.series.put(instance.instance_id, own, info, reading.points)
+        self.series.put(instance.instance_id, identity_labels, info, reading.points)
 
     def _maybe_log(self, client: TelemetryClient, error: ProtocolError) -> None:
         """Log damaged payloads, at most one line per minute, since any client can send many."""

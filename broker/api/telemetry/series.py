@@ -68,29 +68,32 @@ class ClientSeries:
     def put(
         self,
         instance_id: Uuid,
-        own: Mapping[str, str],
+        identity: Mapping[str, str],
         info: Mapping[str, str],
         points: Iterable[Point],
     ) -> None:
-        """Apply a push. All series of the client have the labels `own`. The labels `info` appear
-        only once, in the description of the client."""
+        """Apply a push of one client.
+
+        All its series have the labels `identity`. The labels `info` appear only once, in the
+        description of the client.
+        """
         client = self._clients.get(instance_id)
         if client is None:
             if len(self._clients) >= CLIENTS_MAX:
                 self.left_out += 1
                 return
             client = self._clients[instance_id] = _Client(())
-        client.info = _labels(info.items(), own)
-        put: set[_Key] = set()
+        client.info = _labels(info.items(), identity)
+        updated: set[_Key] = set()
         for point in points:
-            key = _family(point.name), _labels(point.attributes, own)
-            if key in put:
+            key = _family(point.name), _labels(point.attributes, identity)
+            if key in updated:
                 continue
             if self._maybe_put(client, key, point):
-                put.add(key)
+                updated.add(key)
                 if point.is_delta:
                     client.sums.add(key)
-        self._remove(client, client.keys - client.sums - put)
+        self._remove(client, client.keys - client.sums - updated)
 
     def remove(self, instance_id: Uuid) -> None:
         """Remove a client and its series."""
@@ -143,8 +146,8 @@ def _family(name: str) -> str:
     return found if found.startswith(_ORIGIN) else f"client_{found}"
 
 
-def _labels(sent: Iterable[tuple[str, str]], own: Mapping[str, str]) -> Labels:
-    """Return the labels of a series. Labels that a client `sent` cannot replace those in `own`."""
+def _labels(sent: Iterable[tuple[str, str]], identity: Mapping[str, str]) -> Labels:
+    """Return the labels of a series. The labels in `identity` override those that were `sent`."""
     named: dict[str, str] = {}
     for name, value in sent:
         label = _NOT_IN_NAMES.sub("_", name).lstrip("_")
@@ -153,4 +156,4 @@ def _labels(sent: Iterable[tuple[str, str]], own: Mapping[str, str]) -> Labels:
         elif label in ("job", "instance"):  # with honor_labels, they would replace the node's
             label = f"exported_{label}"
         named[label] = value
-    return tuple(sorted({**named, **own}.items()))
+    return tuple(sorted({**named, **identity}.items()))

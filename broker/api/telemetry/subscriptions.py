@@ -30,7 +30,10 @@ logger = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class Wanted:
-    """What one client should send. `prefixes` are sorted; ALL_METRICS alone means all metrics."""
+    """The metrics that one client should send, and how often, from all its subscriptions.
+
+    `prefixes` are sorted. ALL_METRICS alone means all metrics.
+    """
 
     prefixes: tuple[str, ...]
     interval_ms: int
@@ -74,16 +77,20 @@ class Subscriptions:
     @property
     def is_empty(self) -> bool:
         """Whether no subscription requests any metric."""
-        return not any(one.prefixes for one in self._subscriptions)
+        return not any(subscription.prefixes for subscription in self._subscriptions)
 
     def wanted(self, client: Mapping[str, str]) -> Wanted:
         """Return what a client should send, given its selectors.
 
         `ottla.core.configs.client_metrics_configs` defines the selectors.
         """
-        found = [one for one in self._subscriptions if one.match.holds(client)]
-        prefixes = frozenset[str]().union(*(one.prefixes for one in found))
+        matching = [
+            subscription for subscription in self._subscriptions if subscription.match.holds(client)
+        ]
+        prefixes = frozenset[str]().union(*(subscription.prefixes for subscription in matching))
         return Wanted(
             (ALL_METRICS,) if ALL_METRICS in prefixes else tuple(sorted(prefixes)),
-            min((one.interval_ms for one in found), default=INTERVAL_MS_DEFAULT),
+            min(
+                (subscription.interval_ms for subscription in matching), default=INTERVAL_MS_DEFAULT
+            ),
         )

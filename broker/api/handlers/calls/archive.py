@@ -1,4 +1,4 @@
-"""The calls to the archive (`ottla.protocol.calls.backup`).
+"""Serves the admin calls for backups and restores (`ottla.protocol.calls.backup`).
 
 The rights depend only on names in the request, never on the metadata (SAFETY.md, rule 26). Reports
 name only the topics that the user may see.
@@ -40,7 +40,7 @@ async def call_archive(context: CallContext, arguments: Selection | RestoreReque
 
     The call fails with KAFKA_STORAGE_ERROR if the store fails or has a damaged object.
     """
-    services, session, is_trial = context.services, context.session, context.validate_only
+    services, session, validate_only = context.services, context.session, context.validate_only
     action, archive = Action(context.call.action), services.archive
     if archive is None:
         raise ProtocolError(
@@ -63,31 +63,33 @@ async def call_archive(context: CallContext, arguments: Selection | RestoreReque
             return await Work(partial(_shown_status, status, visible))
         case Action.PROGRESS:
             topics = await Work(archive.restorer.progress)
-            return await Work(lambda: [one for one in paced(topics) if visible.covers(one.name)])
+            return await Work(
+                lambda: [topic for topic in paced(topics) if visible.covers(topic.name)]
+            )
         case Action.LIST:
             points = await reports.all_points(archive.store, selection.cluster_id)
             return await Work(partial(_shown_points, points, visible))
         case Action.CREATE:
-            return await _create(archive, selection.point_name, is_trial)
+            return await _create(archive, selection.point_name, validate_only)
         case Action.FORGET:
-            return await _forget(archive, selection.point_name, is_trial)
+            return await _forget(archive, selection.point_name, validate_only)
         case Action.PRUNE:
-            if is_trial:
+            if validate_only:
                 return 0
             return (await archive.maintenance.prune(is_hurried=selection.is_hurried)).objects
         case Action.RETIRE:
-            await archive.maintenance.retire(selection.cluster_id or "", is_trial=is_trial)
+            await archive.maintenance.retire(selection.cluster_id or "", is_trial=validate_only)
             if selection.lists_losses:
                 return await archive.maintenance.retirement_losses(selection.cluster_id or "")
             return 0
         case Action.UNDELETE:
-            return await archive.maintenance.undelete(selection.point_name, is_trial=is_trial)
+            return await archive.maintenance.undelete(selection.point_name, is_trial=validate_only)
         case Action.TAKE_OVER:
-            return await archive.maintenance.take_over(is_trial=is_trial)
+            return await archive.maintenance.take_over(is_trial=validate_only)
         case Action.REPAIR:
-            return await archive.maintenance.repair(is_trial=is_trial)
+            return await archive.maintenance.repair(is_trial=validate_only)
         case Action.RELEASE:
-            return await _release(services, selection.topics, is_trial)
+            return await _release(services, selection.topics, validate_only)
         case Action.RESTORE:
             request = cast(RestoreRequest, arguments)
             if request.topic is not None:
@@ -95,7 +97,7 @@ async def call_archive(context: CallContext, arguments: Selection | RestoreReque
                 if request.new_name not in (None, request.topic):
                     read = Access(Operation.READ, ResourceType.TOPIC)
                     context.check_right(read, request.topic)
-            is_dry_run = is_trial or request.is_dry_run
+            is_dry_run = validate_only or request.is_dry_run
             request = replace(
                 request,
                 is_dry_run=is_dry_run,
@@ -119,7 +121,7 @@ def _shown_status(status: BackupStatus, visible: VisibleTopics) -> BackupStatus:
 
 
 def _shown_points(points: Sequence[RestorePoint], visible: VisibleTopics) -> list[RestorePoint]:
-    return [replace(one, lacks=visible.text(one.lacks)) for one in paced(points)]
+    return [replace(point, lacks=visible.text(point.lacks)) for point in paced(points)]
 
 
 async def _named_point(archive: Archive, name: str) -> RestorePoint | None:
@@ -134,7 +136,7 @@ async def _named_point(archive: Archive, name: str) -> RestorePoint | None:
     return next(iter(await Work(partial(described, manifest.cluster_id, named))), None)
 
 
-async def _create(archive: Archive, name: str, is_trial: bool) -> list[RestorePoint]:
+async def _create(archive: Archive, name: str, validate_only: bool) -> list[RestorePoint]:
     from broker.archive.reports import described
 
     if await _named_point(archive, name) is not None:
@@ -143,13 +145,13 @@ async def _create(archive: Archive, name: str, is_trial: bool) -> list[RestorePo
             f"the restore point '{shown(name)}' already exists: choose another name, or run 'ottla "
             "backup forget' first",
         )
-    if is_trial:
+    if validate_only:
         return []
     point = await archive.create_point(name)
     return described(point.manifest_key.partition("/")[0], [point])
 
 
-async def _forget(archive: Archive, name: str, is_trial: bool) -> RestorePoint:
+async def _forget(archive: Archive, name: str, validate_only: bool) -> RestorePoint:
     point = await _named_point(archive, name)
     if point is None:
         raise ProtocolError(
@@ -157,12 +159,14 @@ async def _forget(archive: Archive, name: str, is_trial: bool) -> RestorePoint:
             f"this cluster has no restore point '{shown(name)}': 'ottla backup list' shows those "
             "that it has, and 'ottla backup retire' deletes those of a cluster that is gone",
         )
-    if not is_trial:
+    if not validate_only:
         await archive.maintenance.forget_point(name)
     return point
 
 
-async def _release(services: BrokerServices, names: tuple[str, ...], is_trial: bool) -> list[str]:
+async def _release(
+    services: BrokerServices, names: tuple[str, ...], validate_only: bool
+) -> list[str]:
     """Release the named restored topics, or all finished restores if `names` is empty."""
     await services.controller.catch_up.wait(CATCH_UP_MS)
     state = services.metadata.state
@@ -178,11 +182,13 @@ async def _release(services: BrokerServices, names: tuple[str, ...], is_trial: b
                 f"no restored topic '{shown(name)}' waits for its release: 'ottla backup status' "
                 "shows those that do",
             )
-    chosen = sorted(set(names) or (name for name, one in restores.items() if one.is_finished))
+    chosen = sorted(
+        set(names) or (name for name, restore in restores.items() if restore.is_finished)
+    )
     for name in chosen:
         if not restores[name].is_finished:
             raise not_finished(name)
-    if not is_trial:
+    if not validate_only:
         await services.controller.archive.release([restores[name].topic_id for name in chosen])
     return chosen
 

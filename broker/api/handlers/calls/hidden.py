@@ -32,7 +32,7 @@ async def check_hidden(context: CallContext, question: HiddenQuestion) -> bool:
 
 
 async def hides(services: BrokerServices, session: Session, question: HiddenQuestion) -> bool:
-    def to_describe(kind: ResourceType) -> Permission:
+    def describe_permission(kind: ResourceType) -> Permission:
         return Permission(services.authorizer, session, Access(Operation.DESCRIBE, kind))
 
     if services.authorizer.allows_all:
@@ -42,32 +42,34 @@ async def hides(services: BrokerServices, session: Session, question: HiddenQues
     names: Iterable[str]
     match listing:
         case Listing.TOPICS:
-            to_describe(ResourceType.CLUSTER).check(CLUSTER_NAME)
+            describe_permission(ResourceType.CLUSTER).check(CLUSTER_NAME)
             names = [*services.metadata.state.topic_ids]
         case Listing.OFFSETS:
-            to_describe(ResourceType.GROUP).check(subject)
+            describe_permission(ResourceType.GROUP).check(subject)
             groups = services.groups
             offsets = await groups.fetch(FetchRequest(subject, None))
             names = {
-                one.topic
-                for one in paced(offsets)
-                if groups.topic_named(one.topic) is not None and groups.is_current(one)
+                offset.topic
+                for offset in paced(offsets)
+                if groups.topic_named(offset.topic) is not None and groups.is_current(offset)
             }
         case Listing.SHARE_OFFSETS:
-            to_describe(ResourceType.GROUP).check(subject)
+            describe_permission(ResourceType.GROUP).check(subject)
             states = await services.share_groups.open().read_states(subject, lambda *_: True)
             by_id = services.groups.topics_view().names
-            names = {by_id[one.topic_id] for one in paced(states) if one.topic_id in by_id}
+            names = {by_id[key.topic_id] for key in paced(states) if key.topic_id in by_id}
         case Listing.TRANSACTIONS:
-            to_describe(ResourceType.TOPIC).check("__transaction_state")
+            describe_permission(ResourceType.TOPIC).check("__transaction_state")
             kind = ResourceType.TRANSACTIONAL_ID
             known = await services.transactions.list_transactions()
             names = [
-                one.transactional_id for one in paced(known) if str(one.producer_id) == subject
+                transaction.transactional_id
+                for transaction in paced(known)
+                if str(transaction.producer_id) == subject
             ]
         case _:
             raise ProtocolError(ErrorCode.INVALID_REQUEST, "this broker knows no such list")
-    return not all(map(to_describe(kind).covers, paced(names)))
+    return not all(map(describe_permission(kind).covers, paced(names)))
 
 
 HANDLERS = (CallHandler(table.HIDDEN_CHECK, check_hidden),)

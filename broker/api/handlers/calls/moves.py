@@ -48,20 +48,20 @@ async def call_mover(context: CallContext, arguments: Arguments) -> object:
 
 def _check_topics(context: CallContext, arguments: Arguments) -> None:
     operation = Operation.DELETE if context.call.action == Action.GIVE_UP else Operation.DESCRIBE
-    topics = {one.topic for one in arguments.partitions}
-    topics.update(one.topic for one in arguments.goals if one.topic is not None)
+    topics = {partition.topic for partition in arguments.partitions}
+    topics.update(goal.topic for goal in arguments.goals if goal.topic is not None)
     for topic in paced(sorted(topics)):
         context.check_right(Access(operation, ResourceType.TOPIC), topic)
 
 
 async def _ask_controller(
-    services: BrokerServices, action: str, arguments: Arguments, is_trial: bool
+    services: BrokerServices, action: str, arguments: Arguments, is_dry_run: bool
 ) -> object:
     if (fault := level_fault(services.metadata.state, Level.GOALS, "this needs")) is not None:
         raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, fault)
     text = await compute_in_thread(partial(json.dumps, arguments, default=as_json))
     result = await services.controller.voters.call_mover(
-        action, text, validate_only=is_trial, timeout_ms=CALL_MS_MAX
+        action, text, validate_only=is_dry_run, timeout_ms=CALL_MS_MAX
     )
     return json.loads(result)
 
@@ -70,12 +70,12 @@ def _hidden(visible: VisibleTopics, value: object, field: str = "") -> object:
     """Return a result without the names of the topics that the user may not see."""
     match value:
         case dict():
-            return {name: _hidden(visible, one, name) for name, one in value.items()}
+            return {name: _hidden(visible, item, name) for name, item in value.items()}
         case list() if field == "command":
             line = shlex.join(value)
             return value if visible.text(line) == line else []
         case list():
-            return [_hidden(visible, one) for one in paced(value)]
+            return [_hidden(visible, item) for item in paced(value)]
         case str():
             return visible.name(value) if field == "topic" else visible.text(value)
         case _:
@@ -101,17 +101,21 @@ def _held_by(
     state: ClusterState, visible: VisibleTopics, broker_id: int, refusal: str | None
 ) -> Holdings:
     partitions = [
-        f"{visible.name(state.topics[one.topic_id].name)}-{one.index}"
-        for one in paced(state.partitions())
-        if broker_id in one.replicas
+        f"{visible.name(state.topics[partition.topic_id].name)}-{partition.index}"
+        for partition in paced(state.partitions())
+        if broker_id in partition.replicas
     ]
-    deleted = [one.name for one, _ in state.undeletable_topics() if broker_id in one.broker_ids]
+    deleted = [
+        topic.name for topic, _ in state.undeletable_topics() if broker_id in topic.broker_ids
+    ]
     return Holdings(
         is_registered=broker_id in state.brokers,
         partitions=tuple(partitions),
         deleted_topics=tuple(map(visible.name, paced(deleted))),
         refusal=refusal,
-        set_aside=tuple(visible.text(folder_text(one)) for one in needed_folders(state, broker_id)),
+        set_aside=tuple(
+            visible.text(folder_text(folder)) for folder in needed_folders(state, broker_id)
+        ),
     )
 
 

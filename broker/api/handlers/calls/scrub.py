@@ -32,7 +32,7 @@ REPAIR_MS_MAX: Final = 60_000
 async def call_scrubber(
     context: CallContext, arguments: Arguments
 ) -> ScrubStatus | list[DamagedRange] | None:
-    services, session, is_trial = context.services, context.session, context.validate_only
+    services, session, validate_only = context.services, context.session, context.validate_only
     scrubber, repair, action = services.scrubber, services.repair, context.call.action
     if scrubber is None or repair is None:
         raise ProtocolError(ErrorCode.INVALID_REQUEST, "this broker has no scrubber")
@@ -42,8 +42,8 @@ async def call_scrubber(
         context.check_right(Access(Operation.DESCRIBE, ResourceType.TOPIC), topic)
     if action == Action.GIVE_UP:
         context.check_right(Access(Operation.DELETE, ResourceType.TOPIC), topic or "")
-        return await _give_up(repair, arguments, is_trial)
-    match Action.STATUS if is_trial else action:
+        return await _give_up(repair, arguments, validate_only)
+    match Action.STATUS if validate_only else action:
         case Action.START:
             scrubber.start(topic)
             repair.retry_now()
@@ -51,39 +51,45 @@ async def call_scrubber(
             scrubber.stop()
         case Action.RESET_COUNT:
             scrubber.reset_count()
-    if not is_trial:
+    if not validate_only:
         await scrubber.until_saved()
-    ranges = [one for one in repair.ranges() if topic in (None, one.topic)]
+    ranges = [status for status in repair.ranges() if topic in (None, status.topic)]
     return ScrubStatus(
         broker_id=services.node_id,
-        directories=tuple(_directory_status(one, topic, visible) for one in scrubber.directories),
+        directories=tuple(
+            _directory_status(scrub, topic, visible) for scrub in scrubber.directories
+        ),
         damage=tuple(
-            replace(one, topic=visible.name(one.topic), reason=visible.text(one.reason))
-            for one in map(damaged_range, ranges[:RANGES_MAX])
+            replace(damaged, topic=visible.name(damaged.topic), reason=visible.text(damaged.reason))
+            for damaged in map(damaged_range, ranges[:RANGES_MAX])
         ),
         error="; ".join(
-            visible.text(one.cause)
-            for one in services.problems()
-            if one.kind is ProblemKind.LOG_DAMAGED
+            visible.text(problem.cause)
+            for problem in services.problems()
+            if problem.kind is ProblemKind.LOG_DAMAGED
         ),
     )
 
 
-def damaged_range(found: RangeStatus) -> DamagedRange:
+def damaged_range(status: RangeStatus) -> DamagedRange:
     return DamagedRange(
-        topic=found.topic,
-        partition=found.partition,
-        base_offset=found.base_offset,
-        end_offset=found.end_offset,
-        state=found.state.value,
-        reason=found.reason,
+        topic=status.topic,
+        partition=status.partition,
+        base_offset=status.base_offset,
+        end_offset=status.end_offset,
+        state=status.state.value,
+        reason=status.reason,
     )
 
 
 def range_problems(ranges: Sequence[RangeStatus]) -> Iterator[Problem]:
     """Yield the problems of damaged ranges. A running repair is reported only if it takes long."""
-    stuck = [one for one in ranges if one.state.value != "repairing" or one.age_ms > REPAIR_MS_MAX]
-    yield from (damaged_range(one).problem() for one in stuck[:PROBLEMS_MAX])
+    stuck = [
+        status
+        for status in ranges
+        if status.state.value != "repairing" or status.age_ms > REPAIR_MS_MAX
+    ]
+    yield from (damaged_range(status).problem() for status in stuck[:PROBLEMS_MAX])
     if len(stuck) > PROBLEMS_MAX:
         cause = f"{len(stuck) - PROBLEMS_MAX} more ranges are damaged"
         step = inspection_step("{} lists them", "scrub", "status")
@@ -94,19 +100,23 @@ def _directory_status(
     scrub: DirectoryScrub, topic: str | None, visible: VisibleTopics
 ) -> DirectoryStatus:
     state, running = scrub.current(), scrub.running()
-    passes = [one for one in running if one.is_requested and topic in (None, one.topic)]
+    passes = [
+        scrub_pass
+        for scrub_pass in running
+        if scrub_pass.is_requested and topic in (None, scrub_pass.topic)
+    ]
     if passes:
-        word = "requested"
-    elif passes := [one for one in running if not one.is_requested]:
-        word = "scheduled"
+        state_name = "requested"
+    elif passes := [scrub_pass for scrub_pass in running if not scrub_pass.is_requested]:
+        state_name = "scheduled"
     elif scrub.directory.offline:
-        word = "offline"
+        state_name = "offline"
     else:
-        word = "paused" if state.time_ms < state.paused_until_ms else "idle"
+        state_name = "paused" if state.time_ms < state.paused_until_ms else "idle"
     return DirectoryStatus(
         path=scrub.directory.path,
-        state=word,
-        checked_bytes=sum(one.checked_bytes for one in passes),
+        state=state_name,
+        checked_bytes=sum(scrub_pass.checked_bytes for scrub_pass in passes),
         total_bytes=sum(map(scrub.total_bytes, passes)),
         age_ms=None if state.finished_ms is None else state.time_ms - state.finished_ms,
         damage_count=state.damage_count,
@@ -116,27 +126,29 @@ def _directory_status(
 
 
 async def _give_up(
-    repair: RepairService, asked: Arguments, is_trial: bool
+    repair: RepairService, arguments: Arguments, validate_only: bool
 ) -> list[DamagedRange] | None:
-    if asked.offset is None or asked.marker not in (None, "commit", "abort"):
+    if arguments.offset is None or arguments.marker not in (None, "commit", "abort"):
         raise ProtocolError(
             ErrorCode.INVALID_REQUEST, "give-up needs an offset, and a marker is commit or abort"
         )
-    for one in repair.ranges():
-        is_partition = (one.topic, one.partition) == (asked.topic, asked.partition)
-        if is_partition and one.base_offset <= asked.offset < one.end_offset:
-            found = damaged_range(one)
-            if is_trial and asked.force:  # its last repair could adopt another replica's loss
-                return [found]
+    for status in repair.ranges():
+        is_partition = (status.topic, status.partition) == (arguments.topic, arguments.partition)
+        if is_partition and status.base_offset <= arguments.offset < status.end_offset:
+            damaged = damaged_range(status)
+            if (
+                validate_only and arguments.force
+            ):  # its last repair could adopt another replica's loss
+                return [damaged]
             lost = await repair.give_up(
-                one.topic,
-                one.partition,
-                asked.offset,
-                force=asked.force,
-                marker=asked.marker,
-                is_trial=is_trial,
+                status.topic,
+                status.partition,
+                arguments.offset,
+                force=arguments.force,
+                marker=arguments.marker,
+                is_trial=validate_only,
             )
-            return [replace(found, base_offset=part.start, end_offset=part.stop) for part in lost]
+            return [replace(damaged, base_offset=part.start, end_offset=part.stop) for part in lost]
     return None
 
 

@@ -32,7 +32,7 @@ _MESSAGE_BYTES_MAX: Final = 32_767
 
 @dataclass(frozen=True, slots=True)
 class CallContext:
-    """What a handler receives beside its arguments."""
+    """The broker's services and the client's session, for the handler of one call."""
 
     services: BrokerServices
     session: Session

@@ -72,13 +72,17 @@ def _described(state: ClusterState, name: str) -> Account:
         tuple(sorted(account.groups)),
         not state.admits(account.principal),
         state.cut_off_timestamp_ms(account.principal) or None,
-        {key: one.iterations for key, one in _credentials(state, name).items()},
+        {key: credential.iterations for key, credential in _credentials(state, name).items()},
     )
 
 
 def _credentials(state: ClusterState, name: str) -> dict[ScramMechanism, ScramCredential]:
     known = state.scram_credentials
-    return {one: known[name, one] for one in ScramMechanism if (name, one) in known}
+    return {
+        mechanism: known[name, mechanism]
+        for mechanism in ScramMechanism
+        if (name, mechanism) in known
+    }
 
 
 async def alter(context: CallContext, change: UserChange) -> tuple[int, ...]:
@@ -122,7 +126,7 @@ async def change_password(context: CallContext, change: PasswordChange) -> tuple
     before = _credentials(services.metadata.state, name)
     if not before:
         raise _unacceptable("you have no password in this cluster; an administrator can set one")
-    wanted = [
+    upsertions = [
         (name, int(key), _new_credential(key, values.get(key.sasl_name, ""), old.iterations))
         for key, old in before.items()
     ]
@@ -133,7 +137,9 @@ async def change_password(context: CallContext, change: PasswordChange) -> tuple
     state = services.metadata.state
     if _credentials(state, name) != before or not state.admits(f"User:{name}"):
         raise _unacceptable("somebody has just changed this user; your change was not made")
-    code, message = (await ask(services.controller.users.alter(wanted, ALTER_MS), ALTER_MS))[name]
+    code, message = (await ask(services.controller.users.alter(upsertions, ALTER_MS), ALTER_MS))[
+        name
+    ]
     if code:
         raise ProtocolError(code, message)
     return ()

@@ -1,6 +1,6 @@
 """How clients prove who they are by SASL (RFC 4422), as Apache Kafka's brokers do.
 
-    authentication.py   what one connection may send, from its first request to its last
+    authentication.py   the state machine of one connection's authentication
     exchange.py         the interface of a mechanism: an exchange of tokens
     mechanisms.py       makes the mechanisms that listeners offer
     scram.py            SCRAM-SHA-256 and SCRAM-SHA-512

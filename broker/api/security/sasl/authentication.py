@@ -1,4 +1,4 @@
-"""What one connection may send, and how it proves who its client is.
+"""The SASL state machine of one connection, and the requests that each state allows.
 
     NEW            ApiVersions, SaslHandshake
     CHOSEN         ApiVersions, SaslAuthenticate
@@ -30,7 +30,7 @@ LIFETIME_MS_MAX: Final = 100 * 365 * 86_400_000
 
 
 class SaslListener:
-    """What the connections of one SASL listener share: its mechanisms, limits and counters.
+    """The mechanisms, limits and counters of one SASL listener.
 
     `security_protocol` is what its clients have to set.
     """

@@ -1,4 +1,4 @@
-"""Who the user of an OAuth token is, read from claims whose signature is checked. Pure.
+"""Reads the user and the groups from the claims of a verified OAuth token. Pure.
 
 A group can be denied a right, so a user with fewer groups may have more rights. A token is
 therefore refused if its groups cannot be read completely.
@@ -87,10 +87,10 @@ def with_user_info(
     name = str(_claim(merged, name_claim)).lower()
     is_same_name = str(_claim(user_info, name_claim) or name).lower() == name
     for flag in (f"{name_claim}_verified", *_EMAIL_FLAGS):
-        own, other = _claim(claims, flag), _claim(user_info, flag)
-        denies = other is not None and not _is_true(other)
-        completes = own is None and is_same_name
-        merged[flag] = other if denies or completes else own
+        in_token, in_user_info = _claim(claims, flag), _claim(user_info, flag)
+        denies = in_user_info is not None and not _is_true(in_user_info)
+        completes = in_token is None and is_same_name
+        merged[flag] = in_user_info if denies or completes else in_token
     return merged
 
 
@@ -187,10 +187,12 @@ def _groups(claims: Mapping[str, Any], path: str, delimiter: str | None) -> Iter
     if found is None:
         return
     if isinstance(found, str):  # some providers send a single group without a list
-        found = [one.strip() for one in found.split(delimiter)] if delimiter else [found]
+        found = [group.strip() for group in found.split(delimiter)] if delimiter else [found]
     if isinstance(found, list) and len(found) > GROUPS_MAX:
         raise refused(f"the claim {path} has more than {GROUPS_MAX} groups")
-    if not isinstance(found, list) or not all(_is_text(one) or type(one) is int for one in found):
+    if not isinstance(found, list) or not all(
+        _is_text(group) or type(group) is int for group in found
+    ):
         raise refused(f"the claim {path} is neither a group nor a list of groups")
     yield from map(str, found)
 
@@ -200,7 +202,7 @@ def _is_incomplete(claims: Mapping[str, Any], path: str) -> bool:
     5.6.2).
     """
     elsewhere = claims.get("_claim_names")
-    if isinstance(elsewhere, dict) and any(f"{path}.".startswith(f"{one}.") for one in elsewhere):
+    if isinstance(elsewhere, dict) and any(f"{path}.".startswith(f"{name}.") for name in elsewhere):
         return True
     return path == "groups" and path not in claims and claims.get("hasgroups") in (True, "true")
 

@@ -1,4 +1,4 @@
-"""What passwords are checked against: the SCRAM credentials in the cluster's metadata."""
+"""Finds the SCRAM credentials in the cluster's metadata, and derives keys from passwords."""
 
 from __future__ import annotations
 

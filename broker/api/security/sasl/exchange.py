@@ -11,14 +11,14 @@ from ottla.core.errors import OttlaError
 
 @dataclass(frozen=True, slots=True)
 class Challenge:
-    """The client has to respond to `token` before its identity is proven."""
+    """An intermediate step of an authentication: the client must respond to `token`."""
 
     token: bytes
 
 
 @dataclass(frozen=True, slots=True)
 class Proof:
-    """The client is `principal`, which has the form ``type:name``."""
+    """The result of a successful authentication. `principal` has the form ``type:name``."""
 
     principal: str
     token: bytes = b""

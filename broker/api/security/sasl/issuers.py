@@ -33,9 +33,9 @@ def issuers_of(settings: OAuthSettings) -> list[OAuthSettings]:
     Reads the issuers' files, and raises ConfigError if they are invalid.
     """
     found = [settings, *(_read(path, settings) for path in settings.issuer_files)]
-    for one, other in combinations(found, 2):
-        if one.issuer == other.issuer:
-            raise ConfigError(f"{_FILES}: the issuer {one.issuer} is named twice; remove one")
+    for issuer, other in combinations(found, 2):
+        if issuer.issuer == other.issuer:
+            raise ConfigError(f"{_FILES}: the issuer {issuer.issuer} is named twice; remove one")
     return found
 
 
@@ -50,17 +50,19 @@ def _read(path: str, first: OAuthSettings) -> OAuthSettings:
         loaded = load(OAuthSettings, text=read_text_file(path), file_name=path)
     except ConfigError as error:
         raise ConfigError(f"{_FILES}: {error}") from None
-    own = {name: one for name, one in values(loaded.settings).items() if name in loaded.sources}
+    overrides = {
+        name: value for name, value in values(loaded.settings).items() if name in loaded.sources
+    }
     for name, where in loaded.sources.items():
-        if name in (_FILES, _UNSECURED) or name not in own:
+        if name in (_FILES, _UNSECURED) or name not in overrides:
             raise ConfigError(f"{where}: {name} belongs in the settings of the node")
     for name in (_ISSUER, _SOURCE):
-        if not own.get(name):
+        if not overrides.get(name):
             raise ConfigError(f"{_FILES}: {path} lacks {name}; each issuer needs its own")
     shared = replace(first, keys_authority=None, issuer_files=(), allow_unsecured=False)
-    if _NAME_PREFIX in own:
+    if _NAME_PREFIX in overrides:
         shared = replace(shared, groups_prefix=None)
-    return with_values(shared, own)
+    return with_values(shared, overrides)
 
 
 def check_tokens(
@@ -87,32 +89,32 @@ def check_tokens(
             "keys of your identity provider"
         )
     issuers = issuers_of(settings) if reads_files else [settings]
-    for one in issuers:
-        _check_claims(one)
-        if one.keys_source:
-            _check_expected(one, listener)
-        if one.keys_source and reads_files:
-            warnings += _check_keys(one.keys_source, one.keys_authority)
-    for one, other in combinations(issuers, 2):
-        if one.keys_source != other.keys_source and (shared := _shared_prefixes(one, other)):
+    for issuer in issuers:
+        _check_claims(issuer)
+        if issuer.keys_source:
+            _check_expected(issuer, listener)
+        if issuer.keys_source and reads_files:
+            warnings += _check_keys(issuer.keys_source, issuer.keys_authority)
+    for issuer, other in combinations(issuers, 2):
+        if issuer.keys_source != other.keys_source and (shared := _shared_prefixes(issuer, other)):
             warnings.append(
-                f"the issuers {one.issuer} and {other.issuer} can name each other's users or "
+                f"the issuers {issuer.issuer} and {other.issuer} can name each other's users or "
                 f"groups; give each a different {' and '.join(shared)}, unless they have the same "
                 "users"
             )
     return warnings
 
 
-def _shared_prefixes(one: OAuthSettings, other: OAuthSettings) -> list[str]:
+def _shared_prefixes(issuer: OAuthSettings, other: OAuthSettings) -> list[str]:
     """Return the prefix settings whose values do not separate the two issuers.
 
     An issuer without a prefix can name every user. That is intended if only one issuer has no
     prefix.
     """
-    pairs = {_NAME_PREFIX: sorted((one.name_prefix, other.name_prefix))}
-    is_set = one.groups_prefix is not None or other.groups_prefix is not None
-    if is_set and one.groups_claims and other.groups_claims:
-        pairs[_GROUPS_PREFIX] = sorted((one.prefix_of_groups, other.prefix_of_groups))
+    pairs = {_NAME_PREFIX: sorted((issuer.name_prefix, other.name_prefix))}
+    is_set = issuer.groups_prefix is not None or other.groups_prefix is not None
+    if is_set and issuer.groups_claims and other.groups_claims:
+        pairs[_GROUPS_PREFIX] = sorted((issuer.prefix_of_groups, other.prefix_of_groups))
     return [name for name, (a, b) in pairs.items() if a == b or (a and b.startswith(a))]
 
 
@@ -159,11 +161,11 @@ def _check_keys(source: str, authority: str | None) -> list[str]:
         except (OSError, ValueError) as error:
             raise ConfigError(f"{_SOURCE}: cannot use {source}: {error}") from None
         return []
-    place = urlsplit(source)
-    if place.username is not None or not place.hostname:
+    url = urlsplit(source)
+    if url.username is not None or not url.hostname:
         # The value is not repeated here, since it may contain a password.
         raise ConfigError(f"{_SOURCE}: expected https://host/path, without a user or a password")
-    if place.scheme == "http" and not is_loopback(place.hostname):
+    if url.scheme == "http" and not is_loopback(url.hostname):
         return [
             f"{_SOURCE}: {source} is not encrypted: whoever can change the keys on the way can be "
             "any user; use https"

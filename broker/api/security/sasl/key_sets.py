@@ -98,15 +98,15 @@ def _fetch(source: str, authority: str | None) -> bytes:
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # the authority may be an intermediate
     opener = urllib.request.build_opener(_SameScheme, urllib.request.HTTPSHandler(context=context))
     opener.addheaders = list(_HEADERS.items())
-    found = bytearray()
+    body = bytearray()
     with opener.open(source, timeout=SECONDS_MAX) as response:
         while chunk := response.read1(_CHUNK_BYTES):
-            found += chunk
-            if len(found) > BYTES_MAX:
+            body += chunk
+            if len(body) > BYTES_MAX:
                 break
             if time.monotonic() > deadline_s:
                 raise TimeoutError(f"it did not arrive within {SECONDS_MAX:.0f} s")
-    return bytes(found)
+    return bytes(body)
 
 
 def file_path(source: str) -> str:
@@ -132,7 +132,7 @@ def parse_keys(text: bytes) -> Keys:
             continue
         allowed = _ALGORITHMS.get(str(entry.get("kty")), ())
         named = entry.get("alg")
-        algorithms = tuple(one for one in allowed if named in (None, one))
+        algorithms = tuple(algorithm for algorithm in allowed if named in (None, algorithm))
         if not algorithms:
             continue
         try:

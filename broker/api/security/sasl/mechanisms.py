@@ -44,7 +44,9 @@ class Mechanisms:
             case "OAUTHBEARER":
                 from broker.api.security.sasl.oauthbearer import BearerTokens, OAuthBearerExchange
 
-                issuers = [BearerTokens(one, self._keys_for(one)) for one in issuers_of(oauth)]
+                issuers = [
+                    BearerTokens(issuer, self._keys_for(issuer)) for issuer in issuers_of(oauth)
+                ]
                 return partial(OAuthBearerExchange, *issuers)
         from broker.api.security.sasl.scram import ScramExchange
 

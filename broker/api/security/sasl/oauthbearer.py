@@ -123,12 +123,14 @@ class OAuthBearerExchange:
         if not self._others:
             return self._first
         named = parse_token(token).claims.get("iss")
-        for one in (self._first, *self._others):
-            if one.settings.issuer == named:
-                return one
+        for validator in (self._first, *self._others):
+            if validator.settings.issuer == named:
+                return validator
         if self._first.settings.allow_unsecured:
             return self._first
-        raise another_issuer(named, (one.settings.issuer for one in (self._first, *self._others)))
+        raise another_issuer(
+            named, (validator.settings.issuer for validator in (self._first, *self._others))
+        )
 
 
 def _parsed(message: bytes) -> tuple[str, str]:

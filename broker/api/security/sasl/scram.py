@@ -34,7 +34,7 @@ _TOKEN: Final = "tokenauth=true"
 
 @dataclass(frozen=True, slots=True)
 class _Challenged:
-    """What the client's last message must repeat and prove."""
+    """The values of a challenge, against which the client's final message is checked."""
 
     header: bytes
     nonce: str

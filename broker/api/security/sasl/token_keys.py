@@ -1,4 +1,4 @@
-"""When the public keys that sign OAuth tokens are read. They come from a file or an address."""
+"""Caches and refreshes the public keys that sign OAuth tokens, from a file or a URL."""
 
 from __future__ import annotations
 

@@ -38,7 +38,7 @@ class Reader:
             if wanted:
                 self.buffer.grow(wanted)
             else:
-                self.freed += self.buffer.settle()
+                self.freed += self.buffer.compact()
 
 
 def test_frames_of_one_read_come_in_order() -> None:

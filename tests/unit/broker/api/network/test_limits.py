@@ -11,7 +11,7 @@ def test_a_buffer_given_back_is_the_next_one_taken() -> None:
     pool = BufferPool(free_max=2)
     first = take(pool)
     assert (len(first), pool.used) == (POOLED_BUFFER_BYTES, 1)
-    pool.give(first)
+    pool.release(first)
     assert pool.used == 0
     assert take(pool) is first
 
@@ -19,8 +19,8 @@ def test_a_buffer_given_back_is_the_next_one_taken() -> None:
 def test_the_pool_keeps_no_more_than_its_bound() -> None:
     pool = BufferPool(free_max=1)
     first, second = take(pool), take(pool)
-    pool.give(first)
-    pool.give(second)
+    pool.release(first)
+    pool.release(second)
     assert pool.free_count == 1
 
 
