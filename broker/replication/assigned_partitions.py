@@ -53,8 +53,9 @@ UPDATES_PER_REMOVAL: Final = 10
 many updates."""
 NOTES_PER_STEP: Final = 2_000
 NOTES_PER_CONFIGURING: Final = 5
-"""Handling a metadata change yields to the event loop after NOTES_PER_STEP units of work. Queueing
-a partition for an update is one unit. Applying topic settings to a partition is this many."""
+"""Handling a metadata change yields to the event loop after `NOTES_PER_STEP` units of work.
+Queueing a partition for an update is one unit. Applying topic settings to a partition is this
+many."""
 
 
 class AssignedPartitions:
@@ -191,13 +192,13 @@ class AssignedPartitions:
 
         The others are left for the next call, so that a large change does not block the event loop.
         """
-        left = self._settings.updates_per_turn_max
+        budget = self._settings.updates_per_turn_max
         for waiting in (self._changed, self._with_old_brokers):
-            for key in [*islice(waiting, max(left, 0))]:
+            for key in [*islice(waiting, max(budget, 0))]:
                 was_here = key in self.partitions
                 self._update(key)
-                left -= UPDATES_PER_REMOVAL if was_here and key not in self.partitions else 1
-                if left <= 0:
+                budget -= UPDATES_PER_REMOVAL if was_here and key not in self.partitions else 1
+                if budget <= 0:
                     break
             if waiting:
                 self._is_behind.set()
@@ -225,9 +226,9 @@ class AssignedPartitions:
             if key in self.replica_logs.unseeded:
                 self.replica_logs.forget(key)
         elif self.missing_logs.may_open(topic, index):
-            if (kept := self.removal.leaving_logs.get(key)) is not None:
+            if (leaving_log := self.removal.leaving_logs.get(key)) is not None:
                 # The replica is back, and opens its folder again.
-                self.removal.leaving_logs.release(kept)
+                self.removal.leaving_logs.release(leaving_log)
             self.replica_logs.queue(key)
 
     def _apply_partition(self, partition: Partition, info: PartitionMetadata) -> None:
@@ -285,8 +286,10 @@ class AssignedPartitions:
         state = self._metadata.state
         log_config = self.log_config(topic)
         min_insync = state.min_insync_replicas(topic.name)
-        own = state.configs.get((TOPIC, topic.name), {})
-        partition.throttled = throttled_in(own, topic.partitions[partition.index], min_insync)
+        topic_configs = state.configs.get((TOPIC, topic.name), {})
+        partition.throttled = throttled_in(
+            topic_configs, topic.partitions[partition.index], min_insync
+        )
         if partition.log is not None and partition.log.config != log_config:
             partition.log.configure(log_config)
             partition.consumer_view.wake_fetchers()  # tiering changes the start offset
@@ -312,12 +315,14 @@ class AssignedPartitions:
 
         Precedence: topic settings, then dynamic broker settings, then static broker settings.
         """
-        if (known := self._log_configs.get(topic.topic_id)) is not None:
-            return known
+        if (cached := self._log_configs.get(topic.topic_id)) is not None:
+            return cached
         state = self._metadata.state
         dynamic = topic_defaults(state.dynamic_broker_configs(self._settings.node_id))
-        own = state.configs.get((TOPIC, topic.name), {})
-        config = LogConfig.from_topic_configs({**self._settings.topic_defaults, **dynamic, **own})
+        topic_configs = state.configs.get((TOPIC, topic.name), {})
+        config = LogConfig.from_topic_configs(
+            {**self._settings.topic_defaults, **dynamic, **topic_configs}
+        )
         if topic.internal and config.compacts:
             config = replace(config, roll_bytes=COORDINATOR_ROLL_BYTES)
         if state.is_mirrored(topic.topic_id):  # the source topic's retention applies instead
@@ -377,9 +382,9 @@ class AssignedPartitions:
             internal=topic.internal,
             traffic=self.traffic.setdefault(topic.topic_id, TopicTraffic()),
         )
-        own = self._metadata.state.configs.get((TOPIC, topic.name), {})
+        topic_configs = self._metadata.state.configs.get((TOPIC, topic.name), {})
         partition.throttled = throttled_in(
-            own, topic.partitions[index], machine.min_insync_replicas
+            topic_configs, topic.partitions[index], machine.min_insync_replicas
         )
         self.partitions[topic.topic_id, index] = partition
         self.by_name[topic.name, index] = partition

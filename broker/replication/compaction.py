@@ -259,15 +259,17 @@ class ReplicaCompaction:
         due_offset = min(pending.due_offset(timestamp_ms), log.rewrites.clean_offset)
         self.waits_since_ms = pending.first_horizon_ms
         if not self._context.has_reports:
-            absent = tuple(one for one in machine.replicas if one not in machine.isr)
+            absent = tuple(
+                broker_id for broker_id in machine.replicas if broker_id not in machine.isr
+            )
             self._awaited = absent if due_offset else ()
             return KEEP_ALL if absent else Limits(machine.high_watermark)
-        own = _report(log, due_offset)
+        own_report = _report(log, due_offset)
         if machine.is_leader:
-            return self._lead(log, own, due_offset)
-        if self._send is not None and own != self._reported:
-            self._reported = own
-            self._send(own)
+            return self._lead(log, own_report, due_offset)
+        if self._send is not None and own_report != self._reported:
+            self._reported = own_report
+            self._send(own_report)
         return self._limits
 
     def next_exchange_ms(self, log: Log | None) -> int:
@@ -281,15 +283,18 @@ class ReplicaCompaction:
         pending = log.deletions.pending
         return 0 if pending.expired_offset else pending.first_horizon_ms
 
-    def _lead(self, log: Log, own: Report, due_offset: int) -> Limits:
+    def _lead(self, log: Log, own_report: Report, due_offset: int) -> Limits:
         reports = self._reports = {
-            one: self._reports.get(one, Report()) for one in self._machine.followers
+            follower_id: self._reports.get(follower_id, Report())
+            for follower_id in self._machine.followers
         }
-        self._awaited = tuple(one for one in reports if reports[one].clean_offset < due_offset)
+        self._awaited = tuple(
+            follower_id for follower_id in reports if reports[follower_id].clean_offset < due_offset
+        )
         limits = Limits(
-            agreed_offset=min(one.clean_offset for one in (own, *reports.values())),
+            agreed_offset=min(report.clean_offset for report in (own_report, *reports.values())),
             overdue_offset=self._overdue_offset(log),
-            wanted_offset=max(one.wanted_offset for one in (own, *reports.values())),
+            wanted_offset=max(report.wanted_offset for report in (own_report, *reports.values())),
             wait_ms_max=self._context.wait_ms_max,
         )
         self._limits = limits
@@ -314,9 +319,11 @@ class ReplicaCompaction:
             self._copying[subscription.follower_id] = (subscription.position, timestamp_ms)
         oldest_ms = timestamp_ms - min(INTERRUPTION_MS_MAX, self._context.wait_ms_max)
         self._copying = {
-            one: (position, seen_ms)
-            for one, (position, seen_ms) in self._copying.items()
-            if one in machine.followers and one not in machine.isr and seen_ms >= oldest_ms
+            follower_id: (position, seen_ms)
+            for follower_id, (position, seen_ms) in self._copying.items()
+            if follower_id in machine.followers
+            and follower_id not in machine.isr
+            and seen_ms >= oldest_ms
         }
         lowest = min((position for position, _ in self._copying.values()), default=NEVER)
         return lowest if lowest >= log.deletions.removed.end_offset else 0

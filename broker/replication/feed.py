@@ -188,7 +188,7 @@ class Stream(Protocol):
     def catch_up(self) -> bool: ...
     @property
     def appended(self) -> Callable[[Any, int], None]:
-        """Called when the leader has written so many more bytes, which can now be sent."""
+        """The callback for new data. It receives the subscription and the bytes written."""
         ...
 
     def mark_state(self, subscription: Any) -> None: ...
@@ -243,7 +243,9 @@ class ReplicaFeed:
         return True
 
     def _subscriptions_changed(self) -> None:
-        self._near = [one for one in self.subscriptions if not one.catch_up]
+        self._near = [
+            subscription for subscription in self.subscriptions if not subscription.catch_up
+        ]
         if self._near:
             self.sent()
         else:
@@ -287,9 +289,9 @@ class ReplicaFeed:
         end_offset = log.written_end_offset
         if position >= end_offset:
             return None
-        kept = self.tail.read(position, bytes_max)
-        if kept is not None:
-            return kept
+        cached = self.tail.read(position, bytes_max)
+        if cached is not None:
+            return cached
         return log.read(position, bytes_max, end_offset=end_offset, at_least_one=True)
 
     def sent(self) -> None:

@@ -37,7 +37,9 @@ class GroupCommit:
         self._flushed = flushed
         self._counts = counts
         self._clock = clock
-        self._dirty: dict[LogDirectory, dict[Partition, None]] = {one: {} for one in directories}
+        self._dirty: dict[LogDirectory, dict[Partition, None]] = {
+            directory: {} for directory in directories
+        }
         self._woken = {directory: asyncio.Event() for directory in directories}
 
     def request(self, partition: Partition) -> None:

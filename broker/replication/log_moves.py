@@ -115,7 +115,9 @@ class LogMoves:
         Also raises LOG_DIR_NOT_FOUND, INVALID_REPLICA_ASSIGNMENT if the directory is cordoned, or
         KAFKA_STORAGE_ERROR if the directory or the replica is offline.
         """
-        directory = next((one for one in self._logs.directories if one.path == path), None)
+        directory = next(
+            (candidate for candidate in self._logs.directories if candidate.path == path), None
+        )
         if directory is None:
             raise ProtocolError(ErrorCode.LOG_DIR_NOT_FOUND, f"{path} is none of log.dirs")
         directory.check_online()
@@ -305,7 +307,7 @@ class LogMoves:
             if not is_whole:
                 logger.warning("somebody has removed a file of the copy in %s", copy.folder)
                 raise _GivenUp
-            stalled_ms = max(one.directory.writer.stalled_ms for one in (log, copy))
+            stalled_ms = max(replica_log.directory.writer.stalled_ms for replica_log in (log, copy))
             is_announced = self._logs.placement is None or self._logs.placement.may_swap(*key)
             if not (saved and is_announced) or stalled_ms > SWAP_STALLED_MS_MAX:
                 await asyncio.sleep(SWAP_RETRY_MS / 1_000)

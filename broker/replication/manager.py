@@ -240,8 +240,7 @@ class ReplicaManager:
         return self._health.states()
 
     def log_positions(self, keys: Sequence[PartitionKey]) -> list[LogPosition]:
-        """Return where the named logs end. Only logs that are open, or too damaged to
-        open, count."""
+        """Return the last epoch and end offset of each log that is open or too damaged to open."""
         positions = []
         for key in keys:
             if self._replica_logs.is_unreadable(key):
@@ -271,7 +270,7 @@ class ReplicaManager:
         yield from self._disks.problems()
         yield from self._peers.problems()
         yield from dispute_problems(self._partitions.values(), self._metadata.state)
-        waiting = ((one.topic, one.compaction) for one in self._checks.deadlines)
+        waiting = ((partition.topic, partition.compaction) for partition in self._checks.deadlines)
         yield from self.compaction.problems(waiting)
         yield from self._no_tier.problems() if self._no_tier else ()
         yield from self._replica_logs.problems(self._metadata.state)
@@ -280,7 +279,7 @@ class ReplicaManager:
         yield from self.log_moves.problems(self._settings.node_id)
 
     def _paused_replication(self) -> Iterator[Problem]:
-        """Yield the problems of the throttles of 0 that keep followers out of the ISR."""
+        """Yield a problem for each throttle whose rate of 0 keeps followers out of the ISR."""
         node_id, partitions = self._settings.node_id, self._partitions.values()
         if self._service.throttle.is_paused:
             unsent = (
@@ -343,8 +342,14 @@ class ReplicaManager:
         info = state.partition(*key)
         if info is None or info.leader_id is None or self._partitions.get(key) is not partition:
             return
-        others = (state.brokers.get(one) for one in info.isr if one != self._settings.node_id)
-        if any(one and not (one.fenced or one.in_controlled_shutdown) for one in others):
+        others = (
+            state.brokers.get(broker_id)
+            for broker_id in info.isr
+            if broker_id != self._settings.node_id
+        )
+        if any(
+            broker and not (broker.fenced or broker.in_controlled_shutdown) for broker in others
+        ):
             self._health.log_diverged(partition, LogState.DAMAGED)
 
     def set_throttled_rates(self, *, rate_out: int, rate_in: int) -> None:
@@ -402,7 +407,7 @@ class ReplicaManager:
             catch_up=catch_up,
             throttle=self.throttle_in,
             append_count=lambda: sum(
-                one.writer.append_count for one in self.log_manager.directories
+                directory.writer.append_count for directory in self.log_manager.directories
             ),
         )
         self._spawn(stream.run())

@@ -720,7 +720,7 @@ class Partition:
 
     @no_pauses
     def run(self, effects: Iterable[Effect]) -> None:
-        """Perform the result of an input to the state machine."""
+        """Carry out the effects that the state machine has returned."""
         self.host.due_checks[self] = None
         for effect in effects:
             match effect:

@@ -92,7 +92,12 @@ class RemoteEnds:
             if leader_id is not None:
                 by_leader.setdefault(leader_id, []).append(partition)
         found: dict[TopicPartition, Report] = {}
-        await asyncio.gather(*(self._ask_leader(*one, found) for one in by_leader.items()))
+        await asyncio.gather(
+            *(
+                self._ask_leader(*leader_and_partitions, found)
+                for leader_and_partitions in by_leader.items()
+            )
+        )
         return {partition: report[:2] for partition, report in found.items()}
 
     async def _ask(self, partitions: Sequence[TopicPartition]) -> None:
@@ -107,7 +112,12 @@ class RemoteEnds:
             if number % _PARTITIONS_PER_PAUSE == 0:
                 await asyncio.sleep(0)
         self._known = kept
-        await asyncio.gather(*(self._ask_leader(*one, kept) for one in by_leader.items()))
+        await asyncio.gather(
+            *(
+                self._ask_leader(*leader_and_partitions, kept)
+                for leader_and_partitions in by_leader.items()
+            )
+        )
 
     def _maybe_leader(self, topic: str, index: int) -> int | None:
         known = self._metadata.state.topic_named(topic)
@@ -129,13 +139,13 @@ class RemoteEnds:
         if channel is None:
             return
         stub: HighWatermarksAsyncStub = HighWatermarksStub(channel)
-        for some in _pieces(partitions):
+        for chunk in _pieces(partitions):
             request = TellRequest(
                 cluster_id=self._cluster_id,
                 receiver_id=leader_id,
                 topics=[
                     TopicPartitions(topic=topic, partitions=[index for _, index in of_topic])
-                    for topic, of_topic in groupby(some, lambda partition: partition[0])
+                    for topic, of_topic in groupby(chunk, lambda partition: partition[0])
                 ],
             )
             try:
@@ -146,19 +156,19 @@ class RemoteEnds:
             ends = response.high_watermarks
             # Older releases send no log start offsets, so assume 0.
             starts = response.log_start_offsets or [0] * len(ends)
-            if not len(starts) == len(ends) == len(some):
+            if not len(starts) == len(ends) == len(chunk):
                 logger.debug("the answer of broker %d does not fit the question", leader_id)
                 return
-            for at, partition in enumerate(some):
-                if ends[at] >= 0:
-                    skipped = int.from_bytes(response.skipped_offsets.get(at, b""), "little")
-                    found[partition] = starts[at], ends[at], skipped
+            for position, partition in enumerate(chunk):
+                if ends[position] >= 0:
+                    skipped = int.from_bytes(response.skipped_offsets.get(position, b""), "little")
+                    found[partition] = starts[position], ends[position], skipped
 
 
 def _pieces(partitions: Sequence[TopicPartition]) -> Iterator[list[TopicPartition]]:
     rest = iter(partitions)
-    while some := list(islice(rest, PARTITIONS_PER_CALL)):
-        yield some
+    while chunk := list(islice(rest, PARTITIONS_PER_CALL)):
+        yield chunk
 
 
 class LocalPartition(Protocol):
@@ -196,21 +206,21 @@ class HighWatermarkService(HighWatermarksServicer):
     ) -> TellResponse:
         if request.cluster_id != self._cluster_id or request.receiver_id != self._node_id:
             await context.abort(grpc.StatusCode.PERMISSION_DENIED, "this is not that broker")
-        if sum(len(asked.partitions) for asked in request.topics) > PARTITIONS_PER_CALL:
+        if sum(len(requested.partitions) for requested in request.topics) > PARTITIONS_PER_CALL:
             await context.abort(
                 grpc.StatusCode.INVALID_ARGUMENT, f"more than {PARTITIONS_PER_CALL} partitions"
             )
         reports = [
-            self._report(asked.topic, index)
-            for asked in request.topics
-            for index in asked.partitions
+            self._report(requested.topic, index)
+            for requested in request.topics
+            for index in requested.partitions
         ]
         return TellResponse(
             high_watermarks=[end for _, end, _ in reports],
             log_start_offsets=[start for start, _, _ in reports],
             skipped_offsets={
-                at: skipped.to_bytes((skipped.bit_length() + 7) // 8, "little")
-                for at, (_, _, skipped) in enumerate(reports)
+                position: skipped.to_bytes((skipped.bit_length() + 7) // 8, "little")
+                for position, (_, _, skipped) in enumerate(reports)
                 if skipped
             },
         )

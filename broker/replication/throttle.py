@@ -70,7 +70,7 @@ class Throttle:
 
 
 def pause_problems(setting: str, broker_id: int, names: Iterable[str]) -> Iterator[Problem]:
-    """Yield the problem of a throttle of 0, if it keeps any of the named partitions waiting."""
+    """Yield a problem if a throttle rate of 0 keeps any of the named partitions waiting."""
     if waiting := sorted(names):
         yield Problem.with_steps(
             ProblemKind.MOVE_PAUSED,
@@ -118,7 +118,7 @@ def throttled_in(
 ) -> ThrottledReplicas:
     """Return which replicas of a partition are throttled.
 
-    Normally the topic's settings decide. While a move of healing, or one with its own rate, is
+    Normally the topic's settings decide. While a self-healing move, or a move with its own rate, is
     copying, these rules apply instead:
 
     - The replicas that are being added are throttled.

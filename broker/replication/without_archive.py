@@ -41,7 +41,9 @@ class NoRemoteTier:
     def problems(self) -> Iterator[Problem]:
         state = self._metadata.state
         configs = state.configs.items() if state.archive_head is not None else ()
-        if names := [name for (kind, name), own in configs if kind == TOPIC and is_tiered(own)]:
+        if names := [
+            name for (kind, name), values in configs if kind == TOPIC and is_tiered(values)
+        ]:
             yield Problem.with_steps(
                 ProblemKind.ARCHIVE_BEHIND,
                 f"this broker has no archive, so it serves only the local records of "

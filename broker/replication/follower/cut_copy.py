@@ -53,7 +53,7 @@ class CutCopy:
         if self._task is not None and not self._task.done():
             return False
         cut = (offset, log.log_end_offset, log.truncations)
-        if cut == self._cut or not any(one.end_offset > offset for one in log.damage.ranges):
+        if cut == self._cut or not any(damage.end_offset > offset for damage in log.damage.ranges):
             return True
         self._cut, self._task = cut, asyncio.get_running_loop().create_task(_keep(log, offset))
         return False
@@ -86,9 +86,9 @@ def _pieces(log: Log, offset: int) -> Iterator[_Piece]:
             continue
         start, first = boundary_at(segment, max(offset, segment.base_offset))
         edges = {start: first, segment.size: segment.next_offset}
-        for one in segment.damage:
-            if one.position >= start:
-                edges[one.position] = one.base_offset
-                edges[one.position + one.size] = one.end_offset
+        for damage in segment.damage:
+            if damage.position >= start:
+                edges[damage.position] = damage.base_offset
+                edges[damage.position + damage.size] = damage.end_offset
         for position, end in pairwise(sorted(edges)):
             yield _Piece(segment.batches().file, position, end, edges[position])

@@ -83,7 +83,7 @@ class FollowedPartition:
         self.rounds = 0
         """The number of truncations since the leader last accepted a subscription."""
         self.loads = 0
-        """The attempts that the look-up of the last batch has needed so far."""
+        """How often the look-up of the last batch has been tried without finding it cached."""
         self.reported_readers = False
         self.acknowledged: int | None = None
         self.reported_disk = NO_DELAY

@@ -148,12 +148,12 @@ class FollowerSession:
             if followed.subscription is not None:
                 self._cannot_append(followed)
             elif followed.request is not None:
-                self._pause(followed, RETRY_MS_MAX, tell=True)
+                self._pause(followed, RETRY_MS_MAX, unsubscribe=True)
 
     def unfollow(self, key: PartitionKey) -> None:
         followed = self._followed.pop(key, None)
         if followed is not None:
-            self._leave(followed, tell=True)
+            self._leave(followed, unsubscribe=True)
             self._detach(followed.partition)
 
     def close(self) -> None:
@@ -187,8 +187,8 @@ class FollowerSession:
             self._tell(frames.frame(frames.HEARTBEAT, 0))
 
     def on_transit(self) -> None:
-        """Respond to a part of a message, so that the leader does not find this follower silent
-        while the rest crosses a slow link.
+        """Respond to a part of a message, so that the leader does not time this follower out while
+        the rest crosses a slow link.
         """
         self.receive(b"")
 
@@ -203,11 +203,11 @@ class FollowerSession:
         elif kind == frames.COMPACTION_LIMITS:
             self._limits(number, Limits(*frames.LIMITS_BODY.unpack(body)))
         elif kind == frames.CANCELLED:
-            self._pause(followed, self._settings.retry_ms, tell=False)
+            self._pause(followed, self._settings.retry_ms, unsubscribe=False)
         elif kind == frames.DAMAGED:
             self._damaged(followed, *frames.DAMAGED_BODY.unpack(body))
         elif kind == frames.OTHER_STREAM:
-            self._leave(followed, tell=False)
+            self._leave(followed, unsubscribe=False)
             self._elsewhere(followed.partition)
         elif kind == frames.LONG_DATA:
             (is_checked, crc, *_), start = frames.split_long_data(body)
@@ -236,7 +236,7 @@ class FollowerSession:
                 if not log.directory.writer.is_running:
                     self.note_written(followed.partition)
             else:
-                self._leave(followed, tell=True)
+                self._leave(followed, unsubscribe=True)
                 self._ask(followed)
         except (ProtocolError, DecodeError) as error:
             self._failed(followed, error)
@@ -321,13 +321,13 @@ class FollowerSession:
         Emptying is postponed while the follower has queued writes. It is also postponed while the
         leader's log may be damaged, because repairing that log may need the follower's records.
         """
-        self._leave(followed, tell=True)
+        self._leave(followed, unsubscribe=True)
         if leader_log.may_have_damage:
-            self._pause(followed, RETRY_MS_MAX, tell=False)
+            self._pause(followed, RETRY_MS_MAX, unsubscribe=False)
         elif _is_writing(followed.partition):
             self._unwritten[followed] = None
         elif leader_log.must_keep_copy or followed.partition.is_unmatched:
-            self._pause(followed, STORAGE_RETRY_MS, tell=False)
+            self._pause(followed, STORAGE_RETRY_MS, unsubscribe=False)
             followed.replace_outdated(deleted_below, keeps_copy=True)
         else:
             followed.replace_outdated(deleted_below, keeps_copy=False)
@@ -365,7 +365,7 @@ class FollowerSession:
         if kind == frames.REFUSED:
             (code,) = frames.CODE_BODY.unpack(body)
             logger.debug("broker %d refuses %r: %d", self.leader_id, followed.partition, code)
-            self._pause(followed, followed.backoff.next_ms(), tell=False)
+            self._pause(followed, followed.backoff.next_ms(), unsubscribe=False)
             return
         if _is_writing(followed.partition):  # a truncation would wait for the disk
             self._unwritten[followed] = None
@@ -375,14 +375,14 @@ class FollowerSession:
             raise DecodeError(f"no end of truncations of {followed.partition!r}")
         if kind == frames.DIVERGING:
             diverging = Diverging(*frames.DIVERGING_BODY.unpack(body))
-            done = self._guarded(followed, lambda: followed.truncate(diverging))
+            succeeded = self._guarded(followed, lambda: followed.truncate(diverging))
         else:
             (log_start,) = frames.OFFSET_BODY.unpack(body)
             if followed.partition.is_unproven:
                 self._guarded(followed, lambda: self._settle_unproven(followed, log_start))
                 return
-            done = self._guarded(followed, lambda: followed.reset(log_start))
-        if done:
+            succeeded = self._guarded(followed, lambda: followed.reset(log_start))
+        if succeeded:
             self._ask(followed)
 
     def _settle_unproven(self, followed: FollowedPartition, leader_start_offset: int) -> None:
@@ -402,12 +402,12 @@ class FollowerSession:
                 self.leader_id,
                 lacking,
             )
-            self._pause(followed, STORAGE_RETRY_MS, tell=False)
+            self._pause(followed, STORAGE_RETRY_MS, unsubscribe=False)
             partition.host.log_diverged(partition)
             return False
         except NotCopiedYet:
             followed.rounds -= 1
-            self._pause(followed, followed.backoff.next_ms(), tell=False)
+            self._pause(followed, followed.backoff.next_ms(), unsubscribe=False)
             return False
         except ProtocolError as error:
             self._failed(followed, error)
@@ -425,14 +425,16 @@ class FollowerSession:
         if storage and followed.subscription is not None:
             self._cannot_append(followed)
         else:
-            self._pause(followed, STORAGE_RETRY_MS if storage else RETRY_MS_MAX, tell=True)
+            self._pause(followed, STORAGE_RETRY_MS if storage else RETRY_MS_MAX, unsubscribe=True)
 
     def _cannot_append(self, followed: FollowedPartition) -> None:
         code = frames.CODE_BODY.pack(ErrorCode.KAFKA_STORAGE_ERROR)
         self._tell(frames.frame(frames.CANNOT_APPEND, followed.subscription or 0, code))
         # Wait 1 ms per partition, so that a full disk causes at most 1,000 retries a second.
         full_ms = max(RETRY_MS_MAX, len(self._followed))
-        self._pause(followed, full_ms if followed.partition.full else STORAGE_RETRY_MS, tell=False)
+        self._pause(
+            followed, full_ms if followed.partition.full else STORAGE_RETRY_MS, unsubscribe=False
+        )
 
     # ---- to the leader
 
@@ -538,7 +540,7 @@ class FollowerSession:
             # outside the ISR. Otherwise the leader would wait for its acknowledgements.
             partition.full and not partition.machine.is_out_as_full(self._settings.node_id)
         ):
-            self._pause(followed, RETRY_MS_MAX, tell=False)
+            self._pause(followed, RETRY_MS_MAX, unsubscribe=False)
             return
         followed.reported_disk = partition.host.disk_delay(partition)
         # Finish queued writes first: the leader treats the log end offset in SUBSCRIBE as written,
@@ -549,10 +551,10 @@ class FollowerSession:
             self._unwritten[followed] = None
             return
         try:
-            ask = followed.describe(broker_epoch)
+            subscribe = followed.describe(broker_epoch)
         except NotCached as missing:
             readers.submit(missing.file.pread, missing.size, missing.position)
-            self._pause(followed, self._settings.retry_ms, tell=False)
+            self._pause(followed, self._settings.retry_ms, unsubscribe=False)
             return
         except ProtocolError as error:
             self._failed(followed, error)
@@ -560,22 +562,22 @@ class FollowerSession:
         request = next(self._request_numbers)
         followed.request = request
         self._requests[request] = followed
-        self._tell(frames.encode_subscribe(request, ask, partition.host.level))
+        self._tell(frames.encode_subscribe(request, subscribe, partition.host.level))
 
-    def _pause(self, followed: FollowedPartition, pause_ms: int, *, tell: bool) -> None:
-        self._leave(followed, tell=tell)
+    def _pause(self, followed: FollowedPartition, pause_ms: int, *, unsubscribe: bool) -> None:
+        self._leave(followed, unsubscribe=unsubscribe)
         followed.retry_at_ms = self._clock.now_ms() + pause_ms
         self._paused[followed] = None
 
-    def _leave(self, followed: FollowedPartition, *, tell: bool) -> None:
+    def _leave(self, followed: FollowedPartition, *, unsubscribe: bool) -> None:
         """Stop replicating the partition: forget its pending SUBSCRIBE request, its subscription or
-        its scheduled retry. With `tell`, send UNSUBSCRIBE if the partition was subscribed."""
+        its scheduled retry. With `unsubscribe`, notify the leader if it was subscribed."""
         if followed.request is not None:
             self._requests.pop(followed.request, None)
             followed.request = None
         if followed.subscription is not None:
             self._streaming.pop(followed.subscription, None)
-            if tell:
+            if unsubscribe:
                 self._tell(frames.frame(frames.UNSUBSCRIBE, followed.subscription))
             followed.subscription = None
         followed.retry_at_ms = None

@@ -144,7 +144,7 @@ class FollowerStream:
         """Stay connected while there are partitions to follow, until cancelled."""
         settings = self._settings
         backoff = Backoff(settings.reconnect_ms_min, settings.reconnect_ms_max, jitter=self._rng)
-        complained = ""
+        logged_reason = ""
         while True:
             await self._wanted.wait()
             self._redial.clear()
@@ -156,9 +156,9 @@ class FollowerStream:
                 if task is not None and task.cancelling():
                     # Cancelling this task can surface as StreamClosed.
                     raise asyncio.CancelledError from closed
-                if str(closed) != complained:
-                    complained = str(closed)
-                    logger.info("no stream to broker %d: %s", self.leader_id, complained)
+                if str(closed) != logged_reason:
+                    logged_reason = str(closed)
+                    logger.info("no stream to broker %d: %s", self.leader_id, logged_reason)
             if not self._partitions and self._clock.now_ms() - self._used_ms > settings.idle_ms_max:
                 self._wanted.clear()
             if self._clock.now_ms() - connected_ms > settings.reconnect_ms_max:
@@ -189,8 +189,8 @@ class FollowerStream:
             )
             self._session = session
             stream.on_transit = session.on_transit
-            what = "catching up with" if self._catch_up else "following"
-            logger.info("%s broker %d at %s:%d", what, self.leader_id, *address)
+            activity = "catching up with" if self._catch_up else "following"
+            logger.info("%s broker %d at %s:%d", activity, self.leader_id, *address)
             try:
                 for partition in [*self._partitions.values()]:
                     session.follow(partition)
@@ -235,7 +235,7 @@ class FollowerStream:
     def _on_welcome_part(
         self, stream: ReplicaStream, waiting: asyncio.Timeout, parts: Iterator[int]
     ) -> None:
-        """Keep both ends waiting while the padded welcome crosses a slow line (SAFETY rule 52).
+        """Extend the handshake's time-outs while the padded welcome arrives (SAFETY rule 52).
         The first part proves nothing, since it may be the only packet that is small enough."""
         if not next(parts) or waiting.expired():
             return
@@ -260,8 +260,8 @@ class FollowerStream:
         raise StreamClosed(reason)
 
     async def _read_in_turns(self, session: FollowerSession, stream: ReplicaStream) -> NoReturn:
-        """Handle one message in a turn of the event loop. While other logs of this broker receive
-        appends, a pause of twice that time follows, so that most requests find the loop free."""
+        """Handle one message per turn of the event loop. While other logs of this broker receive
+        appends, pause for twice the handling time, so that clients are not delayed."""
         append_count, shared_until_ms = self._append_count(), 0
         while True:
             message = await stream.read()

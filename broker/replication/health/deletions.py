@@ -43,7 +43,7 @@ _FOLDER_INODES: Final = 2  # the folder of a log, and its partition.metadata
 
 @dataclass(frozen=True, slots=True)
 class Amount:
-    """Bytes and inodes."""
+    """An amount of disk space, in bytes and inodes."""
 
     size_bytes: int = 0
     inodes: int = 0
@@ -61,25 +61,26 @@ class Amount:
         return self.size_bytes >= lacking.size_bytes and self.inodes >= lacking.inodes
 
     def fewest(self, offers: Mapping[T, Amount], count_max: int) -> list[T]:
-        """Return at most `count_max` offers that cover this amount together, or else []."""
-        lacking, left = self, dict(offers)
+        """Choose at most `count_max` keys of `offers` that together free this much space. Returns
+        [] if they cannot."""
+        lacking, remaining = self, dict(offers)
         chosen: list[T] = []
-        while left and len(chosen) < count_max:
-            best = max(left, key=lambda key: lacking._share(left[key]))
+        while remaining and len(chosen) < count_max:
+            best = max(remaining, key=lambda key: lacking._share(remaining[key]))
             chosen.append(best)
-            if (lacking := lacking - left.pop(best)) == Amount():
+            if (lacking := lacking - remaining.pop(best)) == Amount():
                 return chosen
         return []
 
     def _share(self, offer: Amount) -> tuple[float, float]:
-        """Return how much of this amount an offer covers. The excess decides between equals."""
+        """Return a sort key: the share of this amount that `offer` covers, then its excess."""
         pairs = (offer.size_bytes, self.size_bytes), (offer.inodes, self.inodes)
         shares = [offered / lacking for offered, lacking in pairs if lacking]
         return sum(min(share, 1) for share in shares), sum(shares)
 
 
 def size_of(logs: Iterable[Log]) -> Amount:
-    """Return what the removal of whole logs frees at least."""
+    """Return the least disk space that removing these logs frees."""
     total = Amount()
     for log in logs:
         sealed_inodes = (len(log.segment_list) - 1) * _SEGMENT_INODES
@@ -94,7 +95,7 @@ def unsaved_indexes(logs: Iterable[Log]) -> Amount:
 
 
 def old_segments(logs: LogManager, log: Log) -> Iterator[tuple[int, Amount]]:
-    """Yield (end offset, what its deletion frees) for each segment that may go, oldest first.
+    """Yield (end offset, what its deletion frees) for each deletable segment, oldest first.
 
     Only committed records that the archive does not need count.
     """
@@ -136,13 +137,13 @@ def deletion_steps(
     for log in replicas:
         if _may_lose_records(logs, log, state):
             topics.setdefault(log.topic, []).append(log)
-    old = {
+    freeable = {
         log: sum((amount for _, amount in old_segments(logs, log)), Amount())
-        for own in topics.values()
-        if own[0].config.deletes and _has_leaders(state, own[0])
-        for log in own
+        for topic_logs in topics.values()
+        if topic_logs[0].config.deletes and _has_leaders(state, topic_logs[0])
+        for log in topic_logs
     }
-    if chosen := lacking.fewest(old, PARTITIONS_MAX):
+    if chosen := lacking.fewest(freeable, PARTITIONS_MAX):
         steps = _larger_segments(chosen, state) if lacking.inodes else []
         lacking += margin
         for log in chosen:
@@ -150,26 +151,27 @@ def deletion_steps(
             steps.append(_delete_oldest(logs, log, end_offset))
         return steps
     archived = {
-        topic: own
-        for topic, own in topics.items()
-        if all(logs.hold(log).end_offset >= log.log_end_offset for log in own)
+        topic: topic_logs
+        for topic, topic_logs in topics.items()
+        if all(logs.hold(log).end_offset >= log.log_end_offset for log in topic_logs)
     }
     records = {
-        topic: sum((old[log] for log in own), Amount())
-        for topic, own in archived.items()
-        if own[0] in old
+        topic: sum((freeable[log] for log in topic_logs), Amount())
+        for topic, topic_logs in archived.items()
+        if topic_logs[0] in freeable
     }
     if names := lacking.fewest(records, TOPICS_MAX):
         emptied = [log for topic in names for log in archived[topic]]
         steps = _larger_segments(emptied, state) if lacking.inodes else []
         return steps + [_empty(archived[topic], state) for topic in names]
-    whole = {topic: size_of(own) for topic, own in archived.items()}
+    topic_sizes = {topic: size_of(topic_logs) for topic, topic_logs in archived.items()}
     return [
         _empty(archived[topic], state)
         # A topic stays if emptying it frees as much. It then keeps the inodes of its folders.
-        if not lacking.inodes and records.get(topic, Amount()).size_bytes == whole[topic].size_bytes
+        if not lacking.inodes
+        and records.get(topic, Amount()).size_bytes == topic_sizes[topic].size_bytes
         else _delete(archived[topic], state, lacking)
-        for topic in lacking.fewest(whole, TOPICS_MAX)
+        for topic in lacking.fewest(topic_sizes, TOPICS_MAX)
     ]
 
 
@@ -202,8 +204,8 @@ def _larger_segments(chosen: Sequence[Log], state: ClusterState) -> list[Step]:
     """Return steps that keep topics with tiny segments from using up the inodes again."""
     steps = {}
     for log in chosen:
-        own = state.configs.get((TOPIC, log.topic), {})
-        names = [name for name in ("segment.ms", "segment.bytes") if name in own]
+        topic_logs = state.configs.get((TOPIC, log.topic), {})
+        names = [name for name in ("segment.ms", "segment.bytes") if name in topic_logs]
         if names and log.size_bytes < len(log.segment_list) * SMALL_SEGMENT_BYTES:
             steps[log.topic] = command_step(
                 "let segments grow with {}", "config", "unset", *names, "--topic", log.topic
@@ -229,30 +231,32 @@ def _delete_oldest(logs: LogManager, log: Log, end_offset: int) -> Step:
     )
 
 
-def _empty(own: Sequence[Log], state: ClusterState) -> Step:
+def _empty(topic_logs: Sequence[Log], state: ClusterState) -> Step:
     return command_step(
-        f"give up all records of the topic ({_topic_size(own, state)}) on all replicas with {{}}",
-        *("topic", "delete-records", own[0].topic, "--before", "end"),
+        f"give up all records of the topic ({_topic_size(topic_logs, state)}) "
+        "on all replicas with {}",
+        *("topic", "delete-records", topic_logs[0].topic, "--before", "end"),
         loses_records=True,
     )
 
 
-def _delete(own: Sequence[Log], state: ClusterState, lacking: Amount) -> Step:
+def _delete(topic_logs: Sequence[Log], state: ClusterState, lacking: Amount) -> Step:
     # A broker erases the logs of deleted topics early only if it lacks bytes.
     options = ["--purge"] if lacking.inodes else []
     return command_step(
-        f"give up a whole topic with all its records ({_topic_size(own, state)}) with {{}}",
-        *("topic", "delete", own[0].topic, *options),
+        f"give up a whole topic with all its records ({_topic_size(topic_logs, state)}) with {{}}",
+        *("topic", "delete", topic_logs[0].topic, *options),
         loses_records=True,
     )
 
 
-def _topic_size(own: Sequence[Log], state: ClusterState) -> str:
-    """Describe the size of a topic. Only its logs on this disk, `own`, are known."""
-    text = bytes_text(size_of(own).size_bytes)
-    if not own[0].config.compacts:  # compaction leaves gaps between the offsets
-        text = f"about {sum(log.log_end_offset - log.log_start_offset for log in own):,}, {text}"
-    total = len(state.topics[own[0].topic_id].partitions)
-    if len(own) < total:
-        text += f" on this disk, which has only {len(own)} of its {total} partitions"
+def _topic_size(topic_logs: Sequence[Log], state: ClusterState) -> str:
+    """Describe the size of a topic. Only its logs on this disk, `topic_logs`, are known."""
+    text = bytes_text(size_of(topic_logs).size_bytes)
+    if not topic_logs[0].config.compacts:  # compaction leaves gaps between the offsets
+        record_count = sum(log.log_end_offset - log.log_start_offset for log in topic_logs)
+        text = f"about {record_count:,}, {text}"
+    total = len(state.topics[topic_logs[0].topic_id].partitions)
+    if len(topic_logs) < total:
+        text += f" on this disk, which has only {len(topic_logs)} of its {total} partitions"
     return text

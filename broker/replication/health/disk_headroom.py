@@ -1,4 +1,4 @@
-"""The headroom of a broker's log directories, with the bytes that copies still bring."""
+"""Computes the usable space of a log directory, allowing for replicas that are being copied in."""
 
 from __future__ import annotations
 
@@ -40,13 +40,15 @@ def incoming_bytes(
     A copy is a replica outside the ISR, or a log that moves here from another log directory. The
     leader reports its size when the replica subscribes.
     """
-    incoming, left = directory.incoming, {}
+    incoming, remaining = directory.incoming, {}
     for move in logs.moving.pending.all():
         source, copy = logs.get_log(*move.key), logs.moving.copies.get(move.key)
         if move.target is directory and source is not None and source.directory is not directory:
             incoming.expect(move.key, size_bytes=source.size_bytes, stored_bytes=0)
-            left[move.key] = max(0, source.size_bytes - (0 if copy is None else copy.size_bytes))
-    for key in incoming.sizes.keys() - left.keys():
+            remaining[move.key] = max(
+                0, source.size_bytes - (0 if copy is None else copy.size_bytes)
+            )
+    for key in incoming.sizes.keys() - remaining.keys():
         log, partition = logs.get_log(*key), state.partition(*key)
         if (
             log is not None
@@ -55,7 +57,7 @@ def incoming_bytes(
             and broker_id in partition.replicas
             and broker_id not in (*partition.isr, *partition.abandoned_replicas)
         ):
-            left[key] = max(0, incoming.sizes[key] - log.size_bytes)
+            remaining[key] = max(0, incoming.sizes[key] - log.size_bytes)
         else:
             del incoming.sizes[key]
-    return left
+    return remaining

@@ -46,7 +46,7 @@ class DiskWatch:
         self._metadata = metadata
         self._partitions = partitions
         self._streams = streams
-        self._histories = {one: (DelayHistory(), DelayHistory()) for one in directories}
+        self._histories = {directory: (DelayHistory(), DelayHistory()) for directory in directories}
         """Per directory: (append delays, sync delays)."""
         self._reported = dict.fromkeys(directories, (NO_DELAY, NO_DELAY))
         """Per directory: (delay for ordinary topics, delay for topics with `flush.messages=1`)."""
@@ -64,11 +64,11 @@ class DiskWatch:
 
     def problems(self) -> Iterator[Problem]:
         for directory, histories in self._histories.items():
-            if any(one.is_slow for one in histories) and not directory.offline:
+            if any(history.is_slow for history in histories) and not directory.offline:
                 yield Problem.with_steps(
                     ProblemKind.DISK_SLOW,
                     f"the disk of log directory {directory.path} is slow: a write has taken "
-                    f"{max(one.delay.recent_ms for one in histories):,} ms or more",
+                    f"{max(history.delay.recent_ms for history in histories):,} ms or more",
                     manual_step(
                         Action.REPAIR_DISK,
                         "look for its fault or its load with 'dmesg' and 'iostat -x 1'; replicas "
@@ -99,7 +99,9 @@ class DiskWatch:
                 self._reported[directory] = delays
                 changed.add(directory)
         if changed:
-            await for_each(self._partitions.values(), lambda one: self._report(one, changed))
+            await for_each(
+                self._partitions.values(), lambda partition: self._report(partition, changed)
+            )
         self._samples += 1
         if self._watched and self._samples % SAMPLES_PER_CHECK == 0:
             watched, self._watched = self._watched, {}

@@ -1,4 +1,4 @@
-"""The advice for a disk that is low or full.
+"""Builds the advice that an operator receives for a disk that is nearly or completely full.
 
 Each alternative is offered only if it frees enough bytes and inodes by itself. Those that lose
 nothing come first. A deletion (deletions.py) is the last one, and only for a disk that is full.
@@ -56,7 +56,7 @@ def space_problems(
 
 
 class _Disk:
-    """The logs of one directory, and the ways to free space in it."""
+    """Finds what uses the space of one log directory, and proposes steps that free it."""
 
     def __init__(
         self, logs: LogManager, directory: LogDirectory, state: ClusterState, broker_id: int
@@ -82,13 +82,15 @@ class _Disk:
             elif broker_id in partition.replicas:
                 self._replicas.append(log)
         leftovers = logs.housekeeping.leftovers
-        neighbours = [one for one in logs.directories if one.mount_point == directory.mount_point]
+        neighbours = [
+            other for other in logs.directories if other.mount_point == directory.mount_point
+        ]
         self._deleted = Amount(sum(map(leftovers.deleted_bytes, neighbours)))
         """The deleted records whose files the broker has yet to remove."""
         self._redundant: list[SetAsideFolder] = []
         self._doubtful: list[SetAsideFolder] = []
         """The folders that were set aside, and may be the only copy of their records."""
-        folders = [folder for one in neighbours for folder in leftovers.set_aside(one)]
+        folders = [folder for neighbour in neighbours for folder in leftovers.set_aside(neighbour)]
         for folder in sorted(folders, key=lambda folder: -folder.size_bytes):
             (self._redundant if leftovers.is_redundant(folder) else self._doubtful).append(folder)
 
@@ -141,8 +143,8 @@ class _Disk:
     def _users(self, lacking: Amount) -> str:
         """Return the clauses that name what uses the bytes or inodes."""
         text = ""
-        if lacking.inodes and (most := self._ranked(lambda log: len(log.segment_list))):
-            shown = ", ".join(f"{topic} ({count:,})" for topic, count in most)
+        if lacking.inodes and (most_segments := self._ranked(lambda log: len(log.segment_list))):
+            shown = ", ".join(f"{topic} ({count:,})" for topic, count in most_segments)
             text += f", and the topics with the most segments are {shown}"
         if not lacking.size_bytes:
             return text
@@ -245,7 +247,7 @@ class _Disk:
 
     @property
     def _moved(self) -> Amount:
-        """What a cancellation of the moves to this disk frees, or keeps from arriving."""
+        """The space that cancelling the moves to this disk saves, including bytes yet to arrive."""
         return self._size_of_copies(self._copies)
 
     def _size_of_copies(self, copies: Sequence[Log]) -> Amount:
@@ -305,7 +307,7 @@ class _Disk:
 
 
 def _size_of_folders(folders: Sequence[SetAsideFolder]) -> Amount:
-    return sum((Amount(one.size_bytes, one.file_count + 1) for one in folders), Amount())
+    return sum((Amount(folder.size_bytes, folder.file_count + 1) for folder in folders), Amount())
 
 
 def _alternative(condition: str, steps: Sequence[Step]) -> list[Step]:

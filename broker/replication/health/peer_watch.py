@@ -137,10 +137,10 @@ class PeerWatch:
         distant_ms = min(distance.silence_ms_min(), self._settings.replica_lag_ms_max // 2)
         self._silence_ms_max = max(self._settings.silence_ms_max, distant_ms)
         self._note_registrations()
-        has_leader_news = self._watch_leaders()
-        has_follower_news = self._watch_followers()
+        have_leaders_changed = self._watch_leaders()
+        have_followers_changed = self._watch_followers()
         due = self._take_settled_leaderships()
-        if has_leader_news or has_follower_news:
+        if have_leaders_changed or have_followers_changed:
             due = [*self._partitions]
         if due:
             await for_each(due, self._report)
@@ -197,14 +197,14 @@ class PeerWatch:
 
     def _take_settled_leaderships(self) -> list[PartitionKey]:
         """Remove and return the partitions whose grace period (`on_leader`) has expired."""
-        settled = []
+        expired = []
         for key, began_ms in self._new_leaderships.items():
             if self._counted_ms - began_ms <= self._silence_ms_max:
                 break
-            settled.append(key)
-        for key in settled:
+            expired.append(key)
+        for key in expired:
             del self._new_leaderships[key]
-        return settled
+        return expired
 
     def _report_unreachable(self, partition: Partition) -> None:
         is_reported = rules_of(self._metadata.state) >= Level.SUCCESSORS

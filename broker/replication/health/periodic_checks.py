@@ -2,7 +2,7 @@
 
 Only time reveals that a follower lags or that a tombstone has expired. An idle and healthy replica
 costs nothing all the same: a check examines only the replicas that have changed, and repeats until
-they have *settled*.
+they have *settled*, which means that time alone cannot change their state.
 """
 
 from __future__ import annotations
@@ -64,10 +64,10 @@ class PeriodicChecks:
 
     def _begin_round(self) -> list[Partition]:
         if checked.is_on:
-            unchanged = (one for one in self._replicas if one not in self.changed)
+            unchanged = (replica for replica in self._replicas if replica not in self.changed)
             checked.compare("unsettled", [], [p for p in unchanged if not p.machine.is_settled])
         if self.deadlines and (now := self._clock.timestamp_ms()) >= self._first_deadline_ms:
-            for replica in [one for one, at_ms in self.deadlines.items() if at_ms <= now]:
+            for replica in [replica for replica, at_ms in self.deadlines.items() if at_ms <= now]:
                 del self.deadlines[replica]
                 replica.check_soon()
             self._first_deadline_ms = min(self.deadlines.values(), default=NEVER)

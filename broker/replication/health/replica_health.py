@@ -173,7 +173,7 @@ def disk_problems(
 
 
 def _offline_steps(directory: LogDirectory, broker_id: int) -> list[Step]:
-    """Return the remedy for an offline log directory. A missing right is no fault of the disk."""
+    """Return the remedy for an offline log directory. A permission error needs no new disk."""
     path = directory.failed_path or directory.path
     if directory.failure_errno in (errno.EACCES, errno.EPERM):
         text = f"let the broker read and write {path} and its folder (see 'ls -l' and 'lsattr')"

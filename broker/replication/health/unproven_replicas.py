@@ -59,8 +59,8 @@ class UnprovenReplicas:
     def _on_delta(self, _: MetadataDelta) -> None:
         state = self._metadata.state
         if self._unproven is None:
-            us = state.brokers.get(self._node_id)
-            if us is None or us.broker_epoch != self._broker_epoch():
+            registration = state.brokers.get(self._node_id)
+            if registration is None or registration.broker_epoch != self._broker_epoch():
                 return
             self._unproven = [
                 (topic.topic_id, info.index)

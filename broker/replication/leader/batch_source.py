@@ -76,9 +76,9 @@ class BatchSource:
             return None  # the next acknowledgement requeues the subscription
         is_in_sync = self._follower_id in machine.maximal_isr and not self._catch_up
         if is_in_sync and subscription.read is None:
-            kept = subscription.partition.feed.tail.read(subscription.position, bytes_max)
-            if kept is not None:
-                return kept
+            cached = subscription.partition.feed.tail.read(subscription.position, bytes_max)
+            if cached is not None:
+                return cached
         try:
             return self._read_log(subscription, bytes_max)
         except NotRepaired as error:

@@ -43,12 +43,15 @@ def dispute_problems(replicas: Iterable[Partition], state: ClusterState) -> Iter
     }
     if not followers:
         return
-    names = [f"{led.topic}-{led.index} (broker {follower})" for led, follower in followers.items()]
+    names = [
+        f"{leader.topic}-{leader.index} (broker {follower})"
+        for leader, follower in followers.items()
+    ]
     down = {
         broker_id
-        for led, follower_id in followers.items()
-        if (topic := state.topics.get(led.topic_id)) is not None
-        for broker_id in topic.partitions[led.index].replicas
+        for leader, follower_id in followers.items()
+        if (topic := state.topics.get(leader.topic_id)) is not None
+        for broker_id in topic.partitions[leader.index].replicas
         if broker_id != follower_id and not state.is_active(broker_id)
     }
     compare = manual_step(

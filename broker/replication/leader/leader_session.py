@@ -184,7 +184,7 @@ class LeaderSession:
                 (subscription.has_readers,) = frames.READERS_BODY.unpack(body)
                 self.mark_state(subscription)
 
-    def _subscribe(self, request: int, ask: Subscribe, loads: int = 0) -> None:
+    def _subscribe(self, request: int, subscribe: Subscribe, loads: int = 0) -> None:
         """Respond to a SUBSCRIBE request, which has already waited for `loads` disk reads."""
         try:
             if len(self._subscriptions) >= self._subscriptions_max:
@@ -192,17 +192,17 @@ class LeaderSession:
             subscription = Subscription(
                 self,
                 self._next_number,
-                self._find(ask.topic_id, ask.partition),
+                self._find(subscribe.topic_id, subscribe.partition),
                 self.follower_id,
-                ask.log_end_offset,
+                subscribe.log_end_offset,
             )
             differs = False
-            if ask.last_batch is not None and (log := subscription.partition.log) is not None:
-                compare = partial(has_other_batch, log, ask)
+            if subscribe.last_batch is not None and (log := subscription.partition.log) is not None:
+                compare = partial(has_other_batch, log, subscribe)
                 differs = from_cache(compare) if loads < LOADS_MAX else compare()
-            verdict = subscription.admit(ask, request, has_other_batch=differs)
+            verdict = subscription.admit(subscribe, request, has_other_batch=differs)
         except NotCached as missing:
-            self._subscribe_after_load(request, ask, loads, missing)
+            self._subscribe_after_load(request, subscribe, loads, missing)
             return
         except ProtocolError as error:
             self._refuse(request, error.code)
@@ -215,10 +215,10 @@ class LeaderSession:
                 body = frames.OFFSET_BODY.pack(verdict.log_start_offset)
                 self._send(frames.frame(frames.RESET, request, body))
             case Matched():
-                self._admitted(request, ask, subscription)
+                self._admitted(request, subscribe, subscription)
 
     def _subscribe_after_load(
-        self, request: int, ask: Subscribe, loads: int, missing: NotCached
+        self, request: int, subscribe: Subscribe, loads: int, missing: NotCached
     ) -> None:
         """Load bytes into the page cache in a thread, and then handle the request like one that
         arrives late."""
@@ -229,7 +229,7 @@ class LeaderSession:
         def done(_: CheckedRun | OSError) -> None:
             self._cold_requests -= 1
             if not self.closed:
-                self._subscribe(request, ask, loads + 1)
+                self._subscribe(request, subscribe, loads + 1)
 
         self._cold_requests += 1
         self._reader.read(LogSlice(missing.file, missing.position, missing.size, 0, 0), done)
@@ -237,15 +237,15 @@ class LeaderSession:
     def _refuse(self, request: int, code: ErrorCode) -> None:
         self._send(frames.frame(frames.REFUSED, request, frames.CODE_BODY.pack(code)))
 
-    def _admitted(self, request: int, ask: Subscribe, subscription: Subscription) -> None:
+    def _admitted(self, request: int, subscribe: Subscribe, subscription: Subscription) -> None:
         number = subscription.number
         self._next_number += 1
         partition = subscription.partition
         described = partition.compaction.describe(
             partition.usable_log,
             self.follower_id,
-            ask.log_end_offset,
-            has_lost_records=subscription.has_lost_records(ask),
+            subscribe.log_end_offset,
+            has_lost_records=subscription.has_lost_records(subscribe),
         )
         body = frames.SUBSCRIBED_BODY.pack(
             number,
@@ -261,12 +261,12 @@ class LeaderSession:
             # so that the high watermark does not wait for this follower.
             code = frames.CODE_BODY.pack(ErrorCode.KAFKA_STORAGE_ERROR)
             self._send(frames.frame(frames.CANCELLED, number, code))
-            subscription.reported_full(ask.log_start_offset)
+            subscription.reported_full(subscribe.log_start_offset)
             return
         self._subscriptions[number] = subscription
         self._queue.regroup(subscription)
-        subscription.begin(ask.broker_epoch)
-        subscription.log_start_saved(ask.log_start_offset)
+        subscription.begin(subscribe.broker_epoch)
+        subscription.log_start_saved(subscribe.log_start_offset)
         self._queue.add(subscription)
 
     def _cannot_append(self, subscription: Subscription, code: int) -> None:

@@ -28,13 +28,13 @@ def preferred_replica(
     rack: str, fetch_offset: int, leader_id: int, replicas: Iterable[ReadableReplica]
 ) -> int | None:
     """Return the follower to read from, or None to stay with the leader."""
-    near = [
+    candidates = [
         replica
         for replica in replicas
         if replica.rack == rack
         and replica.log_start_offset <= fetch_offset <= replica.log_end_offset
     ]
-    if not near or any(replica.broker_id == leader_id for replica in near):
+    if not candidates or any(replica.broker_id == leader_id for replica in candidates):
         return None
-    best = max(near, key=lambda replica: (replica.log_end_offset, -replica.broker_id))
+    best = max(candidates, key=lambda replica: (replica.log_end_offset, -replica.broker_id))
     return best.broker_id

@@ -233,7 +233,9 @@ class SendQueue:
             self._gathered_bytes = 0
 
     def _end_waits(self, now_ms: int) -> None:
-        for due in [*takewhile(lambda one: one.gather_until_ms <= now_ms, self._deferred)]:
+        for due in [
+            *takewhile(lambda subscription: subscription.gather_until_ms <= now_ms, self._deferred)
+        ]:
             del self._deferred[due]
             self.add(due, wakes=False)
         if self._deferred:
@@ -271,7 +273,7 @@ class SendQueue:
         if self._throttled and size < bytes_max:
             size += self._send_throttled(bytes_max - size, now_ms)
         if size:
-            # What has not fitted into this message does not linger.
+            # Data that did not fit into this message does not linger.
             self._gathered_bytes = GATHER_BYTES if is_cut_short or self._large else 0
             self.wake_if_waiting()
 
@@ -280,14 +282,14 @@ class SendQueue:
         group, credit = self._throttled, self._throttled_credit_bytes
         size = 0
         for _ in range(len(group)):
-            held = group.in_flight.bytes
-            if not group or size >= bytes_max or (held and held >= credit):
+            in_flight_bytes = group.in_flight.bytes
+            if not group or size >= bytes_max or (in_flight_bytes and in_flight_bytes >= credit):
                 break
             subscription, _ = group.popitem(last=False)
             if self._must_wait(now_ms) and subscription.is_throttled_here():
                 group[subscription] = None
             elif subscription.is_throttled():
-                size += self._send(subscription, min(bytes_max - size, credit - held))
+                size += self._send(subscription, min(bytes_max - size, credit - in_flight_bytes))
             else:
                 self.add(subscription)  # to another group
         return size
@@ -297,11 +299,11 @@ class SendQueue:
 
     @property
     def _throttled_credit_bytes(self) -> int:
-        most = self._credit_bytes // 2
+        bytes_max = self._credit_bytes // 2
         if self._throttle is None or self._throttle.bytes_per_second == UNLIMITED:
-            return min(most, THROTTLED_BYTES_WITHOUT_RATE)
+            return min(bytes_max, THROTTLED_BYTES_WITHOUT_RATE)
         share = self._throttle.bytes_per_second * THROTTLED_SHARE_MS // 1_000
-        return min(most, max(share, THROTTLED_BYTES_MIN))
+        return min(bytes_max, max(share, THROTTLED_BYTES_MIN))
 
     # ---- bytes in flight
 

@@ -44,8 +44,8 @@ The small backlogs of many partitions would otherwise delay the in-sync stream a
 one.
 """
 NEAR_BYTES = 4 * 1024 * 1024
-"""An unthrottled follower returns to the in-sync stream once it has its backlog, and lags by at
-most this."""
+"""An unthrottled follower returns to the in-sync stream once it has copied its initial backlog and
+lags by at most this many bytes."""
 THROTTLED_NEAR_BYTES = 64 * 1024
 """A throttled follower that lags by more than this moves to the catch-up stream, where throttling
 delays no commits. After it has caught up and returned to the in-sync stream, it moves again only if
@@ -152,9 +152,11 @@ class Subscription:
 
     # ---- life cycle
 
-    def admit(self, ask: Subscribe, request: int, *, has_other_batch: bool = False) -> Verdict:
-        """Compare the follower's log with the leader's, to answer the SUBSCRIBE request `ask`.
-        `request` is the sequence number of `ask`.
+    def admit(
+        self, subscribe: Subscribe, request: int, *, has_other_batch: bool = False
+    ) -> Verdict:
+        """Compare the follower's log with the leader's, to respond to a SUBSCRIBE request.
+        `request` is the sequence number of `subscribe`.
 
         Return Matched if the follower's log is a prefix of the leader's, Diverging if the follower
         must truncate its log, or ResetTo if it must start again with an empty log. A follower is
@@ -172,38 +174,40 @@ class Subscription:
         partition = self.partition
         machine = partition.machine
         if self.follower_id not in machine.followers:
-            partition.serving.check_leader(ask.leader_epoch)
+            partition.serving.check_leader(subscribe.leader_epoch)
             raise ProtocolError(
                 ErrorCode.NOT_LEADER_OR_FOLLOWER, f"broker {self.follower_id} is no replica yet"
             )
-        if not machine.on_subscribe_request(self.follower_id, ask.broker_epoch, request):
+        if not machine.on_subscribe_request(self.follower_id, subscribe.broker_epoch, request):
             raise ProtocolError(ErrorCode.INVALID_UPDATE_VERSION, "it has asked anew since")
-        self.disk_reported(ask.disk)
+        self.disk_reported(subscribe.disk)
         probation = partition.serving.probation
-        if probation and probation.leader_epoch == ask.leader_epoch == machine.leader_epoch:
+        if probation and probation.leader_epoch == subscribe.leader_epoch == machine.leader_epoch:
             probation.on_follower(
                 self.follower_id,
                 partition.host.clock.now_ms(),
-                is_longer=ask.log_end_offset > machine.epoch_start_offset,
-                dissents=has_other_batch and isinstance(self._compare(ask), Matched),
+                is_longer=subscribe.log_end_offset > machine.epoch_start_offset,
+                dissents=has_other_batch and isinstance(self._compare(subscribe), Matched),
             )
-        partition.serving.check_leader(ask.leader_epoch)
-        log, verdict = partition.usable_log, self._compare(ask)
-        if isinstance(verdict, ResetTo) and self.has_lost_records(ask):
+        partition.serving.check_leader(subscribe.leader_epoch)
+        log, verdict = partition.usable_log, self._compare(subscribe)
+        if isinstance(verdict, ResetTo) and self.has_lost_records(subscribe):
             return Diverging(SET_ASIDE, log.deleted_below)
         if isinstance(verdict, Matched) and has_other_batch:
-            check_may_overrule(partition, self.follower_id, ask.log_end_offset - 1)
-            return Diverging(SET_ASIDE, ask.log_end_offset - 1)
+            check_may_overrule(partition, self.follower_id, subscribe.log_end_offset - 1)
+            return Diverging(SET_ASIDE, subscribe.log_end_offset - 1)
         return verdict
 
-    def _compare(self, ask: Subscribe) -> Verdict:
+    def _compare(self, subscribe: Subscribe) -> Verdict:
         log = self.partition.usable_log
-        return decide_verdict(ask, log.epochs.entries, log.log_start_offset, log.log_end_offset)
+        return decide_verdict(
+            subscribe, log.epochs.entries, log.log_start_offset, log.log_end_offset
+        )
 
-    def has_lost_records(self, ask: Subscribe) -> bool:
+    def has_lost_records(self, subscribe: Subscribe) -> bool:
         """Whether the follower may have records that this leader has lost (SAFETY rule 48)."""
         log = self.partition.usable_log
-        return has_lost_records(ask, log.deleted_below, log.log_start_offset)
+        return has_lost_records(subscribe, log.deleted_below, log.log_start_offset)
 
     def begin(self, broker_epoch: int) -> None:
         """Start sending from offset `position`, after `admit` has accepted the follower's log."""

@@ -1,4 +1,4 @@
-"""Decides what a leader does about damage that it cannot repair and a follower is waiting at.
+"""Decides what a leader does when damage that it cannot repair blocks a follower.
 
 Usually the leader sends a placeholder. The high watermark then passes the damaged offsets, and
 consumers wait there until a copy is found or an operator gives the records up.
@@ -44,15 +44,24 @@ def decide_at_damage(leader: Partition, damage: Damage, state: ClusterState) -> 
     # A log ends at or below the position of its subscription. Unlike the follower's log end offset,
     # the leader knows the position on the catch-up stream too.
     subscribed = [
-        one
-        for one in leader.feed.subscriptions
-        if one.follower_id in eligible and _can_lead(leader, one.follower_id, state)
+        subscription
+        for subscription in leader.feed.subscriptions
+        if subscription.follower_id in eligible
+        and _can_lead(leader, subscription.follower_id, state)
     ]
-    lacking = [one for one in subscribed if one.position < damage.end_offset]
+    lacking = [
+        subscription for subscription in subscribed if subscription.position < damage.end_offset
+    ]
     uncommitted_offset = max(damage.base_offset, leader.high_watermark)
-    if any(one.position >= uncommitted_offset and not one.in_flight_bytes for one in lacking):
+    if any(
+        subscription.position >= uncommitted_offset and not subscription.in_flight_bytes
+        for subscription in lacking
+    ):
         return Action.RESIGN
-    if any(one.position < damage.base_offset or one.in_flight_bytes for one in lacking):
+    if any(
+        subscription.position < damage.base_offset or subscription.in_flight_bytes
+        for subscription in lacking
+    ):
         return Action.WAIT  # that replica first receives the intact records before the range
     if len(subscribed) < len(eligible) and leader.usable_log.damage.age_ms < ELIGIBLE_WAIT_MS:
         return Action.WAIT

@@ -111,8 +111,8 @@ class FolderCleanup:
             case Fate.ASSIGNED:
                 pass
             case Fate.MOVED | Fate.GIVEN_UP:
-                why = "its partition has moved to other brokers"
-                await in_thread(unused.set_aside, folder, why)
+                reason = "its partition has moved to other brokers"
+                await in_thread(unused.set_aside, folder, reason)
             case Fate.DELETED:
                 await in_thread(unused.remove, folder, "its topic is deleted")
             case Fate.RESTORABLE:
@@ -121,8 +121,8 @@ class FolderCleanup:
                 )
             case Fate.UNKNOWN:
                 if folder.is_kept or rules_of(self._metadata.state) < Level.DELETED_TOPICS:
-                    why = "the cluster's metadata does not know its topic"
-                    await in_thread(unused.set_aside, folder, why)
+                    reason = "the cluster's metadata does not know its topic"
+                    await in_thread(unused.set_aside, folder, reason)
                 elif folder.topic_id != NIL_UUID or await in_thread(unused.has_records, folder):
                     unknown.append(folder)
             case _:
@@ -156,10 +156,10 @@ class FolderCleanup:
         oldest = next((i for i in self._metadata.state.deleted_partitions if i in topic_ids), None)
         doomed = {f for f in self._kept if f.topic_id == oldest and f.directory is directory}
         self._kept = [folder for folder in self._kept if folder not in doomed]
-        why = "its topic is deleted and the disk is filling; this replica cannot be undeleted"
+        reason = "its topic is deleted and the disk is filling; this replica cannot be undeleted"
         for folder in doomed:
             if self._fate(folder) is Fate.RESTORABLE:
-                await asyncio.to_thread(self._unused.remove, folder, why)
+                await asyncio.to_thread(self._unused.remove, folder, reason)
         await asyncio.to_thread(self._unused.unlink_removed)
         return bool(doomed)
 

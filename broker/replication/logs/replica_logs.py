@@ -87,7 +87,7 @@ class ReplicaLogs:
     - Damaged: the log may have lost records, or it has committed records that the leader lacks (it
       has *diverged*). log_state.py has the states of such a replica.
 
-    A log that opens with a standing other than SOUND is reported as damaged once, and then used
+    A log that recovery does not rate as SOUND is reported as damaged once, and then used
     again. The follower compares it with the leader's before it joins the ISR.
 
     To replace a damaged log, the replica starts an empty one and copies the leader's. It first
@@ -222,7 +222,7 @@ class ReplicaLogs:
         accepts_loss = self._host.allows_unclean_election(topic)
         open_log = self._logs.open_log
 
-        def opened() -> Log | Exception:
+        def try_open() -> Log | Exception:
             try:
                 return open_log(
                     topic.name,
@@ -239,7 +239,7 @@ class ReplicaLogs:
             except (OSError, ProtocolError) as error:
                 return error
 
-        return opened
+        return try_open
 
     def _opened(self, topic: TopicMetadata, index: int, outcome: Log | Exception) -> Log | None:
         """Record the result of opening a log. Return the log if it may be used."""

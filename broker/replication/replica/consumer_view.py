@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from storage.segments.transaction_index import AbortedTransaction
 
 UNREAD_APPENDS_MAX = 100
-"""A follower assumes that its consumers have left after so many appends for which none waited."""
+"""A follower assumes that its consumers have left after this many appends with no waiting fetch."""
 
 
 class ViewHost(Protocol):
@@ -40,9 +40,9 @@ class ViewHost(Protocol):
 class ConsumerView:
     """The offsets and batches that consumers see, and the fetches that wait for them to change.
 
-    It owns those fetches and the resolved offsets. Whatever can change the result of a fetch must
-    call `wake_fetchers`. A read from the log can take the replica offline, so that is
-    `Partition.read`.
+    It owns those fetches and caches the offsets. Any code that can change the result of a fetch
+    must call `wake_fetchers`. Reading the log is left to `Partition.read`, because a read can take
+    the replica offline.
     """
 
     __slots__ = (
@@ -75,7 +75,7 @@ class ConsumerView:
         """Whether consumers wait for new records here. Only then are batches cached for them."""
         self._unread_appends = 0
         self._readable: Offsets | None = None
-        """The offsets that `read_recent` has resolved. `wake_fetchers` discards them."""
+        """The offsets that `read_recent` has cached. `wake_fetchers` discards them."""
         self._fetch_waiters: dict[FetchWaiter, None] = {}
 
     @property
@@ -220,7 +220,7 @@ class ConsumerView:
         return None
 
     def cache_for_readers(self, batches: memoryview) -> None:
-        """Keep what a follower with `has_readers` has appended, unless the readers have left."""
+        """Cache the batches that a follower has appended, unless its consumers have left."""
         self._unread_appends = 0 if self._fetch_waiters else self._unread_appends + 1
         if self._unread_appends < UNREAD_APPENDS_MAX:
             self._recent.append_replicated(batches, self._host.clock.now_ms())
@@ -246,5 +246,5 @@ class ConsumerView:
             waiter.wake()
 
     def forget_offsets(self) -> None:
-        """Discard the resolved offsets, but wake no fetch yet."""
+        """Discard the cached offsets, but wake no fetch yet."""
         self._readable = None

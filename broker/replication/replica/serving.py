@@ -20,7 +20,7 @@ def offline_error() -> ProtocolError:
 
 
 class ServingState:
-    """Owns the reasons, besides its role, for which a replica refuses clients.
+    """Tracks the conditions, besides its role, under which a replica refuses clients.
 
     A leader may be on probation, a follower's log may await its comparison with the leader's, and
     an offline replica has an error code. The checks combine these with the state machine's role.

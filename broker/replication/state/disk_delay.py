@@ -69,7 +69,7 @@ def is_far_slower(delay_ms: int, others: Iterable[DiskDelay], required_in_sync: 
     if delay_ms < SLOW_MS:
         return False
     # The real delay can be almost twice the rounded one.
-    healthy = sum(FACTOR * max(2 * one.now_ms, STEP_MS_MIN) <= delay_ms for one in others)
+    healthy = sum(FACTOR * max(2 * other.now_ms, STEP_MS_MIN) <= delay_ms for other in others)
     return healthy >= max(HEALTHY_MIN, required_in_sync)
 
 

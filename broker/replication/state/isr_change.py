@@ -86,16 +86,18 @@ def decide_isr_change(
         if replica in members and not follower.in_time(now_ms, facts.replica_lag_ms_max)
     )
     if removed:
-        left = tuple(member for member in members if member not in removed)
-        if len(left) < facts.required_in_sync <= len(members):
-            left = _successor(facts, followers, brokers) or left
-            removed = frozenset(members).difference(left)
-        return PendingShrink(members, removed, _change(facts, left, followers, brokers))
-    if facts.electable and (left := _eligible_successor(facts, followers, brokers)):
-        return PendingShrink(members, frozenset(members), _change(facts, left, followers, brokers))
+        remaining = tuple(member for member in members if member not in removed)
+        if len(remaining) < facts.required_in_sync <= len(members):
+            remaining = _successor(facts, followers, brokers) or remaining
+            removed = frozenset(members).difference(remaining)
+        return PendingShrink(members, removed, _change(facts, remaining, followers, brokers))
+    if facts.electable and (remaining := _eligible_successor(facts, followers, brokers)):
+        return PendingShrink(
+            members, frozenset(members), _change(facts, remaining, followers, brokers)
+        )
     if facts.slow is not None:
-        left = tuple(member for member in members if member != facts.slow)
-        change = _change(facts, left, followers, brokers)
+        remaining = tuple(member for member in members if member != facts.slow)
+        change = _change(facts, remaining, followers, brokers)
         return PendingShrink(members, frozenset([facts.slow]), replace(change, slow=facts.slow))
     for replica, follower in followers.items():
         if (
@@ -129,7 +131,7 @@ def is_too_slow(
 def _successor(
     facts: IsrFacts, followers: Mapping[int, FollowerProgress], brokers: Mapping[int, BrokerView]
 ) -> tuple[int, ...]:
-    """Choose who takes over from a leader that seems cut off from its followers.
+    """Choose the replica that takes over from a leader that seems cut off from its followers.
 
     Return an ISR of one silent (unresponsive) member. The candidates are the silent followers whose
     brokers are neither fenced nor shutting down. The controller still considers them alive, which

@@ -149,7 +149,7 @@ class PartitionMachine:
         self._slow_since_ms: dict[int, int] | None = None
         self._resolve()
 
-    # ---- what each record needs, resolved when the ISR, the followers or the settings change
+    # ---- values that each append needs, cached when the ISR, the followers or the settings change
 
     def _resolve(self) -> None:
         self.maximal_isr, self.enough_replicas, self._counted = self._compute()
@@ -163,7 +163,9 @@ class PartitionMachine:
         """
         maximal = self.isr_state.maximal
         required = required_in_sync(self, self.min_insync_replicas)
-        counted = (self.followers.get(one, _UNKNOWN) for one in sorted(maximal - {self.node_id}))
+        counted = (
+            self.followers.get(replica, _UNKNOWN) for replica in sorted(maximal - {self.node_id})
+        )
         return maximal, len(self.isr_state.members) >= required, tuple(counted)
 
     def compare_resolved(self) -> None:
@@ -183,7 +185,7 @@ class PartitionMachine:
 
     @property
     def is_settled(self) -> bool:
-        """Whether time alone changes nothing, so that `on_tick` is needless until another input."""
+        """Whether the state cannot change with time alone, so that `on_tick` can be skipped."""
         if self.role is not Role.LEADER:
             return True
         for follower in self.followers.values():
@@ -429,10 +431,10 @@ class PartitionMachine:
         Requests are ordered by (broker epoch, request number). `replica` must be in `followers`.
         """
         follower = self.followers[replica]
-        asked = (broker_epoch, request)
-        if asked <= follower.asked:
+        request_order = (broker_epoch, request)
+        if request_order <= follower.asked:
             return False
-        follower.asked = asked
+        follower.asked = request_order
         return True
 
     def on_subscribed(
@@ -739,7 +741,9 @@ class PartitionMachine:
             if is_too_slow(facts, self.followers, member, disk.now_ms):
                 since_ms[member] = before.get(member, now_ms)
         self._slow_since_ms = since_ms or None
-        return next((one for one, ms in since_ms.items() if now_ms - ms >= LEAVE_AFTER_MS), None)
+        return next(
+            (member for member, ms in since_ms.items() if now_ms - ms >= LEAVE_AFTER_MS), None
+        )
 
     def _facts(self) -> IsrFacts:
         return IsrFacts(

@@ -105,19 +105,19 @@ def frame(kind: int, number: int, body: bytes = b"") -> bytes:
     return HEADER.pack(kind, number, len(body)) + body
 
 
-def encode_subscribe(request: int, ask: Subscribe, level: int = 0) -> bytes:
+def encode_subscribe(request: int, subscribe: Subscribe, level: int = 0) -> bytes:
     """Encode a SUBSCRIBE frame for a cluster at metadata.version `level`."""
     body = SUBSCRIBE_BODY.pack(
-        ask.topic_id,
-        ask.partition,
-        ask.leader_epoch,
-        ask.broker_epoch,
-        ask.log_end_offset,
-        _NO_EPOCH if ask.last_epoch is None else ask.last_epoch,
-        ask.log_start_offset,
-        *ask.disk,
-        ask.last_batch is not None,
-        *(ask.last_batch or LastBatch(0, 0, 0)),
+        subscribe.topic_id,
+        subscribe.partition,
+        subscribe.leader_epoch,
+        subscribe.broker_epoch,
+        subscribe.log_end_offset,
+        _NO_EPOCH if subscribe.last_epoch is None else subscribe.last_epoch,
+        subscribe.log_start_offset,
+        *subscribe.disk,
+        subscribe.last_batch is not None,
+        *(subscribe.last_batch or LastBatch(0, 0, 0)),
         level=level,
     )
     return frame(SUBSCRIBE, request, body)

@@ -31,16 +31,20 @@ def last_batch_of(log: Log) -> LastBatch | None:
     return _described(header) if header is not None and _is_original(header) else None
 
 
-def has_other_batch(log: Log, ask: Subscribe) -> bool:
+def has_other_batch(log: Log, subscribe: Subscribe) -> bool:
     """Whether the leader's `log` has another intact batch where the follower's log ends."""
-    theirs = ask.last_batch
-    header = None if theirs is None else _header_at(log, ask.log_end_offset - 1, max_bytes=1)
-    if theirs is None or header is None or not header.record_count:
+    follower_batch = subscribe.last_batch
+    header = (
+        None
+        if follower_batch is None
+        else _header_at(log, subscribe.log_end_offset - 1, max_bytes=1)
+    )
+    if follower_batch is None or header is None or not header.record_count:
         return False
     if _is_original(header):
-        return _described(header) != theirs
+        return _described(header) != follower_batch
     # Compaction changes the CRC of a batch, but neither its offsets nor its leader epoch.
-    return _described(header)._replace(crc=theirs.crc) != theirs
+    return _described(header)._replace(crc=follower_batch.crc) != follower_batch
 
 
 def _header_at(log: Log, offset: int, *, max_bytes: int) -> BatchHeader | None:

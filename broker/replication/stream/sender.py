@@ -18,8 +18,8 @@ _EARLY_MS = 2
 class Sender:
     """Writes the messages of a LeaderSession or FollowerSession to its stream, in order.
 
-    A session calls `wake` whenever it has something to send. That includes the rest that did not
-    fit into the message which it is just building.
+    A session calls `wake` whenever it has something to send. That includes data that did not fit
+    into the message that it is building.
 
     The sender writes in a callback, since waking a task costs more than a small write. If the write
     would block, the `run` task completes the write, and no new message is built until then.
@@ -38,7 +38,8 @@ class Sender:
         `run` writes that message, the future is done and `_flush` sends nothing."""
 
     def wake(self) -> None:
-        """Send at the end of this turn of the event loop, so that the turn makes one message."""
+        """Send at the end of this turn of the event loop, so that all its data shares one
+        message."""
         if not self._is_due:
             self._is_due = True
             self._loop.call_soon(self._flush)

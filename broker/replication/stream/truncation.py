@@ -75,30 +75,32 @@ def last_record_epoch(entries: Sequence[EpochEntry], log_start: int, log_end: in
 
 
 def decide_verdict(
-    ask: Subscribe, entries: Sequence[EpochEntry], log_start_offset: int, log_end_offset: int
+    subscribe: Subscribe, entries: Sequence[EpochEntry], log_start_offset: int, log_end_offset: int
 ) -> Verdict:
-    """Decide on the leader whether a follower continues, truncates or starts empty. `ask` describes
-    the follower's log, and the other arguments describe the leader's."""
-    if ask.last_epoch is None:
-        if log_start_offset <= ask.log_end_offset <= log_end_offset:
+    """Decide on the leader whether a follower continues, truncates or starts empty. `subscribe`
+    describes the follower's log, and the other arguments describe the leader's."""
+    if subscribe.last_epoch is None:
+        if log_start_offset <= subscribe.log_end_offset <= log_end_offset:
             return Matched()
         return ResetTo(log_start_offset)
-    if ask.log_end_offset < log_start_offset:
+    if subscribe.log_end_offset < log_start_offset:
         return ResetTo(log_start_offset)
-    found = end_offset_for(entries, ask.last_epoch, log_end_offset)
+    found = end_offset_for(entries, subscribe.last_epoch, log_end_offset)
     if found is None:
         return ResetTo(log_start_offset)
     leader_epoch, end_offset = found
-    if leader_epoch == ask.last_epoch and ask.log_end_offset <= end_offset:
+    if leader_epoch == subscribe.last_epoch and subscribe.log_end_offset <= end_offset:
         return Matched()
     return Diverging(leader_epoch, end_offset)
 
 
-def has_lost_records(ask: Subscribe, deleted_below: int, log_start_offset: int) -> bool:
+def has_lost_records(subscribe: Subscribe, deleted_below: int, log_start_offset: int) -> bool:
     """Whether the follower may have records that the leader lacks although nobody deleted them.
     These are the offsets [deleted_below, log_start_offset) of the leader."""
-    first = max(ask.log_start_offset, deleted_below)
-    return ask.last_epoch is not None and first < min(ask.log_end_offset, log_start_offset)
+    first = max(subscribe.log_start_offset, deleted_below)
+    return subscribe.last_epoch is not None and first < min(
+        subscribe.log_end_offset, log_start_offset
+    )
 
 
 def decide_truncation(
@@ -112,11 +114,11 @@ def decide_truncation(
     the logs eventually match. If the result is below `log_start_offset`, the log restarts empty at
     the returned offset.
     """
-    own = end_offset_for(entries, diverging.leader_epoch, log_end_offset)
-    if own is None:
+    follower_entry = end_offset_for(entries, diverging.leader_epoch, log_end_offset)
+    if follower_entry is None:
         # All of the follower's records are from epochs after `diverging.leader_epoch`.
         return min(diverging.end_offset, log_start_offset)
-    own_epoch, own_end = own
-    if own_epoch == diverging.leader_epoch:
-        return min(own_end, diverging.end_offset)
-    return own_end
+    follower_epoch, follower_end = follower_entry
+    if follower_epoch == diverging.leader_epoch:
+        return min(follower_end, diverging.end_offset)
+    return follower_end
