@@ -124,7 +124,11 @@ class RefusalLog:
         """
         now = self._now_seconds()
         with self._lock:
-            recent = {one: at for one, at in self._warned.items() if now - at < WARN_SECONDS}
+            recent = {
+                warned_fault: at
+                for warned_fault, at in self._warned.items()
+                if now - at < WARN_SECONDS
+            }
             silent = fault in recent or len(recent) >= WARNINGS_MAX
             self._warned = recent if silent else recent | {fault: now}
         if not silent:

@@ -32,7 +32,7 @@ _round_trips_ms: dict[object, float] = {}
 
 
 def measure(owner: object, connection: socket.socket) -> None:
-    """Count the round trip of a connection, until `owner` measures again or calls `forget`."""
+    """Record the round trip of a connection, until `owner` measures again or calls `forget`."""
     state = read_tcp_state(connection)
     round_trip_ms = max(state.shortest_round_trip_ms, state.recent_round_trip_ms - NOISE_MS)
     if round_trip_ms > NEAR_MS:

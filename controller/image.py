@@ -36,7 +36,7 @@ CHUNK_BYTES: Final = 256 * 1024
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """What one command changed."""
+    """The encoded records that one command wrote, and their metadata offset."""
 
     offset: int
     chunks: tuple[bytes, ...]
@@ -164,7 +164,9 @@ class MetadataImage:
             case Applied(index, records):
                 change = yield from _encode(index, records)
                 yield from replay_at_once(self.state, records, note)
-                self._epoch_starts.extend((one, self.offset) for one in epochs)
+                self._epoch_starts.extend(
+                    (controller_epoch, self.offset) for controller_epoch in epochs
+                )
                 self.applied_index = index
                 if records:
                     self._remember(change)

@@ -181,8 +181,8 @@ class ControllerService(control_pb2_grpc.ControlServicer):
         has_successors = rules_of(self.image.state) >= Level.SUCCESSORS
         if has_successors and self._is_from_broker(request, cast(Caller, context)):
             self.active.searches.note(request.broker_id, self._clock.now_ms())
-        may_take_office = self.active.leader_id in (None, self._settings.node_id)
-        if may_take_office and self.active.controller_epoch is None:
+        may_become_active = self.active.leader_id in (None, self._settings.node_id)
+        if may_become_active and self.active.controller_epoch is None:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(ELECTION_WAIT_MS_MAX / 1000):
                     await self.active.changed.wait()
@@ -344,18 +344,21 @@ class ControllerService(control_pb2_grpc.ControlServicer):
         """
         if self._quorum is None:
             return {self._settings.node_id: Level.LATEST}
-        stated = self._quorum.voter_software()
-        return {one: None if own is None else own.level_max for one, own in stated.items()}
+        reported = self._quorum.voter_software()
+        return {
+            voter_id: None if software is None else software.level_max
+            for voter_id, software in reported.items()
+        }
 
     def _supports_levels(self, command: metadata_pb2.UpdateFeatures) -> bool:
         """Return whether the command raises metadata.version to a level that this release and all
         nodes support. Raises INVALID_UPDATE_VERSION with the nodes that do not.
         """
-        now = rules_of(self.image.state)
-        wanted = [one.level for one in command.updates if one.name == RULES_FEATURE]
-        if not wanted or not now < max(wanted) <= Level.LATEST:
+        current_level = rules_of(self.image.state)
+        wanted = [update.level for update in command.updates if update.name == RULES_FEATURE]
+        if not wanted or not current_level < max(wanted) <= Level.LATEST:
             return False  # the decision refuses what is out of range
-        sessions = {one.broker_id: one.software for one in self.sessions.all()}
+        sessions = {session.broker_id: session.software for session in self.sessions.all()}
         fault = finalize_fault(
             max(wanted), self._voter_levels(), self.image.state.brokers, sessions
         )

@@ -5,14 +5,14 @@ from __future__ import annotations
 from typing import Final
 
 HALF_LIFE_MS: Final = 15_000
-"""After this time, a delay counts half."""
+"""The weight of an observed delay halves in this time."""
 MARGIN: Final = 6
 """A peer may be this many times later than usual."""
 STUCK_MS_MIN: Final = 5_000
 STUCK_MS_MAX: Final = 30_000
 GAP_MS_MAX: Final = 600
-"""The most time between two observations that counts. In a longer gap, the observer was paused too,
-and probably the whole process or machine.
+"""At most this much time counts between two observations. In a longer gap, the observer was paused
+too, and probably the whole process or machine.
 """
 
 

@@ -59,7 +59,7 @@ logger = logging.getLogger(__name__)
 
 TICK_MS: Final = 50
 STALL_MS: Final = 4 * TICK_MS
-"""The most time between two ticks that counts. In a longer gap, this process was paused."""
+"""A longer gap between two ticks means that this process was paused."""
 PROPOSAL_MS: Final = 5_000
 RETRY_MS: Final = 50
 RESIGN_MS: Final = 1_000
@@ -115,7 +115,7 @@ class ActiveController:
         self._must_reach: dict[int, int] = {}
         """For each fenced broker, the offset that it must have applied before it is unfenced."""
         self._busy: set[int] = set()
-        """Brokers about which a proposal is under way."""
+        """The brokers for which a command is being proposed."""
         self._group: asyncio.TaskGroup | None = None
         image.add_broker_listener(self._on_broker)
         image.add_removal_listener(self._on_removal)
@@ -167,7 +167,7 @@ class ActiveController:
             finally:
                 self._group = None
 
-    # ---- entering and leaving
+    # ---- activation and resignation
 
     def set_stuck(self, is_stuck: bool) -> None:
         """Record whether this node's voter is stuck.
@@ -243,13 +243,11 @@ class ActiveController:
         return pb.Command(controller_epoch=term, take_office=command)
 
     def _level_of_new_cluster(self) -> int:
-        known = [top for top in self._voter_levels().values() if top is not None]
+        known = [level for level in self._voter_levels().values() if level is not None]
         return min([Level.LATEST, *known])
 
     def _cannot_store_first_users(self) -> bool:
-        """Return whether the cluster would begin without its first users, and nobody
-        could log in.
-        """
+        """Return whether an old voter keeps a new cluster from storing its first users."""
         return (
             bool(self._first_users)
             and not self._image.state.cluster_id
@@ -325,12 +323,12 @@ class ActiveController:
             broker.broker_id, self._image.offset
         )
         if session.ready and reached and not broker.in_controlled_shutdown:
-            kind = pb.Command(
+            command = pb.Command(
                 unfence_broker=pb.UnfenceBroker(
                     broker_id=broker.broker_id, broker_epoch=broker.broker_epoch
                 )
             )
-            self._spawn(self._propose_about(broker.broker_id, kind, "is ready: unfence it"))
+            self._spawn(self._propose_about(broker.broker_id, command, "is ready: unfence it"))
 
     def session_lost(self, session: BrokerSession) -> None:
         """Handle the reset of a broker's newest stream: dial the broker, and fence it if it
@@ -399,20 +397,20 @@ class ActiveController:
         """Return whether there is no need to dial the broker: it is fenced, replaced or connected
         again, or this node is not the active controller.
         """
-        now = self._image.state.brokers.get(broker.broker_id)
+        current = self._image.state.brokers.get(broker.broker_id)
         return (
             self.controller_epoch is None
-            or now is None
-            or now.fenced
-            or now.broker_epoch != broker.broker_epoch
+            or current is None
+            or current.fenced
+            or current.broker_epoch != broker.broker_epoch
             or self._sessions.get(broker.broker_id) is not None
         )
 
-    async def _fence(self, broker_id: int, broker_epoch: int, why: str) -> None:
-        kind = pb.Command(
+    async def _fence(self, broker_id: int, broker_epoch: int, reason: str) -> None:
+        command = pb.Command(
             fence_broker=pb.FenceBroker(broker_id=broker_id, broker_epoch=broker_epoch)
         )
-        await self._propose_about(broker_id, kind, f"{why}: fence it")
+        await self._propose_about(broker_id, command, f"{reason}: fence it")
 
     async def _propose_about(self, broker_id: int, command: pb.Command, why: str) -> None:
         """Propose a command once. If that fails, the next event that requires the command retries

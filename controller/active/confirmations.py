@@ -1,7 +1,7 @@
-"""Confirms to brokers that nobody has replaced them, and keeps that promise. Pure.
+"""Confirms to brokers that nobody has replaced them, and upholds that guarantee. No I/O.
 
 A *confirmation* responds to a heartbeat. For its duration, no other broker leads a partition that
-the metadata assigns to this broker (SAFETY.md, rule 56). Three rules keep the promise:
+the metadata assigns to this broker (SAFETY.md, rule 56). Three rules guarantee this:
 
 1. The duration ends at most `duration_ms` after the last contact with a majority of the voters.
 2. A new active controller assumes that its predecessor has just confirmed every broker.

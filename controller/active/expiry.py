@@ -71,7 +71,7 @@ async def remove_expired_tokens(
     while True:
         await asyncio.sleep(interval_ms / 1000)
         now_ms = expiry_timestamp_ms(clock)
-        expired = sum(one.expired(now_ms) for one in image.state.delegation_tokens.values())
+        expired = sum(token.expired(now_ms) for token in image.state.delegation_tokens.values())
         if active.controller_epoch is None or not expired:
             continue
         command = pb.Command(

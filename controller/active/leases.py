@@ -12,7 +12,7 @@ Both times grow with the usual delay of the broker and of this process (timeouts
 LONGER_MAX leases. Time in which this process itself was paused does not count, because messages
 from that time may still be unread in its sockets.
 
-If all brokers fall silent together, the controller is *deaf*: the fault is probably on its side.
+If all brokers fall silent together, the fault is probably on the controller's side.
 Fencing would shrink every ISR to one member, and no broker could take over. So no lease expires for
 up to LONGER_MAX leases, and all leases restart when the first broker is heard again.
 """
@@ -29,13 +29,13 @@ from controller.timeouts import MARGIN, UsualDelay
 PING_AFTER_MS: Final = 250
 """A broker is pinged after this time without a sign of life."""
 LONGER_MAX: Final = 3
-"""A time-out grows to at most this many leases. Three default leases equal Kafka's session time-out
-of 9 s.
+"""A time-out grows to at most this many times the duration of a lease. Three default leases equal
+Kafka's session time-out of 9 s.
 """
 
 
 class Expiry(Enum):
-    """Why a lease expired, in the words of the log."""
+    """Why a lease expired. The value is the text that is logged."""
 
     NO_HEARTBEAT = "sent no heartbeat"
     NO_PONG = "is silent"
@@ -111,7 +111,7 @@ class Leases:
             lease.renewed_at_ms, lease.pinged_at_ms = now_ms, None
             lease.alive_at_ms = now_ms + self._lease_ms
 
-    # ---- who is heard
+    # ---- which brokers respond
 
     @property
     def is_deaf(self) -> bool:
@@ -202,8 +202,8 @@ class Leases:
         return [] if found and self._doubts_itself(now_ms) else found
 
     def _doubts_itself(self, now_ms: int) -> bool:
-        """Return whether all of several brokers are silent, and this controller still waits to hear
-        one of them.
+        """Return whether to postpone fencing, because all of two or more brokers are silent and
+        this controller may be the one that is cut off.
         """
         if self._deaf_until_ms is None:
             if len(self._leases) < 2 or any(self.is_heard(key, now_ms) for key in self._leases):
@@ -222,6 +222,6 @@ class Leases:
         if since_ms is None or now_ms - since_ms < least_ms:
             return False
         return all(
-            now_ms - since_ms >= one.timeout_ms(now_ms, least_ms, LONGER_MAX * self._lease_ms)
-            for one in (delay, self._own_delay)
+            now_ms - since_ms >= usual.timeout_ms(now_ms, least_ms, LONGER_MAX * self._lease_ms)
+            for usual in (delay, self._own_delay)
         )

@@ -28,7 +28,7 @@ for a moment, until its previous process is fenced.
 """
 REPORTED_FOR_MS: Final = 60_000
 UNHEARD: Final = ", unless the first has ended and its lease has not"
-"""The end of the message for a refusal that lasts at most one lease, however long a lease is."""
+"""Ends the refusal's message if the registered broker has no session, and so may be dead."""
 UNKNOWN_QUORUM_STEPS: Final = (
     manual_step(Action.MOUNT_DISK, "start the controllers with their old metadata folders"),
     *recovery_steps(None, "if those are lost"),
@@ -67,7 +67,8 @@ def check_id_is_free(
         is_alive = was_heard or not before.fenced
     else:
         is_restart = address == (command.internal_host, command.internal_port) and (
-            {one.directory_id for one in command.directories} == set(before.directory_ids)
+            {directory.directory_id for directory in command.directories}
+            == set(before.directory_ids)
         )
         is_alive = before.active and not is_restart
     if is_alive:
@@ -92,7 +93,7 @@ def check_data_is_known(
     broker_id = command.broker_id
     before = state.brokers.get(broker_id)
     known = set(() if before is None else before.directory_ids)
-    knows_a_directory = any(one.directory_id in known for one in command.directories)
+    knows_a_directory = any(directory.directory_id in known for directory in command.directories)
     if not knows_a_directory and not any(
         topic_id in state.topics or topic_id in state.deleted_topics for topic_id in topic_ids
     ):
@@ -101,7 +102,7 @@ def check_data_is_known(
             f"the controllers know neither the log directories of broker {broker_id} nor the "
             "topics in them, so their metadata is new or belongs to another cluster",
         )
-    last_epoch = max(one.broker_epoch for one in command.directories)
+    last_epoch = max(directory.broker_epoch for directory in command.directories)
     if last_epoch > offset:
         raise ProtocolError(
             ErrorCode.LOG_DIR_NOT_FOUND,
@@ -138,7 +139,7 @@ def problem_of(refusal: ProtocolError) -> Problem | None:
 
 
 class RefusedRegistrations:
-    """The recent refusals, for operators who ask the cluster and not the refused node."""
+    """Remembers recently refused registrations, so that the cluster's status can report them."""
 
     def __init__(self) -> None:
         self._recent: dict[Uuid, tuple[Problem, int, int]] = {}

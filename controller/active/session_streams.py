@@ -55,7 +55,7 @@ class SessionStreams:
         self._time = time
         self._clock = clock
         self._turn = asyncio.Lock()
-        """Sessions with much to send take turns, so that a turn of the loop serves one of them."""
+        """Limits large sends to one session per iteration of the event loop."""
 
     async def run(self) -> None:
         """Wake every stream whenever the metadata changes, until cancelled."""

@@ -43,8 +43,7 @@ class BrokerSession:
         self.broker_epoch = broker_epoch
         self.applied_offset = applied_offset
         self.known_offset = applied_offset
-        """The offset up to which the broker has applied the handovers, or has given up its
-        confirmation.
+        """The metadata offset up to which the broker knows of the leaderships that it has lost.
         """
         self.unconfirmed: deque[Heartbeat] = deque(maxlen=UNCONFIRMED_MAX)
         self.ready = False

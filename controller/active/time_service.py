@@ -55,7 +55,11 @@ class TimeService:
         # of the majority.
         if (known := clock.time()) is not None and known.has_majority:
             self.keeper.on_confirmed(clock.now_ms(), known)
-        self._heard = {one: found for one, found in others.items() if found is not None}
+        self._heard = {
+            voter_id: timestamp_ms
+            for voter_id, timestamp_ms in others.items()
+            if timestamp_ms is not None
+        }
         self._heard[self._node_id] = clock.machine.timestamp_ms()
         time = self.keeper.on_clocks(
             clock.now_ms(),
@@ -77,7 +81,7 @@ class TimeService:
         return pb.ClusterTime(**time._asdict(), voter_offsets_ms=offsets_ms)
 
     def confirm(self, jump_ms: int) -> bool:
-        """Accept a jump of the clock, which ends the wait.
+        """Accept a jump of the clock at once, because an operator has confirmed it.
 
         Returns False if the current jump differs from `jump_ms`, which the operator has seen.
         """

@@ -1,4 +1,4 @@
-"""Decides the cluster's time from the voters' wall clocks, so that no single clock deletes.
+"""Decides the cluster's time from the voters' wall clocks, so that one wrong clock deletes no data.
 
     the clocks that this voter hears                 the cluster's time
     a majority of two or more agrees                 is theirs at once, also after a jump
@@ -19,7 +19,7 @@ from typing import Final
 from ottla.core.clock import TOLERANCE_MS, ClusterTime
 
 JUMP_PER_WAIT: Final = 24
-"""The wait is an hour for each day of a jump."""
+"""A clock jump is accepted after its size divided by this: an hour for each day."""
 WAIT_MS_MAX: Final = 24 * 3_600_000
 RESTART_MS_MAX: Final = 300_000
 """After a start, a clock is accepted if it is at most this far ahead of the stored time."""
@@ -55,7 +55,9 @@ class Timekeeper:
             if last - first <= TOLERANCE_MS
         ]
         if not agreed and before.has_majority and voter_count > 1:
-            agreed = [one for one in clocks if abs(one - expected_ms) <= TOLERANCE_MS][:1]
+            agreed = [
+                clock_ms for clock_ms in clocks if abs(clock_ms - expected_ms) <= TOLERANCE_MS
+            ][:1]
         jump_ms = clocks[0] - expected_ms
         waited_ms = elapsed_ms if is_active else 0
         wait_ms = before.wait_ms - waited_ms if before.wait_ms else 0

@@ -100,7 +100,9 @@ class VoterWatch:
                 text = "compare metadata.log.dir with the directories in the quorum's description"
                 step = manual_step(Action.INVESTIGATE, text, node_ids=[self._node_id])
                 return Problem.with_steps(ProblemKind.NOT_A_VOTER, why, step)
-        named = ", ".join(f"{one} ({why})" if why else str(one) for one, why in silent.items())
+        named = ", ".join(
+            f"{voter_id} ({why})" if why else str(voter_id) for voter_id, why in silent.items()
+        )
         return Problem.with_steps(
             ProblemKind.NO_QUORUM,
             f"the quorum has no leader, and these voters do not respond: {named}",

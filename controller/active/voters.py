@@ -55,18 +55,20 @@ class VoterCalls:
         """Return host:port of the internal listener of each voter that was added with such an
         address.
         """
-        return [] if self._admin is None else [str(one) for one in self._admin.controllers()]
+        return (
+            [] if self._admin is None else [str(address) for address in self._admin.controllers()]
+        )
 
     async def describe(self, request: pb.DescribeQuorumRequest) -> pb.DescribeQuorumResponse:
         try:
             admin = self._check_caller(request.cluster_id)
-            found = await admin.describe(bounded_timeout(request.timeout_ms))
-            if found.leader_id is None or self._active.controller_epoch is None:
+            description = await admin.describe(bounded_timeout(request.timeout_ms))
+            if description.leader_id is None or self._active.controller_epoch is None:
                 raise self._active.not_controller()
         except (ProtocolError, TimeoutError) as error:
             code, message, _ = self._failure(error)
             return pb.DescribeQuorumResponse(error_code=code, message=message)
-        return self._respond(found, found.leader_id, admin.voter_software())
+        return self._respond(description, description.leader_id, admin.voter_software())
 
     async def add(self, request: pb.AddVoterRequest) -> pb.ChangeVotersResponse:
         try:
@@ -97,8 +99,8 @@ class VoterCalls:
         node_id = request.node_id
         try:
             admin = self._check_caller(request.cluster_id)
-            found = await admin.describe(bounded_timeout(request.timeout_ms))
-            if node_id in found.voter_set:
+            description = await admin.describe(bounded_timeout(request.timeout_ms))
+            if node_id in description.voter_set:
                 raise ProtocolError(
                     ErrorCode.INVALID_REQUEST,
                     f"controller {node_id} is a voter: remove it from the quorum with "
@@ -138,35 +140,41 @@ class VoterCalls:
                 return ErrorCode.REQUEST_TIMED_OUT, f"the outcome is unknown: {error}", True
 
     def _respond(
-        self, found: QuorumDescription, leader_id: int, software: Mapping[int, Software | None]
+        self,
+        description: QuorumDescription,
+        leader_id: int,
+        software: Mapping[int, Software | None],
     ) -> pb.DescribeQuorumResponse:
-        voters = found.voter_set
+        voters = description.voter_set
         return pb.DescribeQuorumResponse(
             leader_id=leader_id,
-            leader_epoch=found.term,
-            high_watermark=found.high_watermark,
-            voters=[_replica(one, software.get(one.node_id)) for one in found.voters],
+            leader_epoch=description.term,
+            high_watermark=description.high_watermark,
+            voters=[_replica(voter, software.get(voter.node_id)) for voter in description.voters],
             observers=[
-                *(_replica(one) for one in found.observers),
-                *self._brokers(found),
+                *(_replica(observer) for observer in description.observers),
+                *self._brokers(description),
             ],
             nodes=[
                 pb.QuorumNode(
-                    node_id=one,
-                    raft=_address_message(voters.voters[one].raft),
-                    internal=_address_message(voters.voters[one].internal),
+                    node_id=voter_id,
+                    raft=_address_message(voters.voters[voter_id].raft),
+                    internal=_address_message(voters.voters[voter_id].internal),
                 )
-                for one in voters.ids
+                for voter_id in voters.ids
             ],
         )
 
-    def _brokers(self, found: QuorumDescription) -> list[pb.QuorumReplica]:
+    def _brokers(self, description: QuorumDescription) -> list[pb.QuorumReplica]:
         """Return the brokers that are not voters, each with the offset that it has applied.
 
         Brokers do not receive entries that change nothing, so a broker with all changes is shown at
         the quorum's high watermark.
         """
-        known = {*found.voter_set.ids, *(one.node_id for one in found.observers)}
+        known = {
+            *description.voter_set.ids,
+            *(observer.node_id for observer in description.observers),
+        }
         behind = {session.broker_id for session in self._sessions.behind(self._image.offset)}
         return [
             pb.QuorumReplica(
@@ -174,10 +182,10 @@ class VoterCalls:
                 directory_id=NIL_UUID,
                 log_end_offset=session.applied_offset + 1
                 if session.broker_id in behind
-                else found.high_watermark,
+                else description.high_watermark,
                 silent_ms=0,
             )
-            for session in sorted(self._sessions.all(), key=lambda one: one.broker_id)
+            for session in sorted(self._sessions.all(), key=lambda session: session.broker_id)
             if session.broker_id not in known
         ]
 
@@ -191,7 +199,7 @@ def _check_voter(node_id: int, node: VoterNode) -> None:
         fault = "the directory id of a voter is needed: its node logs it when it starts with --join"
     elif node.raft is None:
         fault = "the address of the voter's raft.listener is needed"
-    for host, port in (one for one in (node.raft, node.internal) if one):
+    for host, port in (address for address in (node.raft, node.internal) if address):
         if len(host.encode()) > HOST_BYTES_MAX or not 1 <= port <= 65535:
             fault = f"{host[:40]}:{port} is not an address"
     if fault:
@@ -203,12 +211,12 @@ def bounded_timeout(timeout_ms: int) -> int:
     return min(timeout_ms or TIMEOUT_MS_MAX, TIMEOUT_MS_MAX)
 
 
-def _replica(one: QuorumReplica, software: Software | None = None) -> pb.QuorumReplica:
+def _replica(replica: QuorumReplica, software: Software | None = None) -> pb.QuorumReplica:
     return pb.QuorumReplica(
-        node_id=one.node_id,
-        directory_id=one.directory_id or NIL_UUID,
-        log_end_offset=one.log_end_offset,
-        silent_ms=one.silent_ms,
+        node_id=replica.node_id,
+        directory_id=replica.directory_id or NIL_UUID,
+        log_end_offset=replica.log_end_offset,
+        silent_ms=replica.silent_ms,
         software=None if software is None else software.message(),
     )
 

@@ -86,13 +86,15 @@ def _room(state: ClusterState, accounts_max: int) -> list[Record]:
     """
     if len(state.accounts) < accounts_max:
         return []
-    lifted = [one for one in state.accounts.values() if not (one.is_blocked or one.groups)]
+    lifted = [
+        account for account in state.accounts.values() if not (account.is_blocked or account.groups)
+    ]
     if not lifted:
         raise ProtocolError(
             ErrorCode.POLICY_VIOLATION,
             f"{accounts_max} users have groups or are cut off, which is the limit",
         )
-    return [Account(min(lifted, key=lambda one: one.cut_off_timestamp_ms).principal)]
+    return [Account(min(lifted, key=lambda account: account.cut_off_timestamp_ms).principal)]
 
 
 def check_change(command: pb.AlterAccount) -> None:

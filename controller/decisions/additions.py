@@ -1,4 +1,4 @@
-"""What the active controller adds to a command before it proposes the command.
+"""Completes a command with the values that only the active controller knows, before proposing it.
 
 Every controller decides a committed command by itself, and all of them must decide alike. So a
 command contains everything that is not deterministic (ids, seeds, times), and everything that only

@@ -114,7 +114,9 @@ def restore_topics(state: ClusterState, command: pb.RestoreTopics) -> Decision:
     for record in creation.records:
         if isinstance(record, PartitionsChanged):
             epoch = leader_epochs[record.topic_id]
-            partitions = tuple(replace(one, leader_epoch=epoch) for one in record.partitions)
+            partitions = tuple(
+                replace(partition, leader_epoch=epoch) for partition in record.partitions
+            )
             records.append(PartitionsChanged(record.topic_id, partitions))
         else:
             records.append(record)
@@ -179,7 +181,9 @@ def finish_restores(state: ClusterState, command: pb.RestoredTopics) -> Decision
     """
     check_level(state)
     restores = _restores(state, command)
-    return Decision(pb.Result(), [_finished(one) for one in restores if not one.is_finished])
+    return Decision(
+        pb.Result(), [_finished(restore) for restore in restores if not restore.is_finished]
+    )
 
 
 def release_restores(state: ClusterState, command: pb.RestoredTopics) -> Decision:

@@ -38,9 +38,7 @@ REGISTRATION_BYTES_MAX: Final = 1 << 20
 
 
 def at_most(items: str, called: str = "") -> Callable[[Any], None]:
-    """Return the check for a command that is limited by the length of its repeated field
-    `items`.
-    """
+    """Return a function that checks the length of a command's repeated field `items`."""
     return lambda command: check_count(getattr(command, items), called or items)
 
 

@@ -90,9 +90,11 @@ def take_office(state: ClusterState, position: Position, command: pb.TakeOffice)
                 records.append(FeatureChanged(NODE_NAMES_FEATURE, 1))
             records += [
                 ScramCredentialChanged(
-                    one.user, ScramMechanism(one.mechanism), scram_credential_from_message(one)
+                    credential.user,
+                    ScramMechanism(credential.mechanism),
+                    scram_credential_from_message(credential),
                 )
-                for one in command.first_credentials
+                for credential in command.first_credentials
             ]
     active = ControllerInOffice(
         command.controller_id,
@@ -100,15 +102,18 @@ def take_office(state: ClusterState, position: Position, command: pb.TakeOffice)
         max(1, command.default_min_insync_replicas),
         command.default_unclean_leader_election,
     )
-    own = {name: state.configs.get((TOPIC, name), {}) for name in state.topic_ids}
+    topic_configs = {name: state.configs.get((TOPIC, name), {}) for name in state.topic_ids}
     if command.keeps_min_insync_replicas and rules_of(state) >= Level.KEPT_MIN_ISR:
         for name in _topics_that_keep_their_minimum(state, active.default_min_insync_replicas):
-            own[name] = {**own[name], MIN_INSYNC_REPLICAS: str(state.default_min_insync_replicas)}
-            records.append(ConfigsChanged(TOPIC, name, own[name]))
+            topic_configs[name] = {
+                **topic_configs[name],
+                MIN_INSYNC_REPLICAS: str(state.default_min_insync_replicas),
+            }
+            records.append(ConfigsChanged(TOPIC, name, topic_configs[name]))
     records.append(active)
     # Replicas that are eligible because the high watermark could not advance lose this eligibility
     # if the new defaults let it advance again.
-    records += elections_by(state, own=own, defaults=active.election_defaults())
+    records += elections_by(state, topic_configs=topic_configs, defaults=active.election_defaults())
     return Decision(pb.Result(), records)
 
 
@@ -117,16 +122,16 @@ def _topics_that_keep_their_minimum(state: ClusterState, new_default: int) -> li
     `new_default`.
     """
     old_default = state.default_min_insync_replicas
-    of_all = state.configs.get((BROKER, ALL_BROKERS), {})
-    if new_default <= old_default or MIN_INSYNC_REPLICAS in of_all:
+    cluster_configs = state.configs.get((BROKER, ALL_BROKERS), {})
+    if new_default <= old_default or MIN_INSYNC_REPLICAS in cluster_configs:
         return []
     return sorted(
         topic.name
         for topic in state.topics.values()
         if MIN_INSYNC_REPLICAS not in state.configs.get((TOPIC, topic.name), {})
         and any(
-            old_default < len(one.replicas) - len(one.adding_replicas) <= new_default
-            for one in topic.partitions
+            old_default < len(partition.replicas) - len(partition.adding_replicas) <= new_default
+            for partition in topic.partitions
         )
     )
 
@@ -229,8 +234,8 @@ def _may_have_lost(before: BrokerRegistration | None, command: pb.RegisterBroker
     ):
         return True
     # Nobody knows what a missing directory contained.
-    there = {directory.directory_id for directory in command.directories}
-    return not there.issuperset(before.directory_ids)
+    present = {directory.directory_id for directory in command.directories}
+    return not present.issuperset(before.directory_ids)
 
 
 def _check_registration(state: ClusterState, command: pb.RegisterBroker) -> None:
@@ -313,7 +318,11 @@ def check_unregistration(state: ClusterState, broker_id: int) -> None:
             ErrorCode.INVALID_REQUEST,
             f"broker {broker_id} is alive: stop it first, then unregister it",
         )
-    needed = [one for one in state.partitions() if may_have_only_copy(state, one, broker_id)]
+    needed = [
+        partition
+        for partition in state.partitions()
+        if may_have_only_copy(state, partition, broker_id)
+    ]
     if needed and rules_of(state) >= Level.PROOFS:
         names = named("partition", sorted(map(state.partition_name, needed)))
         raise ProtocolError(
@@ -334,9 +343,11 @@ def _ways_out(state: ClusterState, broker_id: int) -> list[Step]:
 
 
 def replacement_step(state: ClusterState, broker_id: int) -> Step:
-    """Return the step that replaces a stopped broker, which needs no other broker."""
+    """Return the operator's step of starting a new node with the id of a stopped broker."""
     text = f"start a node with node.id={broker_id} on an empty disk"
-    is_needed = any(may_have_only_copy(state, one, broker_id) for one in state.partitions())
+    is_needed = any(
+        may_have_only_copy(state, partition, broker_id) for partition in state.partitions()
+    )
     if is_needed:
         text += ", which lacks the records that only the old disks have"
     return manual_step(Action.REPLACE_NODE, text, node_ids=[broker_id], loses_records=is_needed)

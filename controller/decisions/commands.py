@@ -1,9 +1,9 @@
 """The table of commands, and the function that decides one. Pure.
 
-A command is a field of `Command` in proto/metadata.proto; the row has the name of that field. It
-defines who may send the command, which function decides it, its size limits (bounds.py), and what
-the active controller adds to it (additions.py). docs/internals/contributing.md describes how to add
-one.
+A command is a field of `Command` in proto/metadata.proto; its entry has the name of that field. The
+entry defines who may send the command, which function decides it, its size limits (bounds.py), and
+what the active controller adds to it (additions.py). docs/internals/contributing.md describes how
+to add one.
 """
 
 from __future__ import annotations
@@ -73,7 +73,7 @@ class Sender(Enum):
 
 @dataclass(frozen=True, slots=True)
 class CommandKind(Generic[Message]):
-    """One row of COMMANDS. `Message` is the type of the command's field."""
+    """One entry of COMMANDS. `Message` is the type of the command's field."""
 
     sender: Sender
     decide: Callable[..., Decision]
@@ -248,7 +248,7 @@ def _decide(state: ClusterState, index: int, command: pb.Command) -> Decision:
         )
     if kind is None:
         raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, "this version does not know the command")
-    row, message = COMMANDS[kind], getattr(command, kind)
-    if row.by_position:
-        return row.decide(state, Position(index, command.controller_epoch), message)
-    return row.decide(state, message)
+    entry, message = COMMANDS[kind], getattr(command, kind)
+    if entry.by_position:
+        return entry.decide(state, Position(index, command.controller_epoch), message)
+    return entry.decide(state, message)

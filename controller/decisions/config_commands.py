@@ -118,9 +118,9 @@ def alter_configs(state: ClusterState, command: pb.AlterConfigs) -> Decision:
         return Decision(pb.Result())
     records: list[Record] = [ConfigsChanged(*key, after)]
     if command.resource_type == TOPIC:
-        records += elections_by(state, own={command.resource_name: after})
+        records += elections_by(state, topic_configs={command.resource_name: after})
     elif key == (BROKER, ALL_BROKERS):
-        records += elections_by(state, of_all=after)
+        records += elections_by(state, cluster_configs=after)
     elif command.resource_type == BROKER and is_demoted(after) != is_demoted(before):
         records += _elections_after_demotion(state, int(command.resource_name))
     return Decision(pb.Result(), records)
@@ -162,24 +162,26 @@ def _elections_after_demotion(state: ClusterState, broker_id: int) -> list[Recor
 def elections_by(
     state: ClusterState,
     *,
-    own: Mapping[str, Values] | None = None,
-    of_all: Values | None = None,
+    topic_configs: Mapping[str, Values] | None = None,
+    cluster_configs: Values | None = None,
     defaults: Values | None = None,
 ) -> list[Record]:
     """Return the records that elect leaders again where settings change who may lead a partition.
 
-    The arguments are the new values: `own` by topic, `of_all` for all brokers, `defaults` of the
-    active controller. None means that they stay the same.
+    The arguments are the new values: `topic_configs` by topic, `cluster_configs` for all brokers,
+    `defaults` of the active controller. None means that they stay the same.
     """
-    of_all = state.configs.get((BROKER, ALL_BROKERS), {}) if of_all is None else of_all
+    cluster_configs = (
+        state.configs.get((BROKER, ALL_BROKERS), {}) if cluster_configs is None else cluster_configs
+    )
     defaults = state.election_defaults() if defaults is None else defaults
     electorate = Electorate.of(state)
     records: list[Record] = []
     for topic in state.topics.values():
-        if own is not None and topic.name not in own:
+        if topic_configs is not None and topic.name not in topic_configs:
             continue
-        values = (own or {}).get(topic.name, state.configs.get((TOPIC, topic.name), {}))
-        rules = _rules(state, {**defaults, **of_all, **values})
+        values = (topic_configs or {}).get(topic.name, state.configs.get((TOPIC, topic.name), {}))
+        rules = _rules(state, {**defaults, **cluster_configs, **values})
         if rules != ElectionRules.of(state, topic.name):
             records += topic_changes(
                 state,
@@ -250,9 +252,9 @@ def _resource(state: ClusterState, kind: str, name: str) -> _Resource:
             )
 
 
-def _check_count(state: ClusterState, kind: str, name: str, most: int, told: str) -> None:
-    if (kind, name) not in state.configs and sum(k == kind for k, _ in state.configs) >= most:
-        raise ProtocolError(ErrorCode.POLICY_VIOLATION, f"{most} {told}")
+def _check_count(state: ClusterState, kind: str, name: str, count_max: int, message: str) -> None:
+    if (kind, name) not in state.configs and sum(k == kind for k, _ in state.configs) >= count_max:
+        raise ProtocolError(ErrorCode.POLICY_VIOLATION, f"{count_max} {message}")
 
 
 def _subscription_fault(values: Values) -> str | None:
@@ -333,10 +335,10 @@ def _changed_list(
     spec = resource.specs.get(change.key)
     if spec is not None:
         _check_list(spec)
-    of_all = state.configs.get((BROKER, ALL_BROKERS), {})
+    cluster_configs = state.configs.get((BROKER, ALL_BROKERS), {})
     default = change.list_default
     if spec is not None:
-        default = of_all.get(spec.broker_setting or spec.name, default)
+        default = cluster_configs.get(spec.broker_setting or spec.name, default)
     entries = split_list(values.get(change.key, default))
     named = split_list(change.value)
     if change.operation == pb.CONFIG_OPERATION_APPEND:

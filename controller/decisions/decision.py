@@ -73,7 +73,7 @@ _kind_of: Final = attrgetter(
 class _OncePerKind:
     """Decides a change once for all partitions that differ only in identity and epochs.
 
-    A broker has thousands of partitions, but few kinds of them. Speed matters, because the quorum's
+    A broker has thousands of partitions, but most are alike. Speed matters, because the quorum's
     thread sends no heartbeat while it elects their leaders.
     """
 

@@ -84,7 +84,7 @@ def delete_topics(state: ClusterState, command: pb.DeleteTopics) -> Decision:
             response.message = error.message or ""
         else:
             changes[topic.topic_id] = [*_deletion(state, topic, command)]
-    records = [record for some in changes.values() for record in some]
+    records = [record for topic_records in changes.values() for record in topic_records]
     added = len(changes.keys() - state.deleted_topics.keys())
     return Decision(result, [*records, *_forgotten(state, added)])
 
@@ -132,10 +132,14 @@ def _deletion(
     yield TopicRemoved(topic.topic_id)
     if rules_of(state) < Level.DELETED_TOPICS:
         return
-    broker_ids = sorted({replica for one in topic.partitions for replica in one.replicas})
+    broker_ids = sorted(
+        {replica for partition in topic.partitions for replica in partition.replicas}
+    )
     deleted = DeletedTopic(topic.topic_id, topic.name, tuple(broker_ids))
     if rules_of(state) >= Level.CONTINUED_EPOCHS:
-        deleted = replace(deleted, leader_epoch=max(one.leader_epoch for one in topic.partitions))
+        deleted = replace(
+            deleted, leader_epoch=max(partition.leader_epoch for partition in topic.partitions)
+        )
     if command.undelete_ms <= 0:
         yield deleted
         return
@@ -223,8 +227,10 @@ def undelete_topic(state: ClusterState, command: pb.UndeleteTopic) -> Decision:
     _check_name(state, deleted, name)
     first_epoch = first_leader_epochs(state, undeleted=deleted).get(name, 0)
     partitions = [
-        replace(one, leader_epoch=max(one.leader_epoch, first_epoch))
-        for one in _elected(state, name, state.deleted_partitions[topic_id], deleted.undeletion)
+        replace(partition, leader_epoch=max(partition.leader_epoch, first_epoch))
+        for partition in _elected(
+            state, name, state.deleted_partitions[topic_id], deleted.undeletion
+        )
     ]
     records: list[Record] = [
         DeletedTopicForgotten(topic_id),

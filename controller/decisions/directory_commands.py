@@ -53,7 +53,7 @@ def planned_directories(
         return []
     added = state.brokers.keys() & {*after.replicas} - {*before.replicas}
     return [
-        ReplicaDirectory(after.topic_id, after.index, b, one.directory_id, is_planned=True)
-        for one in planned
-        if (b := one.broker_id) in added and one.directory_id in state.brokers[b].directory_ids
+        ReplicaDirectory(after.topic_id, after.index, b, plan.directory_id, is_planned=True)
+        for plan in planned
+        if (b := plan.broker_id) in added and plan.directory_id in state.brokers[b].directory_ids
     ]

@@ -65,7 +65,10 @@ def elect_leaders(state: ClusterState, command: pb.ElectLeaders) -> Decision:
             changed.setdefault(after.topic_id, {})[after.index] = after
     return Decision(
         result,
-        [PartitionsChanged(topic_id, tuple(done.values())) for topic_id, done in changed.items()],
+        [
+            PartitionsChanged(topic_id, tuple(partitions.values()))
+            for topic_id, partitions in changed.items()
+        ],
     )
 
 
@@ -84,11 +87,11 @@ def _led(
     unclean: bool,
 ) -> PartitionMetadata:
     rules = ElectionRules.of(state, topic)
-    where = f"{topic}-{before.index}"
+    partition_name = f"{topic}-{before.index}"
     if unclean:
         if before.leader_id is not None:
             raise ProtocolError(
-                ErrorCode.ELECTION_NOT_NEEDED, f"broker {before.leader_id} leads {where}"
+                ErrorCode.ELECTION_NOT_NEEDED, f"broker {before.leader_id} leads {partition_name}"
             )
         if rules_of(state) >= Level.UNMATCHED_REPLICAS:
             rules = replace(rules, unclean_allowed=False, loss_accepted=True)
@@ -102,26 +105,27 @@ def _led(
         if after.leader_id is None:
             raise ProtocolError(
                 ErrorCode.ELIGIBLE_LEADERS_NOT_AVAILABLE,
-                f"none of the replicas {list(before.replicas)} of {where} is live and able to lead",
+                f"none of the replicas {list(before.replicas)} of {partition_name} is live "
+                "and able to lead",
             )
         return after
     preferred = preferred_leader(before, electorate.demoted)
     if before.leader_id == preferred:
         raise ProtocolError(
-            ErrorCode.ELECTION_NOT_NEEDED, f"broker {preferred} leads {where} already"
+            ErrorCode.ELECTION_NOT_NEEDED, f"broker {preferred} leads {partition_name} already"
         )
     after = elect(before, electorate, rules, prefer_first=True)
     if after.leader_id != preferred:
         raise ProtocolError(
             ErrorCode.PREFERRED_LEADER_NOT_AVAILABLE,
             f"The preferred leader was not available. Broker {preferred} is not in sync for "
-            f"{where}",
+            f"{partition_name}",
         )
     return after
 
 
 def _all_are_damaged(partition: PartitionMetadata, electorate: Electorate) -> bool:
-    """Return whether every replica that may have had all records is alive and cannot serve."""
+    """Return whether every last-known eligible replica is offline on a live broker."""
     return awaits_log_ends(partition) and all(
         electorate.is_active(r) and r in partition.offline_replicas
         for r in partition.last_known_elr

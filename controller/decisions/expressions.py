@@ -25,8 +25,8 @@ def compile_expression(text: str) -> Any:
         return re2.compile(text, options=_OPTIONS)
     except re2.error as error:
         reason = error.args[0] if error.args else b""
-        told = reason.decode("utf-8", "replace") if isinstance(reason, bytes) else str(reason)
-        raise ValueError(told) from None
+        message = reason.decode("utf-8", "replace") if isinstance(reason, bytes) else str(reason)
+        raise ValueError(message) from None
 
 
 # The setting `match` of a subscription to client metrics, in RE2's syntax. Pure.

@@ -28,7 +28,7 @@ class Feature:
     level_default: int
     """The level until somebody changes it."""
     fixed: bool = False
-    """Whether the level cannot be changed, because it only tells which protocol applies."""
+    """Whether the level cannot be changed, because it only reports which protocol applies."""
 
 
 FEATURES: Final[Mapping[str, Feature]] = {

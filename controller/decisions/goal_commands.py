@@ -24,7 +24,8 @@ from ottla.core.identifiers import Uuid
 
 
 def pursue_goals(state: ClusterState, command: pb.PursueGoals) -> Decision:
-    """Make the changes whose premises still hold. The result names the partitions that move.
+    """Apply the planned goals and moves that are still valid. The result names the partitions that
+    move.
 
     The command was planned on earlier metadata. A user may have reassigned a partition, created a
     topic or paused healing since. Raises the retriable REQUEST_TIMED_OUT if the goals have changed.
@@ -48,15 +49,23 @@ def unfinished_partitions(state: ClusterState, goal: Goal) -> list[PartitionMeta
     """
     if goal.topic_id is not None:
         return [
-            one
-            for one in state.topics[goal.topic_id].partitions
-            if len(one.replicas) != goal.replication_factor or one.is_reassigning
+            partition
+            for partition in state.topics[goal.topic_id].partitions
+            if len(partition.replicas) != goal.replication_factor or partition.is_reassigning
         ]
     if goal.kind is GoalKind.FILL:
-        return [one for one in state.partitions() if goal.broker_id in one.adding_replicas]
+        return [
+            partition
+            for partition in state.partitions()
+            if goal.broker_id in partition.adding_replicas
+        ]
     if goal.kind is GoalKind.REBALANCE:
-        return [one for one in state.partitions() if one.move_reason is MoveReason.REBALANCE]
-    return [one for one in state.partitions() if goal.broker_id in one.replicas]
+        return [
+            partition
+            for partition in state.partitions()
+            if partition.move_reason is MoveReason.REBALANCE
+        ]
+    return [partition for partition in state.partitions() if goal.broker_id in partition.replicas]
 
 
 def _goal_records(state: ClusterState, goal: Goal) -> Iterable[Record]:

@@ -168,11 +168,11 @@ def _changed_topic(
     if is_mirrored != was_mirrored:
         raised = (
             replace(
-                one,
-                leader_epoch=max(one.leader_epoch + 1, command.leader_epoch_min),
-                partition_epoch=one.partition_epoch + 1,
+                partition,
+                leader_epoch=max(partition.leader_epoch + 1, command.leader_epoch_min),
+                partition_epoch=partition.partition_epoch + 1,
             )
-            for one in topic.partitions
+            for partition in topic.partitions
         )
         yield from partition_records(topic.topic_id, raised)
 
@@ -185,14 +185,14 @@ def delete_link(state: ClusterState, command: pb.DeleteMirrorLink) -> Decision:
     """
     check_level(state)
     name = link_named(state, command.name).name
-    if count := sum(state.is_mirrored(one.topic_id) for one in state.topics_of_link(name)):
+    if count := sum(state.is_mirrored(topic.topic_id) for topic in state.topics_of_link(name)):
         raise ProtocolError(
             ErrorCode.POLICY_VIOLATION,
             f"the mirror '{name}' still has read-only topics, {count} in all: open them for writes "
             f"with 'ottla mirror promote {name}' or 'ottla mirror failover {name}', or pause the "
             "mirror and delete them",
         )
-    topic_ids = [one.topic_id for one in state.mirrored_topics.values() if one.link == name]
+    topic_ids = [topic.topic_id for topic in state.mirrored_topics.values() if topic.link == name]
     return Decision(pb.Result(), [*map(MirroredTopicRemoved, topic_ids), MirrorLinkRemoved(name)])
 
 
@@ -226,14 +226,14 @@ def create_mirrored_topics(
     creation = create_topics(state, command.creation)
     if not creation.records:
         return creation
-    for one in creation.result.topics:
-        if not one.error_code and one.topic_id not in state.topics:
+    for created in creation.result.topics:
+        if not created.error_code and created.topic_id not in state.topics:
             records.append(
                 MirroredTopic(
-                    one.topic_id,
+                    created.topic_id,
                     command.link,
-                    sources[one.topic_id].topic_id,
-                    notes=dict(sources[one.topic_id].notes),
+                    sources[created.topic_id].topic_id,
+                    notes=dict(sources[created.topic_id].notes),
                     revision=position.index,
                     since_timestamp_ms=command.timestamp_ms,
                 )
@@ -320,7 +320,9 @@ def _beginning_at(leader_epochs: dict[Uuid, int], records: Iterable[Record]) -> 
     for record in records:
         if isinstance(record, PartitionsChanged):
             first = leader_epochs[record.topic_id]
-            partitions = tuple(replace(one, leader_epoch=first) for one in record.partitions)
+            partitions = tuple(
+                replace(partition, leader_epoch=first) for partition in record.partitions
+            )
             record = PartitionsChanged(record.topic_id, partitions)
         yield record
 
@@ -353,12 +355,12 @@ def _changed_meanwhile(what: str) -> ProtocolError:
 
 def check_change(command: pb.ChangeMirror) -> None:
     check_count(command.topics, "topics")
-    _check_sizes([command.link.ByteSize(), *(one.ByteSize() for one in command.topics)])
+    _check_sizes([command.link.ByteSize(), *(topic.ByteSize() for topic in command.topics)])
 
 
 def check_creation(command: pb.CreateMirroredTopics) -> None:
     check_new_topics(command.creation)
-    _check_sizes([one.ByteSize() for one in command.sources])
+    _check_sizes([source.ByteSize() for source in command.sources])
 
 
 def check_followed(command: pb.FollowTopics) -> None:

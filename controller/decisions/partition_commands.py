@@ -45,9 +45,9 @@ def alter_partitions(state: ClusterState, command: pb.AlterPartitions) -> Decisi
     changed: dict[Uuid, dict[int, PartitionMetadata]] = {}
     for wanted in command.partitions:
         response = result.partitions.add(topic_id=wanted.topic_id, index=wanted.index)
-        done = changed.setdefault(wanted.topic_id, {})
+        altered = changed.setdefault(wanted.topic_id, {})
         try:
-            if wanted.index in done:
+            if wanted.index in altered:
                 raise ProtocolError(
                     ErrorCode.INVALID_REQUEST, "the request names the partition twice"
                 )
@@ -56,7 +56,7 @@ def alter_partitions(state: ClusterState, command: pb.AlterPartitions) -> Decisi
             response.error_code = error.code
             response.message = error.message or ""
         else:
-            done[wanted.index] = after
+            altered[wanted.index] = after
             response.partition.CopyFrom(partition_message(after, with_topic=True))
     return Decision(result, records_of(changed))
 
@@ -171,28 +171,28 @@ def report_log_ends(state: ClusterState, command: pb.ReportLogEnds) -> Decision:
     broker = registered(state, command.broker_id, command.broker_epoch)
     electorate = Electorate.of(state)
     changed: dict[Uuid, dict[int, PartitionMetadata]] = {}
-    for told in command.partitions:
-        partition = state.partition(told.topic_id, told.index)
+    for report in command.partitions:
+        partition = state.partition(report.topic_id, report.index)
         if partition is None or broker.broker_id not in partition.replicas:
             continue
         if not awaits_log_ends(partition):
             continue
-        rules = ElectionRules.of(state, state.topics[told.topic_id].name)
+        rules = ElectionRules.of(state, state.topics[report.topic_id].name)
         end = LogEnd(
             broker.broker_id,
             broker.broker_epoch,
-            told.last_epoch,
-            told.log_end_offset,
-            told.is_unreadable,
+            report.last_epoch,
+            report.log_end_offset,
+            report.is_unreadable,
         )
         found = partition
-        if told.log_end_offset > 0:
-            found = with_log_in(partition, broker.broker_id, told.directory_id)
+        if report.log_end_offset > 0:
+            found = with_log_in(partition, broker.broker_id, report.directory_id)
         after = with_log_end(found, end, electorate, rules)
         if after is found is not partition:
             after = one_step_on(partition, found)
         if after is not partition:
-            changed.setdefault(told.topic_id, {})[told.index] = after
+            changed.setdefault(report.topic_id, {})[report.index] = after
     return Decision(pb.Result(), records_of(changed))
 
 
@@ -207,17 +207,17 @@ def report_replicas(state: ClusterState, command: pb.ReportReplicas) -> Decision
     electorate = Electorate.of(state)
     changed: dict[Uuid, dict[int, PartitionMetadata]] = {}
     seen: set[tuple[Uuid, int]] = set()
-    for told in command.partitions:
-        partition = state.partition(told.topic_id, told.index)
+    for report in command.partitions:
+        partition = state.partition(report.topic_id, report.index)
         if partition is None or broker.broker_id not in partition.replicas:
             continue
-        if (told.topic_id, told.index) in seen:
+        if (report.topic_id, report.index) in seen:
             continue
-        seen.add((told.topic_id, told.index))
-        rules = ElectionRules.of(state, state.topics[told.topic_id].name)
-        after = _with_replica_state(partition, broker.broker_id, told.state, electorate, rules)
+        seen.add((report.topic_id, report.index))
+        rules = ElectionRules.of(state, state.topics[report.topic_id].name)
+        after = _with_replica_state(partition, broker.broker_id, report.state, electorate, rules)
         if after is not partition:
-            changed.setdefault(told.topic_id, {})[told.index] = after
+            changed.setdefault(report.topic_id, {})[report.index] = after
     records = records_of(changed)
     if rules_of(state) >= Level.SET_ASIDE_FOLDERS and command.HasField("set_aside"):
         reported = with_reported_folders(broker, command.set_aside)

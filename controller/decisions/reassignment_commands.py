@@ -11,8 +11,8 @@ that ends it. It therefore continues under every controller, whichever nodes fai
 The reassignment ends when the added replicas are in sync (elections.py) and the others are removed
 (removal_commands.py). A second reassignment replaces the first. Its target is compared with the
 replicas that the partition had before the first one. Replicas that only the first one added are
-*abandoned*: they stop copying, and leave on proof, or at once below level 29. To cancel a
-reassignment is to reassign the partition to its original replicas.
+*abandoned*: they stop copying, and leave after a verification, or at once below level 29. To cancel
+a reassignment is to reassign the partition to its original replicas.
 """
 
 from __future__ import annotations

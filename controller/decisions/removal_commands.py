@@ -1,4 +1,4 @@
-"""The guard of all moves: a replica leaves its partition only on proof (SAFETY.md, rule 50). Pure.
+"""Removes a replica only once another is proven to have its records (SAFETY.md, rule 50). Pure.
 
 From level 29 on, only the commands of this module remove a replica. A reassignment, a cancellation
 or a goal merely lists it in `removing_replicas`. It is then *leaving*:

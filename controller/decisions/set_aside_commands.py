@@ -1,7 +1,7 @@
 """The folders that brokers have set aside with committed records (SAFETY.md, rule 60). Pure.
 
-After an unclean election, a replica renames its log and copies the leader's. The copy may then
-leave on proof, while the folder has the only copy of some records. From level 30 on, a broker's
+After an unclean election, a replica renames its log and copies the leader's. A move may then remove
+the copy, while the folder has the only copy of some records. From level 30 on, a broker's
 registration therefore lists such folders, also while the broker is stopped. The broker is not empty
 until an operator has deleted each of them, or has given it up.
 """
@@ -32,9 +32,11 @@ def with_reported_folders(
     The folders of a log directory that is offline or missing stay listed, since its disk may
     return.
     """
-    known = {replace(one, is_given_up=False): one for one in broker.set_aside}
-    reported = [known.get(one, one) for one in map(folder_from_message, report.folders)]
-    unseen = [one for one in broker.set_aside if one.directory_id not in report.directory_ids]
+    known = {replace(folder, is_given_up=False): folder for folder in broker.set_aside}
+    reported = [known.get(folder, folder) for folder in map(folder_from_message, report.folders)]
+    unseen = [
+        folder for folder in broker.set_aside if folder.directory_id not in report.directory_ids
+    ]
     folders = tuple(sorted({*reported, *unseen}))
     return broker if folders == broker.set_aside else replace(broker, set_aside=folders)
 
@@ -45,14 +47,19 @@ def give_up_folders(state: ClusterState, command: pb.GiveUpFolders) -> Decision:
     if broker is None:
         return Decision(pb.Result())
     named = set(map(folder_from_message, command.folders))
-    folders = (replace(one, is_given_up=True) if one in named else one for one in broker.set_aside)
+    folders = (
+        replace(folder, is_given_up=True) if folder in named else folder
+        for folder in broker.set_aside
+    )
     return Decision(pb.Result(), [replace(broker, set_aside=tuple(folders))])
 
 
 def needed_folders(state: ClusterState, broker_id: int | None) -> list[SetAsideFolder]:
-    """Return the folders of a broker that nobody has given up."""
+    """Return a broker's set-aside folders whose loss no operator has accepted."""
     broker = None if broker_id is None else state.brokers.get(broker_id)
-    return [] if broker is None else [one for one in broker.set_aside if not one.is_given_up]
+    return (
+        [] if broker is None else [folder for folder in broker.set_aside if not folder.is_given_up]
+    )
 
 
 def folder_text(folder: SetAsideFolder) -> str:
@@ -65,7 +72,7 @@ def folder_obstacle(state: ClusterState, broker_id: int | None) -> Obstacle | No
     if not (folders := needed_folders(state, broker_id)):
         return None
     paths = ", ".join(map(folder_text, folders[:FOLDERS_SHOWN_MAX]))
-    if more := sum(1 + one.unlisted_count for one in folders[FOLDERS_SHOWN_MAX:]):
+    if more := sum(1 + folder.unlisted_count for folder in folders[FOLDERS_SHOWN_MAX:]):
         paths += f" and {more} more"
     path, node_ids = folders[0].path, () if broker_id is None else (broker_id,)
     topic, _ = parse_set_aside(os.path.basename(path)) or ("records", 0)

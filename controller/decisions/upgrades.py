@@ -74,9 +74,17 @@ def finalize_fault(
     supports, or None for a voter that has not called this controller. `brokers` contains all
     registered brokers. The running brokers have an entry in `sessions`.
     """
-    behind = {node: top for node, top in voters.items() if top is not None and top < level}
-    behind |= {node: own.level_max for node, own in sessions.items() if own.level_max < level}
-    silent = {node for node, top in voters.items() if top is None}
+    behind = {
+        node: level_max
+        for node, level_max in voters.items()
+        if level_max is not None and level_max < level
+    }
+    behind |= {
+        node: software.level_max
+        for node, software in sessions.items()
+        if software.level_max < level
+    }
+    silent = {node for node, level_max in voters.items() if level_max is None}
     silent |= {node for node in brokers if node not in sessions}
     faults = []
     if behind:

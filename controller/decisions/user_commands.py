@@ -51,9 +51,9 @@ def alter_scram_credentials(state: ClusterState, command: pb.AlterScramCredentia
     records: list[Record] = []
     errors: dict[str, ProtocolError] = {}
     count = len(state.scram_credentials)
-    for user, own in by_user.items():
+    for user, user_items in by_user.items():
         try:
-            changes = _changes(state, user, own)
+            changes = _changes(state, user, user_items)
             count = _checked_count(state, user, changes, count)
             records += changes.values()
         except ProtocolError as error:

@@ -120,12 +120,12 @@ def _fill_partition(message: pb.PartitionRecord, partition: PartitionMetadata) -
         message.adding_replicas.extend(partition.adding_replicas)
         message.removing_replicas.extend(partition.removing_replicas)
         message.original_order.extend(partition.original_order)
-    for held in partition.held_in:
+    for directory in partition.held_in:
         message.held_in.add(
-            broker_id=held.broker_id,
-            directory_id=held.directory_id,
-            marked_epochs=held.marked_epochs or (),
-            was_eligible=held.was_eligible,
+            broker_id=directory.broker_id,
+            directory_id=directory.directory_id,
+            marked_epochs=directory.marked_epochs or (),
+            was_eligible=directory.was_eligible,
         )
     if partition.unmatched_replicas:
         message.unmatched_replicas.extend(partition.unmatched_replicas)
@@ -625,7 +625,7 @@ def _decode_partitions(
     partitions: list[PartitionMetadata] = []
     yield from each(
         message.partitions,
-        lambda one: partitions.append(partition_from_message(one, topic_id)),
+        lambda entry: partitions.append(partition_from_message(entry, topic_id)),
         RECORDS_PER_STEP,
     )
     return topic_id, tuple(partitions)

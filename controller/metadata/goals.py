@@ -1,6 +1,6 @@
-"""Goals: where replicas should be, as records of the metadata. From level 29 on.
+"""Goals: metadata records that say where replicas should be. They need level 29.
 
-An operator or healing states a goal, and the active controller turns it into moves (mover/). A
+An operator or self-healing sets a goal, and the active controller turns it into moves (mover/). A
 broker, a topic and the whole cluster each have at most one goal of an operator: a new one replaces
 it. A goal that has ended stays until then, so that a waiting command can read how it ended.
 """

@@ -79,8 +79,8 @@ class MirrorLink:
 
 
 def _selects(name: str, included: Sequence[str], excluded: Sequence[str]) -> bool:
-    is_included = not included or any(fnmatchcase(name, one) for one in included)
-    return is_included and not any(fnmatchcase(name, one) for one in excluded)
+    is_included = not included or any(fnmatchcase(name, pattern) for pattern in included)
+    return is_included and not any(fnmatchcase(name, pattern) for pattern in excluded)
 
 
 @dataclass(frozen=True, slots=True)

@@ -57,9 +57,9 @@ LEVEL_MIN: Final = 7
 """The lowest level that clients see. No cluster of Ottla is below `Level.FIRST`."""
 
 _DECLARED_LEVELS: Final[Mapping[tuple[str, str], int]] = {
-    (kind, name): one.level
-    for one in TOPIC_SETTINGS.values()
-    for kind, name in ((TOPIC, one.spec.name), (BROKER, one.spec.broker_setting))
+    (kind, name): setting.level
+    for setting in TOPIC_SETTINGS.values()
+    for kind, name in ((TOPIC, setting.spec.name), (BROKER, setting.spec.broker_setting))
     if name is not None
 }
 """The levels of topic settings and of their defaults. The tables below have all other settings."""

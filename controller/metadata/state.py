@@ -71,7 +71,7 @@ QuotaEntity: TypeAlias = tuple[tuple[str, str | None], ...]
 
 
 class _Numerous:
-    """A value of which there can be 100,000. The garbage collector does not visit it."""
+    """The base of values that the garbage collector skips, because there can be 100,000."""
 
     __slots__ = ()
 
@@ -134,10 +134,11 @@ class BrokerRegistration:
     in_controlled_shutdown: bool
     directory_ids: tuple[Uuid, ...]
     marked_epoch: int = 0
-    """The mark file of each directory stores at least this broker epoch. It is 0 below level 27."""
+    """The lowest broker epoch that the mark file of any log directory stores. It is 0 below level
+    27."""
     awaits_fill: bool = False
-    """Whether healing should fill the broker. It joined a cluster with topics, or healing replaced
-    its replicas.
+    """Whether healing should move replicas to the broker. It joined a cluster with topics, or
+    healing replaced its replicas.
     """
     set_aside: tuple[SetAsideFolder, ...] = ()
     """The folders that the broker has set aside, sorted. The next incarnation inherits them. Empty
@@ -173,7 +174,8 @@ class LogEnd:
 
 @dataclass(frozen=True, slots=True)
 class HeldIn:
-    """A log directory in which a replica may be (missing_directories.py)."""
+    """A former log directory of a broker, which may contain its replica
+    (missing_directories.py)."""
 
     broker_id: int
     directory_id: Uuid
@@ -280,7 +282,7 @@ class PartitionMetadata(_Numerous):
     @property
     def without_directory(self) -> frozenset[int]:
         """The replicas whose log may be in a directory that their broker lacks."""
-        return frozenset(one.broker_id for one in self.held_in)
+        return frozenset(directory.broker_id for directory in self.held_in)
 
     @property
     def is_reassigning(self) -> bool:
@@ -491,16 +493,16 @@ def partition_records(
 
     Each record fits into one message.
     """
-    some: list[PartitionMetadata] = []
+    chunk: list[PartitionMetadata] = []
     replicas = 0
     for partition in partitions:
         replicas += len(partition.replicas)
-        if len(some) == PARTITIONS_PER_RECORD or (some and replicas > REPLICAS_PER_RECORD):
-            yield PartitionsChanged(topic_id, tuple(some))
-            some, replicas = [], len(partition.replicas)
-        some.append(partition)
-    if some:
-        yield PartitionsChanged(topic_id, tuple(some))
+        if len(chunk) == PARTITIONS_PER_RECORD or (chunk and replicas > REPLICAS_PER_RECORD):
+            yield PartitionsChanged(topic_id, tuple(chunk))
+            chunk, replicas = [], len(partition.replicas)
+        chunk.append(partition)
+    if chunk:
+        yield PartitionsChanged(topic_id, tuple(chunk))
 
 
 @dataclass(frozen=True, slots=True)
@@ -537,7 +539,7 @@ class ProducerIdsAllocated:
 
 @dataclass(frozen=True, slots=True)
 class ScramCredentialChanged:
-    """Record: what proves the password of a user, for one mechanism."""
+    """Record: a user's new SCRAM credential for one mechanism."""
 
     user: str
     mechanism: ScramMechanism
@@ -843,7 +845,7 @@ class ClusterState:
         topics.
         """
         mirrored = self.mirrored_topics.values()
-        return [one for one in mirrored if one.link == name and one.topic_id in self.topics]
+        return [topic for topic in mirrored if topic.link == name and topic.topic_id in self.topics]
 
     def is_mirrored(self, topic_id: Uuid) -> bool:
         """Return whether only a mirror link may change the topic."""
@@ -878,9 +880,9 @@ class ClusterState:
         pass None.
         """
         return all(
-            not one.is_blocked
-            and (since_timestamp_ms is None or since_timestamp_ms > one.cut_off_timestamp_ms)
-            for one in self.cut_offs_of(principal)
+            not account.is_blocked
+            and (since_timestamp_ms is None or since_timestamp_ms > account.cut_off_timestamp_ms)
+            for account in self.cut_offs_of(principal)
         )
 
     def cut_off_key(self, principal: str) -> str:
@@ -897,13 +899,17 @@ class ClusterState:
         """Return the accounts whose cut-offs apply to a principal, including lifted ones."""
         key = self.cut_off_key(principal)
         found = map(self.accounts.get, sorted(self.cut_off_addresses.get(key, (principal,))))
-        return [one for one in found if one and self.cut_off_key(one.principal) == key]
+        return [
+            account for account in found if account and self.cut_off_key(account.principal) == key
+        ]
 
     def cut_off_timestamp_ms(self, principal: str) -> int:
         """Return the time of the last cut-off that applies to a principal, or 0 if there
         is none.
         """
-        return max((one.cut_off_timestamp_ms for one in self.cut_offs_of(principal)), default=0)
+        return max(
+            (account.cut_off_timestamp_ms for account in self.cut_offs_of(principal)), default=0
+        )
 
     def min_insync_replicas(self, topic_name: str) -> int:
         """Return min.insync.replicas for a topic.
@@ -921,8 +927,8 @@ class ClusterState:
         return value.strip().lower() == "true"
 
     def _topic_or_cluster_setting(self, topic_name: str, name: str) -> str | None:
-        own = self.configs.get((TOPIC, topic_name), {})
-        return own.get(name, self.configs.get((BROKER, ALL_BROKERS), {}).get(name))
+        topic_configs = self.configs.get((TOPIC, topic_name), {})
+        return topic_configs.get(name, self.configs.get((BROKER, ALL_BROKERS), {}).get(name))
 
     def dynamic_broker_configs(self, broker_id: int) -> dict[str, str]:
         """Return the run-time settings of one broker.
@@ -949,8 +955,8 @@ class ClusterState:
         for name in self.__slots__:
             setattr(other, name, copy.copy(getattr(self, name)))
         other.missed_markers = {
-            topic_id: {index: markers.copy() for index, markers in of_topic.items()}
-            for topic_id, of_topic in self.missed_markers.items()
+            topic_id: {index: markers.copy() for index, markers in topic_markers.items()}
+            for topic_id, topic_markers in self.missed_markers.items()
         }
         return other
 
@@ -1001,8 +1007,8 @@ class ClusterState:
                 if record.undeletion is None:
                     self._purge(record.topic_id)
             case MissedMarker():
-                of_topic = self.missed_markers.setdefault(record.topic_id, {})
-                of_topic.setdefault(record.index, {})[record.key] = record
+                topic_markers = self.missed_markers.setdefault(record.topic_id, {})
+                topic_markers.setdefault(record.index, {})[record.key] = record
             case DeletedPartitions(topic_id, partitions):
                 earlier = self.deleted_partitions.get(topic_id, ())
                 self.deleted_partitions[topic_id] = earlier + partitions
@@ -1141,9 +1147,9 @@ class ClusterState:
         for topic_id, partitions in self.deleted_partitions.items():
             for part in partition_records(topic_id, partitions):
                 yield DeletedPartitions(topic_id, part.partitions)
-        for of_topic in self.missed_markers.values():
-            for of_partition in of_topic.values():
-                yield from of_partition.values()
+        for topic_markers in self.missed_markers.values():
+            for partition_markers in topic_markers.values():
+                yield from partition_markers.values()
         for (resource_type, resource_name), values in self.configs.items():
             yield ConfigsChanged(resource_type, resource_name, values)
         for name, level in self.features.items():

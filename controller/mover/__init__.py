@@ -1,1 +1,1 @@
-"""The mover: the active controller turns goals into moves. Start at rounds.py."""
+"""Turns goals, such as draining a broker, into reassignments (*moves*). Start at rounds.py."""

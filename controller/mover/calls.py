@@ -109,14 +109,14 @@ async def _give_up(mover: Mover, arguments: Arguments, commits: bool) -> list[Lo
             arguments.broker_id,
             loss.records,
         )
-    command, of_folders = requests.giving_up_folders(mover.state, arguments)
-    if commits and of_folders:
+    command, folder_losses = requests.giving_up_folders(mover.state, arguments)
+    if commits and folder_losses:
         await mover.commit(command, mover.state)
-        for loss in of_folders:
+        for loss in folder_losses:
             logger.warning(
                 "an operator gives up %s on broker %s", loss.records, arguments.broker_id
             )
-    return [*losses, *of_folders]
+    return [*losses, *folder_losses]
 
 
 async def _decide(

@@ -1,4 +1,4 @@
-"""Explains why moves do not end. Pure.
+"""Explains to operators why a reassignment is waiting or blocked. Pure.
 
 A text of this module has `{}` in the place of the partitions that it concerns.
 """
@@ -51,14 +51,16 @@ CANCEL: Final = command_step("run {}", "reassign", "cancel")
 
 @dataclass(frozen=True, slots=True)
 class NoLeader:
-    """The obstacle of partitions without a leader. Its steps depend on all of those partitions."""
+    """Blocks the moves of partitions without a leader. One remedy covers all of them."""
 
     unable: frozenset[int]
     """The live brokers whose disk or log has failed or is missing."""
 
     @classmethod
-    def of(cls, current: Round, one: PartitionMetadata) -> NoLeader:
-        return cls(frozenset({*one.offline_replicas, *one.without_directory} & current.live))
+    def of(cls, current: Round, partition: PartitionMetadata) -> NoLeader:
+        return cls(
+            frozenset({*partition.offline_replicas, *partition.without_directory} & current.live)
+        )
 
     def obstacle(self, current: Round, partitions: Collection[PartitionMetadata]) -> Obstacle:
         cause, repair = "no live replica is known to have all records of {}", []
@@ -95,19 +97,19 @@ class Delays:
         self._partitions.setdefault(delay, set()).update(partitions)
 
     def explain(self, moving: Iterable[PartitionMetadata]) -> None:
-        for one in moving:
-            if (delay := _delay_of(self._round, one)) is not None:
-                self.add(delay, one)
+        for partition in moving:
+            if (delay := _delay_of(self._round, partition)) is not None:
+                self.add(delay, partition)
             else:
                 self.is_copying = True
 
-    def add_earlier_move(self, text: str, one: PartitionMetadata) -> None:
+    def add_earlier_move(self, text: str, partition: PartitionMetadata) -> None:
         """Record that another move has to end first.
 
         If that move is blocked, its obstacle is recorded instead, because waiting does not help.
         """
-        delay = _delay_of(self._round, one)
-        self.add(delay if isinstance(delay, Obstacle | NoLeader) else text, one)
+        delay = _delay_of(self._round, partition)
+        self.add(delay if isinstance(delay, Obstacle | NoLeader) else text, partition)
 
     def awaits_reports(self) -> bool:
         """Return whether a live broker has not reported its disks.
@@ -189,7 +191,7 @@ def _with_option(step: Step, option: str, values: Sequence[str | int]) -> Step:
 
 
 def absence_text(current: Round, broker_id: int) -> str:
-    """Return what ends the wait for a broker that is down, and does not yet count as dead."""
+    """Return the operator's remedy for a broker that is down, but does not yet count as dead."""
     return remedy_text(current.start_or_remove([broker_id]))
 
 
@@ -199,43 +201,45 @@ def escaped(text: str) -> str:
 
 
 def records_at_risk(
-    state: ClusterState, disks: Disks, one: PartitionMetadata, broker_id: int
+    state: ClusterState, disks: Disks, partition: PartitionMetadata, broker_id: int
 ) -> str | None:
     """Describe the records that only this leaving replica may have.
 
     Returns None if the replica is not leaving, or is not known to be needed.
     """
-    verifier = verifier_of(state, one)
-    if verifier is None or broker_id not in leaving_replicas(state, one):
+    verifier = verifier_of(state, partition)
+    if verifier is None or broker_id not in leaving_replicas(state, partition):
         return None
-    if broker_id in one.unmatched_replicas:
+    if broker_id in partition.unmatched_replicas:
         return "records from before an unclean election"
-    needed = disks.needed_replicas(one, verifier)
+    needed = disks.needed_replicas(partition, verifier)
     if broker_id not in needed.replicas:
         return None
     kind = "damaged" if needed.is_damage else "missing"
     return f"the {kind} offsets {needed.base_offset} to {needed.end_offset - 1}"
 
 
-def _delay_of(current: Round, one: PartitionMetadata) -> Delay | None:
-    if one.leader_id is None:
-        return NoLeader.of(current, one)
+def _delay_of(current: Round, partition: PartitionMetadata) -> Delay | None:
+    if partition.leader_id is None:
+        return NoLeader.of(current, partition)
     state = current.state
-    for broker_id in leaving_replicas(state, one):
-        if (records := records_at_risk(state, current.disks, one, broker_id)) is not None:
-            return _needed_replica(current, one, broker_id, records)
-    if (verifier := verifier_of(state, one)) is not None:
-        return _proof(current, one, verifier)
+    for broker_id in leaving_replicas(state, partition):
+        if (records := records_at_risk(state, current.disks, partition, broker_id)) is not None:
+            return _needed_replica(current, partition, broker_id, records)
+    if (verifier := verifier_of(state, partition)) is not None:
+        return _proof(current, partition, verifier)
     moves_in_steps = rules_of(state) >= Level.MOVES_IN_STEPS
-    if moves_in_steps and not one.copying_replicas:
-        return _too_few_in_sync(current, one)
-    for broker_id in one.copying_replicas if moves_in_steps else one.target_replicas:
-        if broker_id not in one.isr and (delay := _unable_replica(current, one, broker_id)):
+    if moves_in_steps and not partition.copying_replicas:
+        return _too_few_in_sync(current, partition)
+    for broker_id in partition.copying_replicas if moves_in_steps else partition.target_replicas:
+        if broker_id not in partition.isr and (
+            delay := _unable_replica(current, partition, broker_id)
+        ):
             return delay
-    if (throttle := pausing_throttle(state, one)) is not None:
+    if (throttle := pausing_throttle(state, partition)) is not None:
         return f"the move of {{}} is paused, because {throttle}"
     is_stalled = current.history.now_ms - current.history.progress_ms >= STALLED_MS
-    return _STALLED if is_stalled and one.copying_replicas else None
+    return _STALLED if is_stalled and partition.copying_replicas else None
 
 
 def proofs_by_verifier(current: Round) -> dict[int, set[Hashable]]:
@@ -243,16 +247,18 @@ def proofs_by_verifier(current: Round) -> dict[int, set[Hashable]]:
     progress.
     """
     proofs: dict[int, set[Hashable]] = {}
-    for one in current.moving if rules_of(current.state) >= Level.MOVES_IN_STEPS else ():
-        if (verifier := verifier_of(current.state, one)) is not None:
-            offset = current.disks.needed_replicas(one, verifier).checked_offset
-            proofs.setdefault(verifier, set()).add((current.name(one), one.replicas, offset))
+    for partition in current.moving if rules_of(current.state) >= Level.MOVES_IN_STEPS else ():
+        if (verifier := verifier_of(current.state, partition)) is not None:
+            offset = current.disks.needed_replicas(partition, verifier).checked_offset
+            proofs.setdefault(verifier, set()).add(
+                (current.name(partition), partition.replicas, offset)
+            )
     return proofs
 
 
-def _proof(current: Round, one: PartitionMetadata, verifier_id: int) -> str | Obstacle:
+def _proof(current: Round, partition: PartitionMetadata, verifier_id: int) -> str | Obstacle:
     history = current.history
-    if failure := current.disks.needed_replicas(one, verifier_id).failure:
+    if failure := current.disks.needed_replicas(partition, verifier_id).failure:
         why = escaped(failure)
     elif history.now_ms - history.proof_progress_ms.get(verifier_id, history.now_ms) >= STALLED_MS:
         why = f"no progress for {time_text(STALLED_MS / 1000)}"
@@ -266,25 +272,27 @@ def _proof(current: Round, one: PartitionMetadata, verifier_id: int) -> str | Ob
     )
 
 
-def _too_few_in_sync(current: Round, one: PartitionMetadata) -> str | Obstacle:
+def _too_few_in_sync(current: Round, partition: PartitionMetadata) -> str | Obstacle:
     """Return the delay of a lower replication factor or a cancellation, which waits until any of
     the remaining replicas is in sync.
     """
-    behind = [b for b in one.target_replicas if b not in one.isr]
+    behind = [b for b in partition.target_replicas if b not in partition.isr]
     cause = (
         f"the ISR of {{}} would fall below its minimum without "
-        f"{brokers_text({*one.removing_replicas} & {*one.isr})}, until {brokers_text(behind)} "
-        f"{'is' if len(behind) == 1 else 'are'} in sync"
+        f"{brokers_text({*partition.removing_replicas} & {*partition.isr})}, "
+        f"until {brokers_text(behind)} {'is' if len(behind) == 1 else 'are'} in sync"
     )
-    if not all(isinstance(_unable_replica(current, one, b), Obstacle) for b in behind):
+    if not all(isinstance(_unable_replica(current, partition, b), Obstacle) for b in behind):
         return cause
-    return Obstacle.with_steps(cause, *_steps_for_unable(current, one, behind))
+    return Obstacle.with_steps(cause, *_steps_for_unable(current, partition, behind))
 
 
 def _needed_replica(
-    current: Round, one: PartitionMetadata, broker_id: int, records: str
+    current: Round, partition: PartitionMetadata, broker_id: int, records: str
 ) -> str | Obstacle:
-    if broker_id in one.unmatched_replicas and not _unable_replica(current, one, broker_id):
+    if broker_id in partition.unmatched_replicas and not _unable_replica(
+        current, partition, broker_id
+    ):
         return f"broker {broker_id} compares its copy of {{}} with the leader's before it leaves"
     words = ("reassign", "give-up", broker_id, "--execute")
     give_up = command_step("accept the loss with {}", *words, loses_records=True)
@@ -297,17 +305,17 @@ def _needed_replica(
 
 
 def _unable_replica(
-    current: Round, one: PartitionMetadata, broker_id: int
+    current: Round, partition: PartitionMetadata, broker_id: int
 ) -> str | Obstacle | None:
     if broker_id not in current.live:
         cause = f"the move of {{}} needs broker {broker_id}, which is down"
         if not current.is_gone(broker_id):
             return f"{cause}; start it"
-    elif broker_id in one.full_replicas or broker_id in one.offline_replicas:
+    elif broker_id in partition.full_replicas or broker_id in partition.offline_replicas:
         cause = f"broker {broker_id} cannot store its replica of {{}}"
     else:
         return None
-    return Obstacle.with_steps(cause, *_steps_for_unable(current, one, [broker_id]))
+    return Obstacle.with_steps(cause, *_steps_for_unable(current, partition, [broker_id]))
 
 
 def repair_step(broker_ids: Collection[int]) -> Step:
@@ -316,7 +324,7 @@ def repair_step(broker_ids: Collection[int]) -> Step:
 
 
 def _steps_for_unable(
-    current: Round, one: PartitionMetadata, broker_ids: Collection[int]
+    current: Round, partition: PartitionMetadata, broker_ids: Collection[int]
 ) -> list[Step]:
     """Return the remedy for a move that waits for brokers that are down, or cannot store it.
 
@@ -326,11 +334,11 @@ def _steps_for_unable(
     steps = [start_step(down)] if down else []
     steps += [repair_step(live)] if live else []
     condition = "if that is impossible" if live else gone_condition(down)
-    if is_exact_move(one):
+    if is_exact_move(partition):
         return [*steps, CANCEL.only_if(condition)]
     is_emptied = current.brokers_of(GoalKind.DRAIN, GoalKind.REMOVE).issuperset(broker_ids)
     if not is_emptied:
         steps += current.emptying_steps(broker_ids, "drain" if live else "remove", condition)
-    if one.replaced_replicas and not one.move_reason.is_of_healing:
+    if partition.replaced_replicas and not partition.move_reason.is_of_healing:
         steps.append(CANCEL.only_if("to give up the move"))
     return steps

@@ -100,7 +100,7 @@ class Disks:
     def _directories(self, broker_id: int) -> list[pb.DiskSpace]:
         """Return the directories that a broker has reported. The list is empty below level 30."""
         report = self.reports.get(broker_id)
-        return [] if report is None else [one for one in report.disks if one.directory_id]
+        return [] if report is None else [space for space in report.disks if space.directory_id]
 
     def _in_sync(self, partition: PartitionMetadata) -> list[pb.LogSize]:
         logs = (self._logs.get((b, partition.topic_id, partition.index)) for b in partition.isr)

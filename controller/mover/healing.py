@@ -1,4 +1,4 @@
-"""The goals that the cluster adds by itself, and the caution with which it pursues them. Pure.
+"""Self-healing: plans moves that replace dead brokers' replicas and fill new brokers. Pure.
 
 A round does the first of these that applies:
 
@@ -36,7 +36,7 @@ left to copy.
 
 
 class Healing:
-    """Healing's part of one round."""
+    """Plans the self-healing moves of one planning round."""
 
     def __init__(self, current: Round) -> None:
         self.needs_reports = False
@@ -50,7 +50,9 @@ class Healing:
         self._new = {
             b for b in receivers - current.cordoned if current.state.brokers[b].awaits_fill
         }
-        self._moving = [one for one in current.moving if one.move_reason.is_of_healing]
+        self._moving = [
+            partition for partition in current.moving if partition.move_reason.is_of_healing
+        ]
         self._copying = [(p, b) for p, b in current.copying if p.move_reason.is_of_healing]
         self._limit = up_to_percent(current.policy.disk_percent_max)
         self._delays = Delays(current)
@@ -66,7 +68,9 @@ class Healing:
             for step in (self._cancel, self._replace, self._fill):
                 if not self._round.command.moves:
                     step()
-        self._delays.explain(one for one in self._moving if not self._round.is_planned(one))
+        self._delays.explain(
+            partition for partition in self._moving if not self._round.is_planned(partition)
+        )
         return self._status()
 
     def _add_goals(self) -> None:
@@ -116,32 +120,34 @@ class Healing:
 
     def _cancel(self) -> None:
         current = self._round
-        for one in self._moving:
-            if not one.copying_replicas or one.leader_id is None:
+        for partition in self._moving:
+            if not partition.copying_replicas or partition.leader_id is None:
                 continue
-            if current.cancel_if_impossible(one):
+            if current.cancel_if_impossible(partition):
                 continue
-            if self._needs_dead_replica(one):
-                current.cancel(one, "the dead replica may have records that the others lack")
-            elif self._has_returned(one):
-                current.cancel(one, f"{brokers_text(one.replaced_replicas)} returned")
+            if self._needs_dead_replica(partition):
+                current.cancel(partition, "the dead replica may have records that the others lack")
+            elif self._has_returned(partition):
+                current.cancel(partition, f"{brokers_text(partition.replaced_replicas)} returned")
 
     def _replace(self) -> None:
         current = self._round
         if not self._dead:
             return
         movable: set[PartitionMetadata] = set()
-        for one in current.partitions:
-            if self._dead.isdisjoint(one.target_replicas if one.isr else one.replicas):
+        for partition in current.partitions:
+            if self._dead.isdisjoint(
+                partition.target_replicas if partition.isr else partition.replicas
+            ):
                 continue
-            if (obstacle := self._obstacle_of(one)) is None:
-                movable.add(one)
+            if (obstacle := self._obstacle_of(partition)) is None:
+                movable.add(partition)
             else:
-                self._delays.add(obstacle, one)
+                self._delays.add(obstacle, partition)
         if not movable or (current.is_patient and self._delays.awaits_reports()):
             return
         changes = current.plan(
-            lambda one: one in movable and not current.disks.is_outdated(one),
+            lambda partition: partition in movable and not current.disks.is_outdated(partition),
             current.brokers(self._limit, emptied=self._dead),
             Wishes(keep=True, partial=True),
         )
@@ -150,7 +156,9 @@ class Healing:
             return
         self._delays.awaits_reports()
         percent = self._policy.disk_percent_max
-        lacks_space = any(current.live - current.drained - {*one.replicas} for one in movable)
+        lacks_space = any(
+            current.live - current.drained - {*partition.replicas} for partition in movable
+        )
         text = f"free disk space: healing fills a disk up to {percent} %"
         freeing = manual_step(Action.ENLARGE_DISK, text, node_ids=current.live)
         obstacle = Obstacle.with_steps(
@@ -204,17 +212,17 @@ class Healing:
 
     # ---- conditions
 
-    def _obstacle_of(self, one: PartitionMetadata) -> Obstacle | NoLeader | None:
+    def _obstacle_of(self, partition: PartitionMetadata) -> Obstacle | NoLeader | None:
         """Return why the dead replica of a partition cannot be replaced, or None if it can."""
-        if one.leader_id is None:
-            return NoLeader.of(self._round, one)
-        dead = self._dead.intersection(one.replicas)
-        if is_exact_move(one):
+        if partition.leader_id is None:
+            return NoLeader.of(self._round, partition)
+        dead = self._dead.intersection(partition.replicas)
+        if is_exact_move(partition):
             cause = "a user's reassignment of {} waits for a dead broker"
             return Obstacle.with_steps(
                 cause, start_step(dead), CANCEL.only_if(gone_condition(dead))
             )
-        if self._needs_dead_replica(one):
+        if self._needs_dead_replica(partition):
             steps = self._round.emptying_steps(dead, "drain", "to give the copy up")
             return Obstacle.with_steps(
                 "a dead broker may have the only copy of some records of {}",
@@ -223,25 +231,27 @@ class Healing:
             )
         return None
 
-    def _needs_dead_replica(self, one: PartitionMetadata) -> bool:
+    def _needs_dead_replica(self, partition: PartitionMetadata) -> bool:
         """Return whether a dead replica may have records that the others lack.
 
         This applies only at level 28, where a move ends without a proof.
         """
-        dead = self._dead.intersection(one.original_replicas)
+        dead = self._dead.intersection(partition.original_replicas)
         if not dead or rules_of(self._state) >= Level.GOALS:
             return False
-        return not dead.isdisjoint(one.unmatched_replicas) or self._round.disks.is_damaged(one)
+        return not dead.isdisjoint(partition.unmatched_replicas) or self._round.disks.is_damaged(
+            partition
+        )
 
-    def _has_returned(self, one: PartitionMetadata) -> bool:
+    def _has_returned(self, partition: PartitionMetadata) -> bool:
         return (
-            one.move_reason is MoveReason.REPLACE
-            and {*one.original_replicas} <= {*one.isr}
-            and self._round.drained.isdisjoint(one.replaced_replicas)
+            partition.move_reason is MoveReason.REPLACE
+            and {*partition.original_replicas} <= {*partition.isr}
+            and self._round.drained.isdisjoint(partition.replaced_replicas)
         )
 
     def _is_replacing(self) -> bool:
-        return any(one.move_reason is MoveReason.REPLACE for one, _ in self._copying)
+        return any(partition.move_reason is MoveReason.REPLACE for partition, _ in self._copying)
 
     def _fill_delay(self) -> str | None:
         if self._down:
@@ -265,18 +275,24 @@ class Healing:
         """Begin as many changes as the limits allow, those with the fewest copies first."""
         copies: Counter[int] = Counter()
         bytes_left: Counter[int] = Counter()
-        for one, broker_id in self._copying:
-            if one.leader_id is not None:
+        for partition, broker_id in self._copying:
+            if partition.leader_id is not None:
                 copies[broker_id] += 1
-                bytes_left[broker_id] += self._round.disks.bytes_left(one, broker_id)
+                bytes_left[broker_id] += self._round.disks.bytes_left(partition, broker_id)
 
         def urgency(pair: tuple[PartitionMetadata, Change]) -> tuple[int, ...]:
-            one, change = pair
+            partition, change = pair
             if reason is MoveReason.FILL:  # the planner's order, so that later plans continue it
                 return (-change.size_bytes,)
-            return len(one.isr), not self._state.topics[one.topic_id].internal, change.size_bytes
+            return (
+                len(partition.isr),
+                not self._state.topics[partition.topic_id].internal,
+                change.size_bytes,
+            )
 
-        for one, change in sorted(self._round.choose_disks(changes, self._limit), key=urgency):
+        for partition, change in sorted(
+            self._round.choose_disks(changes, self._limit), key=urgency
+        ):
             if all(copies[b] < COPIES_MAX and bytes_left[b] < COPY_BYTES_MAX for b in change.added):
                 copies.update(change.added)
                 bytes_left.update(dict.fromkeys(change.added, change.size_bytes))
@@ -284,19 +300,19 @@ class Healing:
                     why = f"it replaces the dead {brokers_text(change.removed)}"
                 else:
                     why = f"it fills {brokers_text(change.added or change.after[:1])}"
-                self._round.move(one, change.after, reason, why)
+                self._round.move(partition, change.after, reason, why)
 
     def _status(self) -> HealingStatus:
         current, waiting, obstacles = self._round, self._delays.waiting, self._delays.obstacles
         moves = tuple(
             HealingMove(
-                *current.name(one),
-                one.joining_replicas,
-                one.removing_replicas,
-                one.move_reason.name.lower(),
-                sum(current.disks.bytes_left(one, b) for b in one.joining_replicas),
+                *current.name(partition),
+                partition.joining_replicas,
+                partition.removing_replicas,
+                partition.move_reason.name.lower(),
+                sum(current.disks.bytes_left(partition, b) for b in partition.joining_replicas),
             )
-            for one in self._moving[:MOVES_MAX]
+            for partition in self._moving[:MOVES_MAX]
         )
         states = {
             "paused": is_paused(self._state),

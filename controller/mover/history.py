@@ -1,4 +1,4 @@
-"""What one active controller has seen so far. Pure.
+"""The timers that the mover keeps between planning rounds, such as a broker's absence. Pure.
 
 Nothing here is stored. A new active controller starts all times again, so a failover can delay
 healing, but never brings it forward.
@@ -70,7 +70,9 @@ class History:
             if not state.is_active(broker_id)
         }
         fenced = [(b.broker_id, b.broker_epoch) for b in state.brokers.values() if b.fenced]
-        self.fenced_since_ms = {one: self.fenced_since_ms.get(one, now_ms) for one in fenced}
+        self.fenced_since_ms = {
+            incarnation: self.fenced_since_ms.get(incarnation, now_ms) for incarnation in fenced
+        }
         if _is_outage(state, self.absent_since_ms.keys()):
             self.outage_ms = now_ms
 

@@ -1,4 +1,4 @@
-"""The task of the active controller that runs the rounds."""
+"""The active controller's task that periodically plans and commits replica moves."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ logger = logging.getLogger(__name__)
 
 PAUSE_MS_MAX: Final = 20_000
 PAUSE_PER_WORK: Final = 10
-"""The pause after a round is this many times as long as the round."""
+"""The pause after a planning round lasts this many times as long as the round."""
 REPORT_AGE_MS_MAX: Final = 60_000
 REPORT_WAIT_MS_MAX: Final = 5_000
 PROBLEMS_MAX: Final = 10
@@ -103,17 +103,25 @@ class Mover:
         return HealingStatus("paused" if paused else "waiting", last.moves)
 
     def problems(self) -> Iterator[Problem]:
-        of_healing = self.healing_status.obstacles
-        for one in of_healing:
+        healing_obstacles = self.healing_status.obstacles
+        for obstacle in healing_obstacles:
             yield Problem.with_steps(
-                ProblemKind.HEALING_BLOCKED, f"healing is blocked: {one.cause}", *one.steps
+                ProblemKind.HEALING_BLOCKED,
+                f"healing is blocked: {obstacle.cause}",
+                *obstacle.steps,
             )
         if self.outcome is not None:
             progresses = (self.outcome.moves, *self.outcome.goals.values())
-            obstacles = dict.fromkeys(one for each in progresses for one in each.obstacles)
-            for one in [one for one in obstacles if one not in of_healing][:PROBLEMS_MAX]:
+            obstacles = dict.fromkeys(
+                obstacle for progress in progresses for obstacle in progress.obstacles
+            )
+            for obstacle in [
+                obstacle for obstacle in obstacles if obstacle not in healing_obstacles
+            ][:PROBLEMS_MAX]:
                 yield Problem.with_steps(
-                    ProblemKind.MOVE_BLOCKED, f"a move is blocked: {one.cause}", *one.steps
+                    ProblemKind.MOVE_BLOCKED,
+                    f"a move is blocked: {obstacle.cause}",
+                    *obstacle.steps,
                 )
 
     # ---- rounds
@@ -212,14 +220,14 @@ class Mover:
         return result
 
     def _log_changes(self, outcome: Outcome, result: pb.Result, state: ClusterState) -> None:
-        begun = {(one.topic, one.index) for one in result.partitions}
+        begun = {(partition.topic, partition.index) for partition in result.partitions}
         for move in outcome.command.moves:
             name = (state.topics[move.topic_id].name, move.index)
             if name in begun:
                 is_of_healing = MoveReason(move.reason).is_of_healing
                 self.healing_change_count += is_of_healing
-                who = "healing" if is_of_healing else "the controller"
-                logger.info("%s reassigns %s-%d %s", who, *name, outcome.explanations[name])
+                initiator = "healing" if is_of_healing else "the controller"
+                logger.info("%s reassigns %s-%d %s", initiator, *name, outcome.explanations[name])
         for broker_id in outcome.command.filled_broker_ids:
             logger.info("healing has filled broker %d", broker_id)
 
@@ -242,7 +250,9 @@ class Mover:
     async def add_directories(self, command: pb.ReassignPartitions, timeout_ms: int) -> None:
         """Choose the directories for a reassignment through Kafka's API, which has no plan."""
         state = self.state
-        targets = {b for one in command.partitions for b in one.target.replicas} & {*state.brokers}
+        targets = {
+            b for reassignment in command.partitions for b in reassignment.target.replicas
+        } & {*state.brokers}
         has_choice = any(len(state.brokers[b].directory_ids) > 1 for b in targets)
         if not has_choice or rules_of(state) < Level.DIRECTORIES:
             return

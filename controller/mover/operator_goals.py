@@ -1,4 +1,4 @@
-"""Pursues the goals of operators in one round. Pure.
+"""Plans the moves for operators' goals, such as drains and rebalances, in one round. Pure.
 
 Goals of one kind are planned together, so that two drains do not fill each other. The order is:
 replication factors, drains, fills, and a rebalance. A lower factor may make a drain possible.
@@ -41,7 +41,7 @@ _REASONS: Final = {
 
 @dataclass(slots=True)
 class Pursuit:
-    """What one round finds out about one goal."""
+    """One goal's unfinished partitions, planned moves and delays in one planning round."""
 
     goal: Goal
     unfinished: list[PartitionMetadata]
@@ -56,7 +56,7 @@ class Pursuit:
         self.delays.add(obstacle)
 
     def progress(self, current: Round) -> Progress:
-        partitions = {*self.unfinished, *(one for one, _ in self.planned)}
+        partitions = {*self.unfinished, *(partition for partition, _ in self.planned)}
         progress = progress_of(current, [*partitions], self.delays)
         return replace(progress, is_blocked=False) if self.planned else progress
 
@@ -65,10 +65,10 @@ def progress_of(
     current: Round, partitions: Sequence[PartitionMetadata], delays: Delays
 ) -> Progress:
     bytes_left = sum(
-        current.disks.bytes_left(one, broker_id)
-        for one in partitions
-        for broker_id in current.target(one)
-        if broker_id not in one.isr and broker_id not in one.original_replicas
+        current.disks.bytes_left(partition, broker_id)
+        for partition in partitions
+        for broker_id in current.target(partition)
+        if broker_id not in partition.isr and broker_id not in partition.original_replicas
     )
     waiting, obstacles = delays.waiting, delays.obstacles
     is_blocked = bool(obstacles) and not (waiting or delays.is_copying)
@@ -76,7 +76,7 @@ def progress_of(
 
 
 class OperatorGoals:
-    """The operators' part of one round."""
+    """Plans the moves for all goals of operators in one planning round."""
 
     def __init__(self, current: Round) -> None:
         self._round = current
@@ -85,14 +85,18 @@ class OperatorGoals:
             for goal in current.goals
             if not goal.is_of_healing
         ]
-        self._moving = [one for one in current.moving if one.move_reason in _REASONS.values()]
-        self._copy_count = sum(bool(one.isr and one.copying_replicas) for one in self._moving)
+        self._moving = [
+            partition for partition in current.moving if partition.move_reason in _REASONS.values()
+        ]
+        self._copy_count = sum(
+            bool(partition.isr and partition.copying_replicas) for partition in self._moving
+        )
 
     def decide(self) -> list[Pursuit]:
         self._cancel()
         factors = self._of(GoalKind.FACTOR)
-        for factor in dict.fromkeys(one.goal.replication_factor for one in factors):
-            same = [one for one in factors if one.goal.replication_factor == factor]
+        for factor in dict.fromkeys(pursuit.goal.replication_factor for pursuit in factors):
+            same = [pursuit for pursuit in factors if pursuit.goal.replication_factor == factor]
             self._place(same, Wishes(factor, keep=True))
         self._place(self._of(GoalKind.DRAIN, GoalKind.REMOVE), Wishes(keep=True))
         self._fill(self._of(GoalKind.FILL))
@@ -101,32 +105,36 @@ class OperatorGoals:
             self._rebalance_around_obstacles(pursuit)
         self._update_rates()
         for pursuit in self._pursuits:
-            pursuit.delays.explain(one for one in pursuit.unfinished if one.is_reassigning)
+            pursuit.delays.explain(
+                partition for partition in pursuit.unfinished if partition.is_reassigning
+            )
         return self._pursuits
 
     def _of(self, *kinds: GoalKind) -> list[Pursuit]:
-        return [one for one in self._pursuits if one.goal.kind in kinds]
+        return [pursuit for pursuit in self._pursuits if pursuit.goal.kind in kinds]
 
     def _cancel(self) -> None:
         current = self._round
         draining = current.brokers_of(GoalKind.DRAIN, GoalKind.REMOVE)
         filling = current.brokers_of(GoalKind.FILL)
-        for one in self._moving:
-            sources, receivers = {*one.replaced_replicas}, {*one.copying_replicas}
-            if current.is_planned(one) or one.leader_id is None:
+        for partition in self._moving:
+            sources, receivers = {*partition.replaced_replicas}, {*partition.copying_replicas}
+            if current.is_planned(partition) or partition.leader_id is None:
                 continue
-            if _drops_needed_replica(current, one) and not sources & draining:
+            if _drops_needed_replica(current, partition) and not sources & draining:
                 why = "the move is cancelled: a replica that was to stay is not in sync"
-                current.move(one, one.original_replicas, one.move_reason, why)
+                current.move(partition, partition.original_replicas, partition.move_reason, why)
                 continue  # the next plan keeps the replicas that are in sync
             if not receivers:
                 continue
             if sources & draining and receivers & draining:
                 continue  # `_place` chooses another receiver
-            if one.move_reason is MoveReason.DRAIN and sources and sources <= filling:
-                current.cancel(one, f"a fill has replaced the drain of {brokers_text(sources)}")
+            if partition.move_reason is MoveReason.DRAIN and sources and sources <= filling:
+                current.cancel(
+                    partition, f"a fill has replaced the drain of {brokers_text(sources)}"
+                )
             else:
-                current.cancel_if_impossible(one)
+                current.cancel_if_impossible(partition)
 
     # ---- drains and replication factors
 
@@ -145,13 +153,15 @@ class OperatorGoals:
             return
         emptied = current.brokers_of(GoalKind.DRAIN, GoalKind.REMOVE)
         brokers = current.brokers(most_of_free_space, emptied)
-        wanted = {one for partitions in misplaced.values() for one in partitions}
+        wanted = {partition for partitions in misplaced.values() for partition in partitions}
         planned = current.plan(wanted.__contains__, brokers, replace(wishes, partial=True))
-        targets = {one: change.after for one, change in planned}
+        targets = {partition: change.after for partition, change in planned}
         obstacle = None
         for pursuit in pursuits:
-            own = misplaced.get(pursuit.goal, ())
-            if not all(_fulfils(pursuit.goal, targets.get(p, p.target_replicas)) for p in own):
+            goal_partitions = misplaced.get(pursuit.goal, ())
+            if not all(
+                _fulfils(pursuit.goal, targets.get(p, p.target_replicas)) for p in goal_partitions
+            ):
                 obstacle = obstacle or self._lack_of_brokers(wanted, brokers, wishes)
                 pursuit.refuse(self._with_ways_out(obstacle, pursuit.goal))
                 pursuit.delays.note_rejections()
@@ -161,19 +171,23 @@ class OperatorGoals:
         """Return the partitions whose target replicas must change and may change now."""
         current, movable = self._round, set()
         draining = current.brokers_of(GoalKind.DRAIN, GoalKind.REMOVE)
-        for one in pursuit.unfinished:
-            if current.is_planned(one) or _fulfils(pursuit.goal, one.target_replicas):
+        for partition in pursuit.unfinished:
+            if current.is_planned(partition) or _fulfils(pursuit.goal, partition.target_replicas):
                 continue
-            topic, _ = current.name(one)
-            if is_exact_move(one):
-                pursuit.delays.add_earlier_move("a user's reassignment of {} has to end first", one)
-            elif one.leader_id is None and current.state.unclean_election_allowed(topic):
+            topic, _ = current.name(partition)
+            if is_exact_move(partition):
+                pursuit.delays.add_earlier_move(
+                    "a user's reassignment of {} has to end first", partition
+                )
+            elif partition.leader_id is None and current.state.unclean_election_allowed(topic):
                 # A new, empty replica would be elected.
-                pursuit.delays.add(NoLeader.of(current, one), one)
-            elif current.knows_disks and _is_only_on(one, draining & {*one.joining_replicas}):
-                pursuit.delays.add_earlier_move("the move of {} has to end first", one)
+                pursuit.delays.add(NoLeader.of(current, partition), partition)
+            elif current.knows_disks and _is_only_on(
+                partition, draining & {*partition.joining_replicas}
+            ):
+                pursuit.delays.add_earlier_move("the move of {} has to end first", partition)
             else:
-                movable.add(one)
+                movable.add(partition)
         return movable
 
     def _lack_of_brokers(
@@ -191,7 +205,9 @@ class OperatorGoals:
             cause = "no broker can receive the replicas"
             steps = [manual_step(Action.ADD_BROKER, "add a broker")]
         drained = [
-            one.broker_id for one in brokers if not one.is_dead and one.broker_id in current.drained
+            broker.broker_id
+            for broker in brokers
+            if not broker.is_dead and broker.broker_id in current.drained
         ]
         if drained:
             fill = command_step("run {}", "broker", "fill", drained[0])
@@ -207,7 +223,7 @@ class OperatorGoals:
         They do not apply to an active goal, which still lacks a receiver after the broker's return.
         """
         state, broker_id = self._round.state, goal.broker_id
-        is_active = any(one.key == goal.key for one in state.active_goals())
+        is_active = any(active.key == goal.key for active in state.active_goals())
         if broker_id is None or broker_id in self._round.live or is_active:
             return obstacle
         first, *others = obstacle.steps
@@ -284,9 +300,8 @@ class OperatorGoals:
                 current.record(pursuit.goal, GoalState.REACHED)
 
     def _replace_gone(self, filled: Set[int]) -> Planned:
-        """Plan the moves that give the `filled` brokers the replicas of brokers that are gone.
-
-        A broker receives them up to the mean count of the live brokers, and at no cost in racks.
+        """Plan moves from dead or unregistered brokers to the `filled` brokers. Each receives
+        replicas up to the mean count, and no partition ends up in fewer racks.
         """
         current = self._round
         if not (gone := set(filter(current.is_gone, current.absent_ms))):
@@ -296,21 +311,21 @@ class OperatorGoals:
             for broker in current.brokers(most_of_free_space, gone)
         ]
         planned = current.plan(
-            lambda one: one.leader_id is not None and current.is_movable(one),
+            lambda partition: partition.leader_id is not None and current.is_movable(partition),
             brokers,
             Wishes(keep=True, partial=True),
         )
         racks = {broker.broker_id: broker.rack for broker in brokers}
-        counts = Counter(b for one in current.partitions for b in current.target(one))
+        counts = Counter(b for partition in current.partitions for b in current.target(partition))
         mean = counts.total() / len(current.live - current.drained)
         chosen = []
-        for one, change in planned:
+        for partition, change in planned:
             keeps_racks = len({*map(racks.get, change.after)}) >= len(
                 {*map(racks.get, change.before)}
             )
             if change.added and keeps_racks and all(counts[b] < mean for b in change.added):
                 counts.update(change.added)
-                chosen.append((one, change))
+                chosen.append((partition, change))
         return chosen
 
     def _can_fill(self, pursuit: Pursuit, broker_id: int) -> bool:
@@ -353,7 +368,8 @@ class OperatorGoals:
             current.record(pursuit.goal, GoalState.REACHED)
 
     def _rebalance_around_obstacles(self, pursuit: Pursuit) -> None:
-        """If only an operator can end the wait, balance the partitions that may move."""
+        """If the rebalance is blocked until an operator acts, balance the partitions that may
+        move."""
         current = self._round
         pursuit.delays.explain(pursuit.unfinished)
         if current.knows_disks and not current.silent and pursuit.progress(current).is_blocked:
@@ -365,18 +381,20 @@ class OperatorGoals:
         current = self._round
         if current.is_settled:
             return True
-        for one in current.partitions:
-            if one.is_reassigning or current.is_planned(one):
-                pursuit.delays.add_earlier_move("the move of {} has to end first", one)
-            elif offline := current.live.intersection(one.offline_replicas):
+        for partition in current.partitions:
+            if partition.is_reassigning or current.is_planned(partition):
+                pursuit.delays.add_earlier_move("the move of {} has to end first", partition)
+            elif offline := current.live.intersection(partition.offline_replicas):
                 drain = current.emptying_steps(offline, "drain", "if that is impossible")
                 cause = "a replica of {} is offline"
-                pursuit.delays.add(Obstacle.with_steps(cause, repair_step(offline), *drain), one)
-            elif down := current.absent_ms.keys() & one.replicas:
+                pursuit.delays.add(
+                    Obstacle.with_steps(cause, repair_step(offline), *drain), partition
+                )
+            elif down := current.absent_ms.keys() & partition.replicas:
                 text = f"broker {min(down)} is down, and has replicas of {{}}"
-                pursuit.delays.add(f"{text}; {absence_text(current, min(down))}", one)
-            elif not current.is_steady(one):
-                pursuit.delays.add("all replicas of {} have to be in sync first", one)
+                pursuit.delays.add(f"{text}; {absence_text(current, min(down))}", partition)
+            elif not current.is_steady(partition):
+                pursuit.delays.add("all replicas of {} have to be in sync first", partition)
         pursuit.delays.explain(current.moving)
         return False
 
@@ -384,17 +402,17 @@ class OperatorGoals:
 
     def _begin(self, pursuits: Sequence[Pursuit], planned: Planned) -> None:
         planned = self._round.choose_disks(planned, most_of_free_space)
-        for one, change in sorted(planned, key=lambda pair: len(pair[0].isr)):
-            served = [pursuit for pursuit in pursuits if _serves(pursuit.goal, one, change)]
+        for partition, change in sorted(planned, key=lambda pair: len(pair[0].isr)):
+            served = [pursuit for pursuit in pursuits if _serves(pursuit.goal, partition, change)]
             for pursuit in served:
-                pursuit.planned.append((one, change))
+                pursuit.planned.append((partition, change))
             if not served or (change.added and self._copy_count >= MOVES_MAX):
-                self._round.reserve(one, change.after)
+                self._round.reserve(partition, change.after)
                 continue
             self._copy_count += bool(change.added)
             kind = served[0].goal.kind
             why = f"an operator has stated the goal '{kind.name.lower()}'"
-            self._round.move(one, change.after, _REASONS[kind], why, _lowest_rate(served))
+            self._round.move(partition, change.after, _REASONS[kind], why, _lowest_rate(served))
 
     def _update_rates(self) -> None:
         """Update the rates of running moves, since an operator may have set a goal again with
@@ -402,35 +420,40 @@ class OperatorGoals:
         """
         owners: dict[PartitionMetadata, list[Pursuit]] = {}
         for pursuit in self._pursuits:
-            for one in pursuit.unfinished:
-                if one.move_reason is _REASONS[pursuit.goal.kind] and one.copying_replicas:
-                    owners.setdefault(one, []).append(pursuit)
-        for one, pursuits in owners.items():
+            for partition in pursuit.unfinished:
+                if (
+                    partition.move_reason is _REASONS[pursuit.goal.kind]
+                    and partition.copying_replicas
+                ):
+                    owners.setdefault(partition, []).append(pursuit)
+        for partition, pursuits in owners.items():
             rate = _lowest_rate(pursuits)
-            if rate not in (None, one.move_rate) and not self._round.is_planned(one):
+            if rate not in (None, partition.move_rate) and not self._round.is_planned(partition):
                 why = f"its rate is {rate} bytes per second"
-                self._round.move(one, one.target_replicas, one.move_reason, why, rate)
+                self._round.move(
+                    partition, partition.target_replicas, partition.move_reason, why, rate
+                )
 
 
-def _drops_needed_replica(current: Round, one: PartitionMetadata) -> bool:
+def _drops_needed_replica(current: Round, partition: PartitionMetadata) -> bool:
     """Return whether a lower replication factor waits because the ISR needs a replica that it
     drops.
     """
     return (
-        one.move_reason is MoveReason.FACTOR
-        and bool(one.original_order)
-        and not one.adding_replicas
-        and not current.expects_space(one)
-        and not leaving_replicas(current.state, one)
+        partition.move_reason is MoveReason.FACTOR
+        and bool(partition.original_order)
+        and not partition.adding_replicas
+        and not current.expects_space(partition)
+        and not leaving_replicas(current.state, partition)
     )
 
 
-def _is_only_on(one: PartitionMetadata, broker_ids: Set[int]) -> bool:
+def _is_only_on(partition: PartitionMetadata, broker_ids: Set[int]) -> bool:
     """Return whether only replicas on these brokers are known to have all committed records.
 
     If a move has added these replicas, a new target that leaves them out is refused.
     """
-    holders = one.isr or one.elr
+    holders = partition.isr or partition.elr
     return bool(holders) and broker_ids >= {*holders}
 
 
@@ -445,13 +468,15 @@ def _fulfils(goal: Goal, target: Sequence[int]) -> bool:
     return goal.broker_id not in target if goal.drains else len(target) == goal.replication_factor
 
 
-def _serves(goal: Goal, one: PartitionMetadata, change: Change) -> bool:
+def _serves(goal: Goal, partition: PartitionMetadata, change: Change) -> bool:
     if goal.drains:
         return goal.broker_id in change.removed
     if goal.kind is GoalKind.FILL:
         return goal.broker_id in (change.added or change.after[:1])
-    return goal.topic_id in (None, one.topic_id)
+    return goal.topic_id in (None, partition.topic_id)
 
 
 def _lowest_rate(pursuits: Sequence[Pursuit]) -> int | None:
-    return min((one.goal.rate for one in pursuits if one.goal.rate is not None), default=None)
+    return min(
+        (pursuit.goal.rate for pursuit in pursuits if pursuit.goal.rate is not None), default=None
+    )

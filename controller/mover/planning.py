@@ -1,4 +1,4 @@
-"""The cluster as one round sees it, and the command that the round builds. Pure."""
+"""The state of one planning round: its view of the cluster, and the command it builds. Pure."""
 
 from __future__ import annotations
 
@@ -61,9 +61,13 @@ class Round:
         self.policy = policy
         self.history = history
         self.partitions = [*state.partitions()]
-        self.moving = [one for one in self.partitions if one.is_reassigning]
-        self.copying = [(one, b) for one in self.moving for b in one.copying_replicas]
-        history.on_brokers(state, {b for one in self.partitions for b in one.replicas}, now_ms)
+        self.moving = [partition for partition in self.partitions if partition.is_reassigning]
+        self.copying = [
+            (partition, b) for partition in self.moving for b in partition.copying_replicas
+        ]
+        history.on_brokers(
+            state, {b for partition in self.partitions for b in partition.replicas}, now_ms
+        )
         self._note_rejections()
 
         active = state.active_goals()
@@ -91,9 +95,9 @@ class Round:
     def _note_rejections(self) -> None:
         brokers: set[int] = set()
         directories: set[tuple[int, Uuid]] = set()
-        for one, broker_id in self.copying:
-            if one.move_reason and broker_id in one.full_replicas:
-                if (stored := self.state.directory_of(one, broker_id)) is None:
+        for partition, broker_id in self.copying:
+            if partition.move_reason and broker_id in partition.full_replicas:
+                if (stored := self.state.directory_of(partition, broker_id)) is None:
                     brokers.add(broker_id)
                 else:
                     directories.add((broker_id, stored.directory_id))
@@ -104,15 +108,15 @@ class Round:
     def brokers_of(self, *kinds: GoalKind) -> set[int]:
         return {g.broker_id for g in self.goals if g.kind in kinds and g.broker_id is not None}
 
-    def name(self, one: PartitionMetadata) -> tuple[str, int]:
-        return self.state.topics[one.topic_id].name, one.index
+    def name(self, partition: PartitionMetadata) -> tuple[str, int]:
+        return self.state.topics[partition.topic_id].name, partition.index
 
-    def target(self, one: PartitionMetadata) -> tuple[int, ...]:
+    def target(self, partition: PartitionMetadata) -> tuple[int, ...]:
         """Return the target replicas after this round's plans."""
-        return self._targets.get(self.name(one)) or one.target_replicas
+        return self._targets.get(self.name(partition)) or partition.target_replicas
 
-    def is_planned(self, one: PartitionMetadata) -> bool:
-        return self.name(one) in self._targets
+    def is_planned(self, partition: PartitionMetadata) -> bool:
+        return self.name(partition) in self._targets
 
     def is_gone(self, broker_id: int) -> bool:
         """Return whether the broker is dead or unregistered, and is therefore not expected back
@@ -128,39 +132,46 @@ class Round:
             return True
         return history.now_ms - max(history.asked_since_ms, history.started_ms) < REPORTS_MS_MAX
 
-    def expects_space(self, one: PartitionMetadata) -> bool:
-        """Return whether a lower replication factor may wait for space and then drop the full
-        leader.
+    def expects_space(self, partition: PartitionMetadata) -> bool:
+        """Return whether lowering the replication factor should wait for disk space, so that the
+        full leader can be the replica that is dropped.
 
         The topic's other partitions free the followers' disks first. Otherwise the leader would
         stay full.
         """
         since_ms = self.history.asked_since_ms
         return (
-            one.leader_id in one.full_replicas
-            and len(self.state.topics[one.topic_id].partitions) >= len(one.replicas)
+            partition.leader_id in partition.full_replicas
+            and len(self.state.topics[partition.topic_id].partitions) >= len(partition.replicas)
             and (since_ms is None or self.history.now_ms - since_ms < SPACE_MS_MAX)
         )
 
-    def _out_of_sync(self, one: PartitionMetadata) -> tuple[int, ...]:
-        like_leader = one.full_replicas if self.expects_space(one) else ()
-        return tuple(b for b in one.replicas if b not in one.isr and b not in like_leader)
+    def _out_of_sync(self, partition: PartitionMetadata) -> tuple[int, ...]:
+        like_leader = partition.full_replicas if self.expects_space(partition) else ()
+        return tuple(
+            b for b in partition.replicas if b not in partition.isr and b not in like_leader
+        )
 
-    def is_movable(self, one: PartitionMetadata) -> bool:
-        """Return whether a move for balance would be safe."""
-        return not (one.is_reassigning or one.unmatched_replicas) and self.disks.is_known(one)
+    def is_movable(self, partition: PartitionMetadata) -> bool:
+        """Return whether it is safe to move the partition just to balance the cluster."""
+        return not (
+            partition.is_reassigning or partition.unmatched_replicas
+        ) and self.disks.is_known(partition)
 
-    def is_steady(self, one: PartitionMetadata) -> bool:
+    def is_steady(self, partition: PartitionMetadata) -> bool:
         """Return whether a partition may move for balance. A full or failed disk is no reason to
         wait.
         """
-        return self.is_movable(one) and all(
-            b in one.isr or (b in self.live and self._waits_for_disk(one, b)) for b in one.replicas
+        return self.is_movable(partition) and all(
+            b in partition.isr or (b in self.live and self._waits_for_disk(partition, b))
+            for b in partition.replicas
         )
 
-    def _waits_for_disk(self, one: PartitionMetadata, broker_id: int) -> bool:
-        has_failed = self.disks.is_on_failed_disk(self.state, one, broker_id)
-        return broker_id in one.full_replicas or (has_failed and one.leader_id is not None)
+    def _waits_for_disk(self, partition: PartitionMetadata, broker_id: int) -> bool:
+        has_failed = self.disks.is_on_failed_disk(self.state, partition, broker_id)
+        return broker_id in partition.full_replicas or (
+            has_failed and partition.leader_id is not None
+        )
 
     @cached_property
     def space(self) -> Space:
@@ -175,40 +186,50 @@ class Round:
         """The copies to cancel so that the other copies fit, on disks that have filled since the
         plan.
         """
-        known = [one for one in self.partitions if self.disks.is_known(one)]
+        known = [partition for partition in self.partitions if self.disks.is_known(partition)]
         space, found = Space(self.state, self.disks, known), set()
-        for one, broker_id in sorted(self.copying, key=lambda pair: -self.disks.bytes_left(*pair)):
-            left, disk = self.disks.bytes_left(one, broker_id), space.disk_of(one, broker_id)
-            if not (left and one.move_reason and self.disks.is_known(one)):
+        for partition, broker_id in sorted(
+            self.copying, key=lambda pair: -self.disks.bytes_left(*pair)
+        ):
+            left, disk = (
+                self.disks.bytes_left(partition, broker_id),
+                space.disk_of(partition, broker_id),
+            )
+            if not (left and partition.move_reason and self.disks.is_known(partition)):
                 continue
             if disk is not None and disk.free_bytes(all_free_space) < 0:
                 disk.expected_bytes -= left
-                found.add((one, broker_id))
+                found.add((partition, broker_id))
         return found
 
-    def _barred(self, one: PartitionMetadata) -> frozenset[int]:
+    def _barred(self, partition: PartitionMetadata) -> frozenset[int]:
         """Return the brokers for `PartitionPlace.barred`.
 
         A cancelled copy cannot change its disk until it has left the partition.
         """
-        unable = (*one.offline_replicas, *one.full_replicas)
+        unable = (*partition.offline_replicas, *partition.full_replicas)
         return frozenset(
             b
-            for b in (one.removing_replicas if self.knows_disks else ())
-            if b not in one.isr and (b in unable or not self._has_space_to_end(one, b))
+            for b in (partition.removing_replicas if self.knows_disks else ())
+            if b not in partition.isr and (b in unable or not self._has_space_to_end(partition, b))
         )
 
-    def _has_space_to_end(self, one: PartitionMetadata, broker_id: int) -> bool:
+    def _has_space_to_end(self, partition: PartitionMetadata, broker_id: int) -> bool:
         """Return whether a replica that is to leave could stay, and catch up."""
-        disk = self.space.disk_of(one, broker_id)
-        left = self.disks.bytes_left(one, broker_id) if broker_id in one.abandoned_replicas else 0
+        disk = self.space.disk_of(partition, broker_id)
+        left = (
+            self.disks.bytes_left(partition, broker_id)
+            if broker_id in partition.abandoned_replicas
+            else 0
+        )
         return disk is not None and left <= disk.free_bytes(all_free_space)
 
     @property
     def is_settled(self) -> bool:
         """Whether all partitions are steady, except those that wait for a broker that is gone."""
         return not self._targets and all(
-            self.is_steady(one) or any(map(self.is_gone, one.replicas)) for one in self.partitions
+            self.is_steady(partition) or any(map(self.is_gone, partition.replicas))
+            for partition in self.partitions
         )
 
     # ---- plans
@@ -222,8 +243,9 @@ class Round:
         known = self.state.brokers
         rejecting = {
             b
-            for one, b in self.copying
-            if b in one.offline_replicas and not self.disks.is_on_failed_disk(self.state, one, b)
+            for partition, b in self.copying
+            if b in partition.offline_replicas
+            and not self.disks.is_on_failed_disk(self.state, partition, b)
         }
         able = self.live - rejecting - self.history.retry_at_ms.keys()
         return [
@@ -244,37 +266,37 @@ class Round:
 
         Raises ConfigError if no complete plan exists, unless `wishes` allows a partial plan.
         """
-        by_name = {self.name(one): one for one in self.partitions}
+        by_name = {self.name(partition): partition for partition in self.partitions}
         places = [
             PartitionPlace(
                 *name,
-                self.target(one),
-                self.disks.size_bytes(one),
-                is_pinned=name in self._targets or not may_move(one),
-                out_of_sync=self._out_of_sync(one),
-                eligible=(*one.elr, *one.full_replicas),
-                barred=self._barred(one),
+                self.target(partition),
+                self.disks.size_bytes(partition),
+                is_pinned=name in self._targets or not may_move(partition),
+                out_of_sync=self._out_of_sync(partition),
+                eligible=(*partition.elr, *partition.full_replicas),
+                barred=self._barred(partition),
             )
-            for name, one in by_name.items()
+            for name, partition in by_name.items()
         ]
         changes = plan(places, brokers, replace(wishes, may_keep_racks=self.knows_disks))
-        return [(by_name[one.topic, one.index], one) for one in changes]
+        return [(by_name[change.topic, change.index], change) for change in changes]
 
     def choose_disks(self, planned: Planned, limit: SpaceLimit) -> Planned:
         """Choose a disk for each new replica. A change that finds none is left to a later round."""
         added: defaultdict[int, list[PartitionMetadata]] = defaultdict(list)
-        for one, change in planned:
-            for broker_id in {*change.after} - {*one.replicas}:
-                added[broker_id].append(one)
+        for partition, change in planned:
+            for broker_id in {*change.after} - {*partition.replicas}:
+                added[broker_id].append(partition)
         left_out = set()
         for broker_id, partitions in added.items():
             disks = self.space.choose(broker_id, [*map(self.disks.size_bytes, partitions)], limit)
-            for one, disk in zip(partitions, disks, strict=True):
+            for partition, disk in zip(partitions, disks, strict=True):
                 if disk is None:
-                    left_out.add(one)
+                    left_out.add(partition)
                 else:
-                    self._chosen[one, broker_id] = disk
-        return [(one, change) for one, change in planned if one not in left_out]
+                    self._chosen[partition, broker_id] = disk
+        return [(partition, change) for partition, change in planned if partition not in left_out]
 
     def gone_brokers_in_the_way(self, filled: Set[int], limit: SpaceLimit) -> set[int]:
         """Return the brokers that are gone, if a fill needs their partitions for its share.
@@ -285,11 +307,13 @@ class Round:
         if not (gone := set(filter(self.is_gone, self.absent_ms))):
             return set()
         changes = self.plan(
-            lambda one: self.is_steady(one) or not gone.isdisjoint(one.replicas),
+            lambda partition: self.is_steady(partition) or not gone.isdisjoint(partition.replicas),
             self.brokers(limit),
             Wishes(fill=frozenset(filled), partial=True),
         )
-        return {b for one, change in changes if change.added for b in one.replicas} & gone
+        return {
+            b for partition, change in changes if change.added for b in partition.replicas
+        } & gone
 
     def short_of_space(self, filled: Set[int], limit: SpaceLimit) -> set[int]:
         """Return the `filled` brokers that lack space.
@@ -305,8 +329,8 @@ class Round:
     def receivers_without_other_files(
         self, cleared: Set[int], limit: SpaceLimit, wishes: Wishes
     ) -> set[int]:
-        """Return the brokers that would receive a replica if the `cleared` ones had only their
-        logs.
+        """Return the brokers that would receive a replica if the disks of the `cleared` brokers
+        contained nothing but logs.
         """
         brokers = list(self.brokers(limit))
         for index, broker in enumerate(brokers):
@@ -334,84 +358,88 @@ class Round:
 
     # ---- the command
 
-    def reserve(self, one: PartitionMetadata, target: Sequence[int]) -> list[pb.PlannedDirectory]:
+    def reserve(
+        self, partition: PartitionMetadata, target: Sequence[int]
+    ) -> list[pb.PlannedDirectory]:
         """Make later plans of this round count a move, even if the move does not begin yet.
 
         Returns the directories of its new replicas. `choose_disks` must have chosen their disks.
         """
-        self._targets[self.name(one)] = tuple(target)
+        self._targets[self.name(partition)] = tuple(target)
         directories = []
-        for broker_id in sorted({*target} - {*one.replicas}):
-            directory_id = self._chosen[one, broker_id].add(self.disks.size_bytes(one))
+        for broker_id in sorted({*target} - {*partition.replicas}):
+            directory_id = self._chosen[partition, broker_id].add(self.disks.size_bytes(partition))
             if self.disks.has_several_directories(broker_id):
                 directories.append(
                     pb.PlannedDirectory(broker_id=broker_id, directory_id=directory_id)
                 )
-        for broker_id in {*target}.intersection(one.abandoned_replicas):
-            if self.knows_disks and (disk := self.space.disk_of(one, broker_id)) is not None:
-                disk.expected_bytes += self.disks.bytes_left(one, broker_id)
+        for broker_id in {*target}.intersection(partition.abandoned_replicas):
+            if self.knows_disks and (disk := self.space.disk_of(partition, broker_id)) is not None:
+                disk.expected_bytes += self.disks.bytes_left(partition, broker_id)
         return directories
 
     def move(
         self,
-        one: PartitionMetadata,
+        partition: PartitionMetadata,
         target: Sequence[int],
         reason: MoveReason,
         why: str,
         rate: int | None = None,
     ) -> None:
-        directories = self.reserve(one, target)
+        directories = self.reserve(partition, target)
         if len(self.command.moves) < MOVES_MAX:
             self.command.moves.add(
-                topic_id=one.topic_id,
-                index=one.index,
-                partition_epoch=one.partition_epoch,
+                topic_id=partition.topic_id,
+                index=partition.index,
+                partition_epoch=partition.partition_epoch,
                 target=target,
                 reason=reason,
                 rate=rate,
                 directories=directories,
             )
-            text = f"from {[*one.target_replicas]} to {[*target]}: {why}"
-            self.explanations[self.name(one)] = text
+            text = f"from {[*partition.target_replicas]} to {[*target]}: {why}"
+            self.explanations[self.name(partition)] = text
 
-    def cancel(self, one: PartitionMetadata, why: str) -> None:
+    def cancel(self, partition: PartitionMetadata, why: str) -> None:
         """Give up the copies that are not in sync. A new replica that is in sync stays."""
-        back = sorted(one.replaced_replicas, key=lambda b: (b in self.dead, b))
+        returning = sorted(partition.replaced_replicas, key=lambda b: (b in self.dead, b))
         target = []
-        for broker_id in one.target_replicas:
-            if broker_id not in one.copying_replicas:
+        for broker_id in partition.target_replicas:
+            if broker_id not in partition.copying_replicas:
                 target.append(broker_id)
-            elif back:
-                target.append(back.pop(0))
-        if {*target} == {*one.original_order}:
-            target = [*one.original_order]
-        self.move(one, target, one.move_reason, f"the move is cancelled: {why}")
+            elif returning:
+                target.append(returning.pop(0))
+        if {*target} == {*partition.original_order}:
+            target = [*partition.original_order]
+        self.move(partition, target, partition.move_reason, f"the move is cancelled: {why}")
 
-    def cancel_if_impossible(self, one: PartitionMetadata) -> bool:
+    def cancel_if_impossible(self, partition: PartitionMetadata) -> bool:
         """Cancel a move whose new replica cannot be stored, so that another broker is chosen."""
         unable = [
             b
-            for b in one.copying_replicas
-            if self.is_gone(b) or b in self.drained or self._cannot_store(one, b)
+            for b in partition.copying_replicas
+            if self.is_gone(b) or b in self.drained or self._cannot_store(partition, b)
         ]
-        if not unable or one.leader_id is None:
+        if not unable or partition.leader_id is None:
             return False
-        self.cancel(one, f"{brokers_text(unable)} cannot receive it")
+        self.cancel(partition, f"{brokers_text(unable)} cannot receive it")
         return True
 
-    def _cannot_store(self, one: PartitionMetadata, broker_id: int) -> bool:
+    def _cannot_store(self, partition: PartitionMetadata, broker_id: int) -> bool:
         return (
-            broker_id in one.full_replicas
-            or self.disks.is_on_failed_disk(self.state, one, broker_id)
-            or (self.knows_disks and (one, broker_id) in self._overfilling)
+            broker_id in partition.full_replicas
+            or self.disks.is_on_failed_disk(self.state, partition, broker_id)
+            or (self.knows_disks and (partition, broker_id) in self._overfilling)
         )
 
     def record(self, goal: Goal, state: GoalState) -> None:
         self.command.goals.append(goal_message(replace(goal, state=state)))
 
 
-def is_exact_move(one: PartitionMetadata) -> bool:
+def is_exact_move(partition: PartitionMetadata) -> bool:
     """Return whether a user has named the target of the partition's move. No goal changes such a
     move.
     """
-    return not one.move_reason and bool(one.joining_replicas or one.replaced_replicas)
+    return not partition.move_reason and bool(
+        partition.joining_replicas or partition.replaced_replicas
+    )

@@ -47,31 +47,34 @@ def goals_of(state: ClusterState, arguments: moves.Arguments) -> list[Goal]:
     check_count(arguments.goals, "goals")
     _check_rate(arguments.rate)
     rates = {goal.key: goal.rate for goal in state.active_goals()}
-    goals = [_goal_of(state, one) for one in arguments.goals]
+    goals = [_goal_of(state, requested) for requested in arguments.goals]
     if len({goal.key for goal in goals}) < len(goals):
         raise _invalid("the request has two goals for one broker or topic")
     return [replace(goal, rate=arguments.rate or rates.get(goal.key)) for goal in goals]
 
 
-def _goal_of(state: ClusterState, asked: moves.Goal) -> Goal:
-    kind = _KINDS.get(asked.kind)
+def _goal_of(state: ClusterState, requested: moves.Goal) -> Goal:
+    kind = _KINDS.get(requested.kind)
     if kind is None:
-        raise _invalid(f"there is no goal '{shown(asked.kind)}'")
+        raise _invalid(f"there is no goal '{shown(requested.kind)}'")
     if kind is GoalKind.REBALANCE:
         return Goal(kind)
     if kind is GoalKind.FACTOR:
-        topic_id, factor = _topic_id(state, asked.topic or ""), asked.replication_factor or 0
+        topic_id, factor = (
+            _topic_id(state, requested.topic or ""),
+            requested.replication_factor or 0,
+        )
         if not 1 <= factor <= len(state.brokers):
             raise ProtocolError(
                 ErrorCode.INVALID_REPLICATION_FACTOR,
-                f"topic '{asked.topic}' cannot have {factor} replicas "
+                f"topic '{requested.topic}' cannot have {factor} replicas "
                 f"on {len(state.brokers)} brokers",
             )
         return Goal(kind, topic_id=topic_id, replication_factor=factor)
-    goal = Goal(kind, asked.broker_id)
+    goal = Goal(kind, requested.broker_id)
     is_known = goal.broker_id in state.brokers or goal.key in state.goals
     if goal.broker_id is None or not (
-        is_known or any(goal.broker_id in one.replicas for one in state.partitions())
+        is_known or any(goal.broker_id in partition.replicas for partition in state.partitions())
     ):
         raise ProtocolError(
             ErrorCode.BROKER_ID_NOT_REGISTERED,
@@ -89,7 +92,7 @@ def withdrawal(state: ClusterState, topics: Sequence[str]) -> tuple[pb.Command, 
 
     def is_chosen(goal: Goal) -> bool:
         return not topics or any(
-            one.topic_id in topic_ids for one in unfinished_partitions(state, goal)
+            partition.topic_id in topic_ids for partition in unfinished_partitions(state, goal)
         )
 
     goals = [goal for goal in active if not goal.is_of_healing and is_chosen(goal)]
@@ -103,29 +106,29 @@ def withdrawal(state: ClusterState, topics: Sequence[str]) -> tuple[pb.Command, 
 def reassignment(
     state: ClusterState, disks: Disks, arguments: moves.Arguments
 ) -> tuple[pb.Command, list[Change]]:
-    """Return the command for exact moves, and the changes that it makes."""
+    """Return the command for a user's explicit reassignment, and the changes that it makes."""
     check_count(arguments.partitions, "partitions")
     _check_rate(arguments.rate)
     command = pb.ReassignPartitions(
         replication_factor_may_change=True, rate=arguments.rate or 0, is_atomic=True
     )
-    for one in arguments.partitions:
-        _topic_id(state, one.topic)
+    for move in arguments.partitions:
+        _topic_id(state, move.topic)
         try:
-            name = pb.PartitionName(topic=one.topic, index=one.partition)
+            name = pb.PartitionName(topic=move.topic, index=move.partition)
             command.partitions.add(
-                partition=name, target=pb.ReplicaAssignment(replicas=one.replicas)
+                partition=name, target=pb.ReplicaAssignment(replicas=move.replicas)
             )
         except ValueError:
-            raise _invalid(f"{one.topic}-{one.partition}: a number is too large") from None
+            raise _invalid(f"{move.topic}-{move.partition}: a number is too large") from None
     reassign_partitions(state, command)
     changes = []
-    for one, wanted in zip(arguments.partitions, command.partitions, strict=True):
+    for move, wanted in zip(arguments.partitions, command.partitions, strict=True):
         before = named_partition(state, wanted.partition)
         size = disks.size_bytes(before)
-        if before.target_replicas != one.replicas:
+        if before.target_replicas != move.replicas:
             changes.append(
-                Change(one.topic, one.partition, before.target_replicas, one.replicas, size)
+                Change(move.topic, move.partition, before.target_replicas, move.replicas, size)
             )
     if (lack := add_directories(state, disks, command)) is not None:
         raise ProtocolError(ErrorCode.INVALID_REPLICA_ASSIGNMENT, lack)
@@ -159,7 +162,10 @@ def add_directories(
 
 
 def _lack_of_space(broker_id: int, needed_bytes: int, space: Space) -> str:
-    free = [bytes_text(max(one, 0)) for one in space.free_bytes(broker_id, all_free_space) or (0,)]
+    free = [
+        bytes_text(max(free_bytes, 0))
+        for free_bytes in space.free_bytes(broker_id, all_free_space) or (0,)
+    ]
     where = f" on {len(free)} disks" if len(free) > 1 else ""
     return (
         f"the plan copies {bytes_text(needed_bytes)} to broker {broker_id}, which has space for "
@@ -176,17 +182,17 @@ def giving_up(
     broker_id = arguments.broker_id
     if broker_id is None:
         raise _invalid("give-up needs a broker")
-    chosen = {(one.topic, one.partition) for one in arguments.partitions}
+    chosen = {(requested.topic, requested.partition) for requested in arguments.partitions}
     command, losses = pb.GiveUpReplicas(), []
-    for one in state.partitions():
-        name = (state.topics[one.topic_id].name, one.index)
-        records = records_at_risk(state, disks, one, broker_id)
+    for partition in state.partitions():
+        name = (state.topics[partition.topic_id].name, partition.index)
+        records = records_at_risk(state, disks, partition, broker_id)
         if records is not None and (not chosen or name in chosen):
             losses.append(moves.Loss(*name, records))
             command.partitions.add(
-                topic_id=one.topic_id,
-                index=one.index,
-                partition_epoch=one.partition_epoch,
+                topic_id=partition.topic_id,
+                index=partition.index,
+                partition_epoch=partition.partition_epoch,
                 replicas=[broker_id],
             )
     return pb.Command(give_up_replicas=command), losses
@@ -200,7 +206,7 @@ def giving_up_folders(
     """
     if arguments.broker_id is None:
         raise _invalid("give-up needs a broker")
-    chosen = {(one.topic, one.partition) for one in arguments.partitions}
+    chosen = {(requested.topic, requested.partition) for requested in arguments.partitions}
     command, losses = pb.GiveUpFolders(broker_id=arguments.broker_id), []
     for folder in needed_folders(state, arguments.broker_id):
         name = names.parse_set_aside(os.path.basename(folder.path))

@@ -77,24 +77,24 @@ def decide_round(
     needs_reports = bool(current.moving or pursuits or healing.needs_reports)
     history.on_asking(is_asking=needs_reports)
 
-    asked = [one for one in pursuits if one.goal in stated]
-    _check_new_goals(state, asked)
-    changes = {change for pursuit in asked for _, change in pursuit.planned}
+    requested = [pursuit for pursuit in pursuits if pursuit.goal in stated]
+    _check_new_goals(state, requested)
+    changes = {change for pursuit in requested for _, change in pursuit.planned}
     delays = Delays(current)
     delays.explain(current.moving)
     return Outcome(
         command=current.command,
         explanations=current.explanations,
         healing=status,
-        goals={one.goal: one.progress(current) for one in pursuits},
+        goals={pursuit.goal: pursuit.progress(current) for pursuit in pursuits},
         moves=progress_of(current, current.moving, delays),
         plan=sorted(changes, key=lambda change: (change.topic, change.index)),
         needs_reports=needs_reports,
     )
 
 
-def _check_new_goals(state: ClusterState, asked: Sequence[Pursuit]) -> None:
+def _check_new_goals(state: ClusterState, requested: Sequence[Pursuit]) -> None:
     active = {replace(goal, rate=None) for goal in state.active_goals()}
-    for pursuit in asked:
+    for pursuit in requested:
         if pursuit.refusal is not None and replace(pursuit.goal, rate=None) not in active:
             raise ProtocolError(ErrorCode.INVALID_REPLICA_ASSIGNMENT, str(pursuit.refusal))

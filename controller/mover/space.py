@@ -27,8 +27,8 @@ def up_to_percent(percent_max: int) -> SpaceLimit:
 
     def limit(disks: Sequence[pb.DiskSpace]) -> int:
         return min(
-            one.free_bytes - max(one.reserve_bytes, one.total_bytes * (100 - percent_max) // 100)
-            for one in disks
+            disk.free_bytes - max(disk.reserve_bytes, disk.total_bytes * (100 - percent_max) // 100)
+            for disk in disks
         )
 
     return limit
@@ -40,8 +40,8 @@ def most_of_free_space(disks: Sequence[pb.DiskSpace]) -> int:
 
 
 def all_free_space(disks: Sequence[pb.DiskSpace]) -> int:
-    """Return how many bytes exact moves, and moves that have begun, may add."""
-    return sum(one.free_bytes - one.reserve_bytes for one in disks)
+    """Return how many bytes explicit reassignments, and moves that have begun, may add."""
+    return sum(disk.free_bytes - disk.reserve_bytes for disk in disks)
 
 
 @dataclass(eq=False, slots=True)
@@ -93,10 +93,10 @@ class Space:
         self._by_directory: dict[tuple[int, Uuid], Disk] = {}
         for broker_id, report in disks.reports.items():
             self._add_broker(broker_id, report, barred | cordoned_directories(state, broker_id))
-        for one in partitions:
-            for broker_id in {*one.replicas}.difference(one.abandoned_replicas):
-                left = disks.bytes_left(one, broker_id)
-                if left and (disk := self.disk_of(one, broker_id)) is not None:
+        for partition in partitions:
+            for broker_id in {*partition.replicas}.difference(partition.abandoned_replicas):
+                left = disks.bytes_left(partition, broker_id)
+                if left and (disk := self.disk_of(partition, broker_id)) is not None:
                     disk.expected_bytes += left
 
     def _add_broker(self, broker_id: int, report: pb.DiskReport, barred: Set[Uuid]) -> None:
@@ -113,7 +113,7 @@ class Space:
             disk.log_bytes += log.size_bytes
             if space.directory_id in disk.log_counts:
                 disk.log_counts[space.directory_id] += 1
-        self.usable[broker_id].extend(one for one in by_file_system.values() if one.log_counts)
+        self.usable[broker_id].extend(disk for disk in by_file_system.values() if disk.log_counts)
 
     def disk_of(self, partition: PartitionMetadata, broker_id: int) -> Disk | None:
         """Return the disk of a replica, or None if that disk has failed.
@@ -165,7 +165,7 @@ def _pack(
     chosen: list[Disk | None] = [None] * len(sizes)
     for position, size in sorted(enumerate(sizes), key=lambda pair: -pair[1]):
         if fitting := [disk for disk in disks if size <= free[disk]]:
-            best = chosen[position] = max(fitting, key=lambda one: rank(free[one], counts[one]))
+            best = chosen[position] = max(fitting, key=lambda disk: rank(free[disk], counts[disk]))
             free[best] -= size
             counts[best] += 1
     return chosen

@@ -9,7 +9,7 @@ Pure. `elect` tries the steps below in order, and the first step that finds a le
     4. the first live replica with its directories   only with unclean.leader.election.enable
     5. the live replica with the longest log         ISR and ELR are empty, every last-known member
                                                      has reported, and their directories are there
-    6. the live replica that has most                only if an operator accepts the loss
+    6. the live replica that loses least             only if an operator accepts the loss
     7. nobody
 
 ELR (KIP-966): while fewer than min(min.insync.replicas, |replicas|) members are in sync, the high
@@ -110,7 +110,7 @@ class ElectionRules:
     notes_last_leader: bool = True
     """Whether partitions have `last_leader_id`: from level 29 on."""
     needs_proof: bool = True
-    """Whether a replica leaves only on proof: from level 29 on."""
+    """Whether a replica is removed only after another is verified, as from level 29 on."""
     moves_in_steps: bool = True
     """Whether a move waits only for the replicas that it adds: from level 30 on."""
     loss_accepted: bool = False
@@ -169,7 +169,9 @@ def elect(
         log_ends=tuple(e for e in partition.log_ends if waiting and e.broker_id not in lost_data),
         offline_replicas=unable.offline,
         full_replicas=unable.full,
-        held_in=tuple(one for one in partition.held_in if one.broker_id not in elected.isr),
+        held_in=tuple(
+            directory for directory in partition.held_in if directory.broker_id not in elected.isr
+        ),
         unmatched_replicas=tuple(r for r in unmatched if r not in elected.isr),
         last_leader_id=_last_leader(partition, elected, rules),
     )
@@ -358,13 +360,15 @@ def with_isr(
         elr=elr,
         last_known_elr=last_known,
         partition_epoch=partition.partition_epoch + 1,
-        held_in=tuple(one for one in partition.held_in if one.broker_id not in members),
+        held_in=tuple(
+            directory for directory in partition.held_in if directory.broker_id not in members
+        ),
         unmatched_replicas=tuple(r for r in partition.unmatched_replicas if r not in members),
     )
 
 
 def one_step_on(before: PartitionMetadata, after: PartitionMetadata) -> PartitionMetadata:
-    """Return `after` as a single change of `before`.
+    """Return `after` with the epochs that directly follow those of `before`.
 
     Each epoch rises by at most one, however many steps led to `after`.
     """
@@ -415,7 +419,9 @@ def with_replicas(
         given_up_replicas=tuple(r for r in partition.given_up_replicas if r not in replicas),
         last_known_elr=tuple(r for r in partition.last_known_elr if r in replicas),
         log_ends=tuple(e for e in partition.log_ends if e.broker_id in replicas),
-        held_in=tuple(one for one in partition.held_in if one.broker_id in replicas),
+        held_in=tuple(
+            directory for directory in partition.held_in if directory.broker_id in replicas
+        ),
         unmatched_replicas=tuple(r for r in partition.unmatched_replicas if r in replicas),
     )
     unable = Unable.of(partition)
@@ -442,11 +448,11 @@ def with_log_end(
     others = tuple(e for e in partition.log_ends if e.broker_id != end.broker_id)
     if (*others, end) == partition.log_ends:
         return partition
-    told = replace(partition, log_ends=(*others, end))
-    elected = elect(told, electorate, rules)
-    if elected is not told:
+    reported = replace(partition, log_ends=(*others, end))
+    elected = elect(reported, electorate, rules)
+    if elected is not reported:
         return elected
-    return replace(told, partition_epoch=partition.partition_epoch + 1)
+    return replace(reported, partition_epoch=partition.partition_epoch + 1)
 
 
 def awaits_log_ends(partition: PartitionMetadata) -> bool:
@@ -481,7 +487,7 @@ def _eligible_and_last_known(
     if len(isr) >= partition.required_in_sync(rules.min_insync_replicas):
         return (), ()
     before = {*partition.isr, *partition.elr}
-    left = [r for r in partition.replicas if r not in isr]
-    elr = tuple(r for r in left if r in before and r not in lost_data)
+    outside_isr = [r for r in partition.replicas if r not in isr]
+    elr = tuple(r for r in outside_isr if r in before and r not in lost_data)
     known = before.union(partition.last_known_elr).difference(elr)
-    return elr, tuple(r for r in left if r in known)
+    return elr, tuple(r for r in outside_isr if r in known)

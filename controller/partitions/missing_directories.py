@@ -53,8 +53,9 @@ def mounts_of(
 ) -> tuple[DirectoryMount, ...]:
     """Return `BrokerRegistration.mounts` for a broker that registers with these directories.
 
-    A replaced disk and a forgotten mount both give a new directory. Only after a forgotten mount
-    is that directory on a file system which is mounted further up than the path's earlier one.
+    A replaced disk and a forgotten mount both result in a new directory. Only after a forgotten
+    mount is that directory on a file system which is mounted further up than the path's earlier
+    one.
     """
     earlier = _mounts_by_path(before)
     known_ids = () if before is None else before.directory_ids
@@ -94,21 +95,21 @@ def with_directories(
     `before` is the broker's previous registration, and `stored` the directory of its replica.
     """
     reported = {directory.directory_id: directory for directory in directories}
-    held = [one for one in partition.held_in if one.broker_id == broker_id]
-    was_missing = bool(held)
-    if before is not None and not held:
-        held = [HeldIn(broker_id, directory_id) for directory_id in before.directory_ids]
-    own = [_compared(one, before, reported.get(one.directory_id)) for one in held]
+    former = [entry for entry in partition.held_in if entry.broker_id == broker_id]
+    was_missing = bool(former)
+    if before is not None and not former:
+        former = [HeldIn(broker_id, directory_id) for directory_id in before.directory_ids]
+    updated = [_compared(entry, before, reported.get(entry.directory_id)) for entry in former]
     is_located = stored is not None and not (stored.is_planned or was_missing)
-    is_there = stored is not None and HeldIn(broker_id, stored.directory_id) in own
-    if (is_located and is_there) or not any(one.is_missing for one in own):
-        own = []
-    elif not all(one.is_missing for one in own):
-        own = [replace(one, was_eligible=False) for one in own]
+    is_present = stored is not None and HeldIn(broker_id, stored.directory_id) in updated
+    if (is_located and is_present) or not any(entry.is_missing for entry in updated):
+        updated = []
+    elif not all(entry.is_missing for entry in updated):
+        updated = [replace(entry, was_eligible=False) for entry in updated]
     elif not was_missing and broker_id in (*partition.isr, *partition.elr):
-        own = [replace(one, was_eligible=True) for one in own]
-    others = (one for one in partition.held_in if one.broker_id != broker_id)
-    held_in = tuple(sorted((*others, *own), key=lambda one: one.broker_id))
+        updated = [replace(entry, was_eligible=True) for entry in updated]
+    others = (entry for entry in partition.held_in if entry.broker_id != broker_id)
+    held_in = tuple(sorted((*others, *updated), key=lambda entry: entry.broker_id))
     return partition if held_in == partition.held_in else replace(partition, held_in=held_in)
 
 
@@ -121,15 +122,15 @@ def returns_whole(
     high watermark has not moved since then, or the replica would not be a last-known member.
     """
     reported = {directory.directory_id: directory for directory in directories}
-    held = [one for one in partition.held_in if one.broker_id == broker_id]
-    if not held or broker_id not in partition.last_known_elr:
+    former = [entry for entry in partition.held_in if entry.broker_id == broker_id]
+    if not former or broker_id not in partition.last_known_elr:
         return False
     return all(
-        one.was_eligible
-        and (report := reported.get(one.directory_id)) is not None
+        entry.was_eligible
+        and (report := reported.get(entry.directory_id)) is not None
         and report.stop_state in LOSSLESS_STOPS
-        and _is_back(one, report)
-        for one in held
+        and _is_back(entry, report)
+        for entry in former
     )
 
 
@@ -141,7 +142,7 @@ def with_log_in(
     """
     if HeldIn(broker_id, directory_id) not in partition.held_in:
         return partition
-    others = tuple(one for one in partition.held_in if one.broker_id != broker_id)
+    others = tuple(entry for entry in partition.held_in if entry.broker_id != broker_id)
     return replace(partition, held_in=others)
 
 
@@ -151,22 +152,22 @@ def _mounts_by_path(broker: BrokerRegistration | None) -> dict[str, DirectoryMou
 
 
 def _compared(
-    held: HeldIn, before: BrokerRegistration | None, report: pb.DirectoryReport | None
+    former: HeldIn, before: BrokerRegistration | None, report: pb.DirectoryReport | None
 ) -> HeldIn:
-    if held.is_missing:
-        is_back = report is not None and _is_back(held, report)
-        return HeldIn(held.broker_id, held.directory_id) if is_back else held
+    if former.is_missing:
+        is_back = report is not None and _is_back(former, report)
+        return HeldIn(former.broker_id, former.directory_id) if is_back else former
     if before is None:
-        return held
-    missing = replace(held, marked_epochs=(before.marked_epoch, before.broker_epoch))
-    is_there = report is not None and (
+        return former
+    missing = replace(former, marked_epochs=(before.marked_epoch, before.broker_epoch))
+    is_present = report is not None and (
         not report.HasField("broker_epoch") or report.broker_epoch >= before.marked_epoch
     )
-    return held if is_there else missing
+    return former if is_present else missing
 
 
-def _is_back(held: HeldIn, report: pb.DirectoryReport) -> bool:
-    if held.marked_epochs is None or not report.HasField("broker_epoch"):
+def _is_back(former: HeldIn, report: pb.DirectoryReport) -> bool:
+    if former.marked_epochs is None or not report.HasField("broker_epoch"):
         return True
-    lowest, highest = held.marked_epochs
+    lowest, highest = former.marked_epochs
     return lowest <= report.broker_epoch <= highest

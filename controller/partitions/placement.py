@@ -72,15 +72,18 @@ def place_evenly(
     """
     live, fenced = _rings(brokers, replication_factor, seed)
     start = _mix(seed ^ len(live)) % len(live)
-    led = Counter(replicas[0] for replicas in existing)
+    leader_counts = Counter(replicas[0] for replicas in existing)
     layout = []
     for number in range(partition_count):
         step = start + number
-        at = min(range(step, step + len(live)), key=lambda n: led[live[n % len(live)].broker_id])
+        position = min(
+            range(step, step + len(live)),
+            key=lambda n: leader_counts[live[n % len(live)].broker_id],
+        )
         # The shift changes only after a full turn. Each turn then gives equal racks equal shares.
         shift = (len(existing) + number) // len(live)
-        layout.append(_walk(live, _rotated(fenced, step), at, shift, replication_factor))
-        led[layout[-1][0]] += 1
+        layout.append(_walk(live, _rotated(fenced, step), position, shift, replication_factor))
+        leader_counts[layout[-1][0]] += 1
     return _with_even_followers(layout, existing, live)
 
 
@@ -90,11 +93,11 @@ def with_even_first_replicas(layout: Iterable[tuple[int, ...]]) -> list[tuple[in
 
     That includes fenced brokers. Another replica leads until they return.
     """
-    led: Counter[int] = Counter()
+    leader_counts: Counter[int] = Counter()
     ordered = []
     for replicas in layout:
-        first = min(replicas, key=led.__getitem__)
-        led[first] += 1
+        first = min(replicas, key=leader_counts.__getitem__)
+        leader_counts[first] += 1
         ordered.append((first, *(other for other in replicas if other != first)))
     return ordered
 
@@ -125,15 +128,15 @@ def _rings(
 def _walk(
     live: list[UsableBroker],
     fenced: list[UsableBroker],
-    at: int,
+    position: int,
     shift: int,
     replication_factor: int,
 ) -> tuple[int, ...]:
     """Return the replicas of one partition.
 
-    The broker at position `at` of the ring leads. The walk skips `shift` brokers after it.
+    The broker at position `position` of the ring leads. The walk skips `shift` brokers after it.
     """
-    leader, *others = _rotated(live, at)
+    leader, *others = _rotated(live, position)
     chosen = [leader]
     uses = {leader.rack: 1}
     for candidates in (_rotated(others, shift), list(fenced)):
@@ -154,17 +157,19 @@ def _with_even_followers(
     racks = {broker.broker_id: broker.rack for broker in live}
     if not layout or len(layout[0]) >= len(live):
         return layout  # every live broker has every partition
-    held = Counter(broker_id for replicas in (*existing, *layout) for broker_id in replicas)
+    replica_counts = Counter(
+        broker_id for replicas in (*existing, *layout) for broker_id in replicas
+    )
     partitions = [list(replicas) for replicas in layout]
     for _ in range(_PASSES_MAX):
         is_settled = True
         for replicas in partitions:
             for place, follower in enumerate(replicas[1:], 1):
-                better = _emptier_broker(follower, replicas, racks, held)
+                better = _emptier_broker(follower, replicas, racks, replica_counts)
                 if better is not None:
                     replicas[place] = better
-                    held[follower] -= 1
-                    held[better] += 1
+                    replica_counts[follower] -= 1
+                    replica_counts[better] += 1
                     is_settled = False
         if is_settled:
             break
@@ -172,21 +177,21 @@ def _with_even_followers(
 
 
 def _emptier_broker(
-    follower: int, replicas: list[int], racks: dict[int, str | None], held: Counter[int]
+    follower: int, replicas: list[int], racks: dict[int, str | None], replica_counts: Counter[int]
 ) -> int | None:
     """Return the broker with the fewest replicas that can replace `follower`, if that evens the
     shares.
     """
     used = [racks[other] for other in replicas if other != follower and racks[other] is not None]
-    held_max, uses_max = held[follower] - 2, used.count(racks[follower])
+    count_max, uses_max = replica_counts[follower] - 2, used.count(racks[follower])
     candidates = (
         broker_id
         for broker_id, rack in racks.items()
-        if held[broker_id] <= held_max
+        if replica_counts[broker_id] <= count_max
         and broker_id not in replicas
         and used.count(rack) <= uses_max
     )
-    return min(candidates, key=held.__getitem__, default=None)
+    return min(candidates, key=replica_counts.__getitem__, default=None)
 
 
 def _rotated(brokers: list[UsableBroker], by: int) -> list[UsableBroker]:
