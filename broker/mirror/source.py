@@ -266,10 +266,10 @@ class _SourceCluster(Cluster):
         self._has_threads = False
         """Whether `_each` is running threads. Meanwhile, nothing may use the control connection."""
 
-    def connection(self, node_id: int) -> Connection:
+    def connection(self, node_id: int, timeout_ms: int | None = None) -> Connection:
         if not self._has_threads:
             self._find_addresses([node_id])
-        return super().connection(node_id)
+        return super().connection(node_id, timeout_ms)
 
     def close_ended_connections(self) -> None:
         """Close the connections that the source has closed since the last call, as in a restart.
