@@ -80,16 +80,16 @@ def run(arguments: Sequence[str]) -> int:
             if warning := invisible_warning(f"argument {number}", argument):
                 note(f"warning: {warning}.")
         tree = cache(lambda name: typer.main.get_command(build_app(only=name)))
-        own = own_arguments(arguments, tree)
-        if own is None:
+        resolved = own_arguments(arguments, tree)
+        if resolved is None:
             return USAGE
-        tree(own[0] if own else "")(args=own, prog_name="ottla")
-    except typer.Exit as ended:
-        return ended.exit_code
+        tree(resolved[0] if resolved else "")(args=resolved, prog_name="ottla")
+    except typer.Exit as exit_request:
+        return exit_request.exit_code
     except KeyboardInterrupt:
         return INTERRUPTED
-    except SystemExit as ended:
-        return ended.code if isinstance(ended.code, int) else FAILED
+    except SystemExit as exit_request:
+        return exit_request.code if isinstance(exit_request.code, int) else FAILED
     except OttlaError as error:
         _show_traceback()
         fail(_sentence(error))
@@ -123,7 +123,9 @@ def build_app(only: str = "") -> typer.Typer:
         from ottla.cli.nodes import local
 
         local.register(app)
-        if only in (one.callback.__name__ for one in app.registered_commands if one.callback):
+        if only in (
+            command.callback.__name__ for command in app.registered_commands if command.callback
+        ):
             return with_plain_help(app)
     for name in [only] if only in _COMMANDS else _COMMANDS:
         module_name, panel = _COMMANDS[name]
@@ -136,8 +138,8 @@ def build_app(only: str = "") -> typer.Typer:
     return with_plain_help(app)
 
 
-def _show_version(asked: bool) -> None:
-    if asked:
+def _show_version(is_requested: bool) -> None:
+    if is_requested:
         from importlib.metadata import version
 
         say(f"ottla {version('ottla')}")

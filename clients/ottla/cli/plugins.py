@@ -51,9 +51,9 @@ class PluginGroup(Group):
         return built_in + [name for name in added if name not in built_in]
 
     def get_command(self, ctx: Any, cmd_name: str) -> Any:
-        found = super().get_command(ctx, cmd_name)
-        if found is not None:
-            return found
+        command = super().get_command(ctx, cmd_name)
+        if command is not None:
+            return command
         if entry := installed().get(cmd_name):
             return _load(entry)
         return server_command(cmd_name) if cmd_name in SERVER_COMMANDS else None

@@ -86,11 +86,11 @@ def run(
         reloading.run_reloading(command, stop_timeout + process.CLOSE_SECONDS_MAX, note)
         return
     app = load_app(reference)
-    own = app.bootstrap or app.config.get("bootstrap.servers")
-    if own and target.typed.keys() & {"bootstrap", "cluster"}:
+    app_bootstrap = app.bootstrap or app.config.get("bootstrap.servers")
+    if app_bootstrap and target.typed.keys() & {"bootstrap", "cluster"}:
         raise ConfigError(
-            f"the code of the app chooses the cluster {own}; remove that address, or the options "
-            "--bootstrap and --cluster"
+            f"the code of the app chooses the cluster {app_bootstrap}; remove that address, or the "
+            "options --bootstrap and --cluster"
         )
     try:
         app.run(
@@ -100,10 +100,10 @@ def run(
             log_level=log_level.value,
             log_format=log_format.value,
         )
-    except SystemExit as ended:
-        if ended.code is None or isinstance(ended.code, int):
-            raise typer.Exit(ended.code or 0) from None
-        raise OttlaError(printable(str(ended.code))) from None
+    except SystemExit as exit_request:
+        if exit_request.code is None or isinstance(exit_request.code, int):
+            raise typer.Exit(exit_request.code or 0) from None
+        raise OttlaError(printable(str(exit_request.code))) from None
     except OttlaError:
         raise
     # The user's code can raise any exception, so it is not reported as a bug of Ottla.
@@ -144,31 +144,33 @@ def load_app(reference: str) -> App:
     """
     from ottla.app import App
 
-    place, _, name = reference.partition(":")
-    module = _import(place)
+    location, _, name = reference.partition(":")
+    module = _import(location)
     apps = {key: value for key, value in vars(module).items() if isinstance(value, App)}
     if name in apps:
         return apps[name]
     if not name and len(set(map(id, apps.values()))) == 1:
         return next(iter(apps.values()))
     if not apps:
-        file = getattr(module, "__file__", None) or place
+        file = getattr(module, "__file__", None) or location
         raise ConfigError(f'{file} has no ottla.app.App; create one with app = App("name")')
-    choices = " or ".join(f"{place}:{key}" for key in apps)
+    choices = " or ".join(f"{location}:{key}" for key in apps)
     fault = f"no ottla.app.App called {name!r}" if name else "several apps"
-    raise ConfigError(f"{place} has {fault}; run {choices}")
+    raise ConfigError(f"{location} has {fault}; run {choices}")
 
 
-def _import(place: str) -> ModuleType:
-    folder, name = Path.cwd(), place
-    if place.endswith(".py"):
-        file = Path(os.path.abspath(place))
+def _import(location: str) -> ModuleType:
+    folder, name = Path.cwd(), location
+    if location.endswith(".py"):
+        file = Path(os.path.abspath(location))
         if not file.is_file():
             raise ConfigError(f"there is no file {file}")
-        folder = next(one for one in file.parents if not (one / "__init__.py").exists())
+        folder = next(parent for parent in file.parents if not (parent / "__init__.py").exists())
         name = ".".join(file.relative_to(folder).with_suffix("").parts)
     if not all(name.split(".")):
-        raise ConfigError(f"{place!r} is not a module; name the app as in 'ottla run billing:app'")
+        raise ConfigError(
+            f"{location!r} is not a module; name the app as in 'ottla run billing:app'"
+        )
     sys.path.insert(0, str(folder))
     try:
         return importlib.import_module(name)
@@ -180,8 +182,10 @@ def _import(place: str) -> ModuleType:
             ) from None
         _print_from_the_module_on(error)
         if isinstance(error, ModuleNotFoundError) and is_tool():
-            raise OttlaError(f"{place} needs {error.name}: {_tool_advice()}") from None
-        raise OttlaError(f"cannot import {place}; see the {type(error).__name__} above") from None
+            raise OttlaError(f"{location} needs {error.name}: {_tool_advice()}") from None
+        raise OttlaError(
+            f"cannot import {location}; see the {type(error).__name__} above"
+        ) from None
 
 
 def _print_from_the_module_on(error: Exception) -> None:

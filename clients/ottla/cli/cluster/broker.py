@@ -53,17 +53,17 @@ def list_brokers(
         controller_id = admin.describe_cluster().controller_id
     rows = [
         {
-            "broker": one.broker_id,
-            "address": str(Address(one.host, one.port)),
-            "rack": one.rack,
-            **_counts(layout, one.broker_id),
-            "demoted": one.broker_id in demoted,
-            "drained": one.broker_id in layout.drained,
+            "broker": broker.broker_id,
+            "address": str(Address(broker.host, broker.port)),
+            "rack": broker.rack,
+            **_counts(layout, broker.broker_id),
+            "demoted": broker.broker_id in demoted,
+            "drained": broker.broker_id in layout.drained,
         }
-        for one in layout.brokers
+        for broker in layout.brokers
     ]
     if names_only:
-        print_names((one.broker_id for one in layout.brokers), json_output=json_output)
+        print_names((broker.broker_id for broker in layout.brokers), json_output=json_output)
         return
     if json_output:
         print_json(rows)
@@ -121,7 +121,7 @@ def describe(
 
     with common.admin(bootstrap) as admin:
         layout = layout_of(admin)
-        (one,) = layout.planned_for([broker_id])
+        (broker,) = layout.planned_for([broker_id])
         directories = admin.describe_log_directories([broker_id])[broker_id]
         is_demoted = bool(demoted_brokers(admin, [broker_id]))
     partitions: list[dict[str, Any]] = [
@@ -140,7 +140,7 @@ def describe(
         print_json(
             {
                 "broker": broker_id,
-                "rack": one.rack,
+                "rack": broker.rack,
                 "demoted": is_demoted,
                 "directories": [
                     {
@@ -176,13 +176,13 @@ def describe(
         ["Topic", "#Partition", "Role", "In sync", "#Bytes"],
         [
             [
-                found["topic"],
-                str(found["partition"]),
-                "leader" if found["leads"] else "follower",
-                "yes" if found["in_sync"] else "no",
-                bytes_text(found["bytes"]),
+                row["topic"],
+                str(row["partition"]),
+                "leader" if row["leads"] else "follower",
+                "yes" if row["in_sync"] else "no",
+                bytes_text(row["bytes"]),
             ]
-            for found in partitions
+            for row in partitions
         ],
     )
     if is_demoted:
@@ -236,17 +236,23 @@ def _set_demoted(
     with common.admin(bootstrap) as admin:
         set_demoted(admin, broker_id, demoted=demoted, validate_only=not execute)
         hosted = {
-            (topic.name, one.index): one
+            (topic.name, partition.index): partition
             for topic in admin.list_topics(internal=True)
-            for one in topic.partitions
-            if broker_id in one.isr
+            for partition in topic.partitions
+            if broker_id in partition.isr
         }
         if execute:
-            leaders = {name: one.leader_id for name, one in hosted.items()}
+            leaders = {name: partition.leader_id for name, partition in hosted.items()}
         else:
-            live = [one.broker_id for one in admin.describe_cluster().brokers if not one.fenced]
-            after = demoted_brokers(admin, live) - {broker_id} | ({broker_id} if demoted else set())
-            leaders = {name: _next_leader(one, after) for name, one in hosted.items()}
+            live = [
+                broker.broker_id for broker in admin.describe_cluster().brokers if not broker.fenced
+            ]
+            demoted_after = demoted_brokers(admin, live) - {broker_id} | (
+                {broker_id} if demoted else set()
+            )
+            leaders = {
+                name: _next_leader(partition, demoted_after) for name, partition in hosted.items()
+            }
     led = sorted(name for name, leader_id in leaders.items() if leader_id == broker_id)
     action = "demoted" if demoted else "promoted"
     if json_output:
@@ -262,8 +268,12 @@ def _set_demoted(
 
 def _next_leader(partition: PartitionDescription, demoted: set[int]) -> int | None:
     """Return the leader that the controller elects if these brokers are demoted."""
-    able = [one for one in partition.replicas if one not in demoted and one in partition.isr]
-    preferred = next((one for one in partition.replicas if one not in demoted), None)
-    if able and (partition.leader_id in demoted or able[0] == preferred):
-        return able[0]
+    candidates = [
+        replica
+        for replica in partition.replicas
+        if replica not in demoted and replica in partition.isr
+    ]
+    preferred = next((replica for replica in partition.replicas if replica not in demoted), None)
+    if candidates and (partition.leader_id in demoted or candidates[0] == preferred):
+        return candidates[0]
     return partition.leader_id

@@ -1,4 +1,4 @@
-"""`ottla clock`: the time by which a cluster deletes."""
+"""`ottla clock confirm`: accept a jump of the controller's clock, which retention follows."""
 
 from __future__ import annotations
 

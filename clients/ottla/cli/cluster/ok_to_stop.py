@@ -1,4 +1,4 @@
-"""`ottla broker ok-to-stop`."""
+"""`ottla broker ok-to-stop`: check that a node can stop without an outage."""
 
 from __future__ import annotations
 
@@ -55,29 +55,35 @@ def ok_to_stop(
     from ottla.core.health.ok_to_stop import VOTER_SILENT_MS_MAX
 
     deadline_s = time.monotonic() + wait
-    is_ok, shown = False, ""
+    is_ok, shown_reason = False, ""
     with common.admin(bootstrap, _REQUEST_SECONDS_MAX) as admin:
         while True:
             obstacles = _obstacles(admin, node_id)
-            blocking = [one for one in obstacles if not (ignore_permanent and one.is_permanent)]
+            blocking = [
+                obstacle
+                for obstacle in obstacles
+                if not (ignore_permanent and obstacle.is_permanent)
+            ]
             was_ok, is_ok = is_ok, not blocking
             # Check twice, since a voter that has just stopped still looks current.
             if was_ok and is_ok:
                 break
             if blocking:
-                if time.monotonic() >= deadline_s or any(one.is_permanent for one in blocking):
+                if time.monotonic() >= deadline_s or any(
+                    obstacle.is_permanent for obstacle in blocking
+                ):
                     break
-                if blocking[0].reason != shown:
-                    shown = blocking[0].reason
+                if blocking[0].reason != shown_reason:
+                    shown_reason = blocking[0].reason
                     note(f"Waiting: {blocking[0]}.")
             time.sleep(VOTER_SILENT_MS_MAX / 1000)
     if json_output:
         print_json({"node": node_id, "ok": is_ok, "obstacles": [*map(asdict, obstacles)]})
     else:
         say(f"Node {node_id} may stop." if is_ok else f"Do not stop node {node_id}.")
-        for one in obstacles:
-            say(f"- {one}{' (permanent)' if one.is_permanent else ''}.")
-        if any(one.is_permanent for one in blocking):
+        for obstacle in obstacles:
+            say(f"- {obstacle}{' (permanent)' if obstacle.is_permanent else ''}.")
+        if any(obstacle.is_permanent for obstacle in blocking):
             say("--ignore-permanent accepts the outages that waiting cannot prevent.")
     if not is_ok:
         raise typer.Exit(1)

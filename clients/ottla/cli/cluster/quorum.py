@@ -52,22 +52,25 @@ def describe(bootstrap: BootstrapOption = None, json_output: JsonOption = False)
       ottla quorum describe --json
     """
     with common.admin(bootstrap) as admin:
-        found = admin.describe_quorum()
+        description = admin.describe_quorum()
     if json_output:
-        print_json(_json(found))
+        print_json(_json(description))
         return
     say(
-        f"Node {found.leader_id} leads in epoch {found.leader_epoch}; entries below offset "
-        f"{found.high_watermark} are committed."
+        f"Node {description.leader_id} leads in epoch {description.leader_epoch}; entries below "
+        f"offset {description.high_watermark} are committed."
     )
     rows = [
         [
-            str(one.node_id),
-            _role(one, found),
-            *_state(one),
-            *(found.listeners.get(one.node_id, {}).get(name, "") for name in ("RAFT", "INTERNAL")),
+            str(replica.node_id),
+            _role(replica, description),
+            *_state(replica),
+            *(
+                description.listeners.get(replica.node_id, {}).get(name, "")
+                for name in ("RAFT", "INTERNAL")
+            ),
         ]
-        for one in (*found.voters, *found.observers)
+        for replica in (*description.voters, *description.observers)
     ]
     print_table(
         ["#Node", "Role", "#Log end", "#Lag", "Directory", "Raft listener", "Internal listener"],
@@ -165,11 +168,13 @@ def remove_voter(
     with common.admin(bootstrap, timeout) as admin:
         voters = "" if execute else _check_removal(admin.describe_quorum(), node_id, directory)
         if execute:
-            found = None if yes else admin.describe_quorum()
-            warning = [] if found is None else _removal_warning(found, node_id, directory)
+            description = None if yes else admin.describe_quorum()
+            warning = (
+                [] if description is None else _removal_warning(description, node_id, directory)
+            )
             if must_ask(yes):
-                if found is not None and warning:
-                    _check_majority(found, node_id)
+                if description is not None and warning:
+                    _check_majority(description, node_id)
                 confirm(warning, f"Remove voter {node_id}")
             with _warn_if_unfinished(f"the removal of voter {node_id}"):
                 admin.remove_voter(node_id, directory)
@@ -199,22 +204,22 @@ def _warn_if_unfinished(change: str) -> Iterator[None]:
 
 
 def _removal_warning(
-    found: QuorumDescription, node_id: int, directory_id: bytes | None
+    description: QuorumDescription, node_id: int, directory_id: bytes | None
 ) -> list[str]:
-    """Return the lines that warn of the removal of a healthy voter. Empty for any other voter."""
+    """Return the lines that warn of the removal of a healthy voter. Other voters get none."""
     from ottla.client.inspection.stopping import voter_states
     from ottla.core.identifiers import uuid_text
 
-    current = {state.node_id for state in voter_states(found) if state.is_current}
+    current = {state.node_id for state in voter_states(description) if state.is_current}
     if node_id not in current:
         return []
-    voter = next(voter for voter in found.voters if voter.node_id == node_id)
+    voter = next(voter for voter in description.voters if voter.node_id == node_id)
     if directory_id not in (None, voter.directory_id):
         return []  # the quorum refuses the removal
-    count = len(found.voters) - 1
+    count = len(description.voters) - 1
     spare = max(len(current) - 1 - (count // 2 + 1), 0)
     lines = [f"Voter {node_id} is healthy. Without it, {spare} of {count} voters may fail."]
-    listeners = found.listeners.get(node_id, {})
+    listeners = description.listeners.get(node_id, {})
     if voter.directory_id is not None and "RAFT" in listeners:
         options = "".join(
             f" --{name.lower()} {listeners[name]}"
@@ -228,33 +233,33 @@ def _removal_warning(
     return lines
 
 
-def _check_addition(found: QuorumDescription, node_id: int) -> str:
+def _check_addition(description: QuorumDescription, node_id: int) -> str:
     """Check that a voter can be added, and return the present voters as text.
 
     This is the dry run, which Kafka's request lacks.
     """
-    if any(one.node_id == node_id for one in found.voters):
+    if any(voter.node_id == node_id for voter in description.voters):
         raise OttlaError(f"node {node_id} is already a voter")
-    return _voters(found)
+    return _voters(description)
 
 
-def _check_removal(found: QuorumDescription, node_id: int, directory_id: bytes | None) -> str:
+def _check_removal(description: QuorumDescription, node_id: int, directory_id: bytes | None) -> str:
     """Check that a voter can be removed, and return the present voters as text.
 
     This is the dry run, which Kafka's request lacks.
     """
-    voter = next((one for one in found.voters if one.node_id == node_id), None)
+    voter = next((voter for voter in description.voters if voter.node_id == node_id), None)
     if voter is None:
-        raise OttlaError(f"node {node_id} is not among the voters {_voters(found)}")
+        raise OttlaError(f"node {node_id} is not among the voters {_voters(description)}")
     if directory_id is not None and voter.directory_id not in (None, directory_id):
         raise OttlaError(f"voter {node_id} has another directory id; see 'ottla quorum describe'")
-    if len(found.voters) == 1:
+    if len(description.voters) == 1:
         raise OttlaError(f"node {node_id} is the last voter: add another one first")
-    _check_majority(found, node_id)
-    return _voters(found)
+    _check_majority(description, node_id)
+    return _voters(description)
 
 
-def _check_majority(found: QuorumDescription, node_id: int) -> None:
+def _check_majority(description: QuorumDescription, node_id: int) -> None:
     """Raise the leader's error if no majority of the other voters responds."""
     from ottla.client.inspection.stopping import voter_states
     from ottla.core.health.ok_to_stop import VOTER_SILENT_MS_MAX
@@ -262,16 +267,16 @@ def _check_majority(found: QuorumDescription, node_id: int) -> None:
 
     silent = {
         state.node_id
-        for state in voter_states(found)
-        if state.node_id != found.leader_id
+        for state in voter_states(description)
+        if state.node_id != description.leader_id
         and (state.silent_ms is None or state.silent_ms > VOTER_SILENT_MS_MAX)
     }
-    if refusal := removal_refusal(node_id, [voter.node_id for voter in found.voters], silent):
+    if refusal := removal_refusal(node_id, [voter.node_id for voter in description.voters], silent):
         raise ProtocolError(ErrorCode.INVALID_REQUEST, refusal)
 
 
-def _voters(found: QuorumDescription) -> str:
-    return ", ".join(str(one.node_id) for one in found.voters)
+def _voters(description: QuorumDescription) -> str:
+    return ", ".join(str(voter.node_id) for voter in description.voters)
 
 
 def _directory(text: str) -> bytes:
@@ -293,41 +298,41 @@ def _address(text: str, option: str) -> tuple[str, int]:
     return host.strip("[]"), int(port)
 
 
-def _role(one: QuorumReplica, found: QuorumDescription) -> str:
-    if one in found.observers:
+def _role(replica: QuorumReplica, description: QuorumDescription) -> str:
+    if replica in description.observers:
         return "observer"
-    return "leader" if one.node_id == found.leader_id else "voter"
+    return "leader" if replica.node_id == description.leader_id else "voter"
 
 
-def _state(one: QuorumReplica) -> tuple[str, str, str]:
+def _state(replica: QuorumReplica) -> tuple[str, str, str]:
     from ottla.core.identifiers import uuid_text
 
     return (
-        "?" if one.log_end_offset is None else str(one.log_end_offset),
-        "?" if one.lag is None else str(one.lag),
-        "" if one.directory_id is None else uuid_text(one.directory_id),
+        "?" if replica.log_end_offset is None else str(replica.log_end_offset),
+        "?" if replica.lag is None else str(replica.lag),
+        "" if replica.directory_id is None else uuid_text(replica.directory_id),
     )
 
 
-def _json(found: QuorumDescription) -> dict[str, Any]:
+def _json(description: QuorumDescription) -> dict[str, Any]:
     return {
-        "leader": found.leader_id,
-        "leader_epoch": found.leader_epoch,
-        "high_watermark": found.high_watermark,
-        "voters": [_replica_json(one, found) for one in found.voters],
-        "observers": [_replica_json(one, found) for one in found.observers],
+        "leader": description.leader_id,
+        "leader_epoch": description.leader_epoch,
+        "high_watermark": description.high_watermark,
+        "voters": [_replica_json(voter, description) for voter in description.voters],
+        "observers": [_replica_json(observer, description) for observer in description.observers],
     }
 
 
-def _replica_json(one: QuorumReplica, found: QuorumDescription) -> dict[str, Any]:
+def _replica_json(replica: QuorumReplica, description: QuorumDescription) -> dict[str, Any]:
     from ottla.core.identifiers import uuid_text
 
     return {
-        "node": one.node_id,
-        "directory_id": None if one.directory_id is None else uuid_text(one.directory_id),
-        "log_end_offset": one.log_end_offset,
-        "lag": one.lag,
-        "last_fetch_timestamp_ms": one.last_fetch_timestamp_ms,
-        "last_caught_up_timestamp_ms": one.last_caught_up_timestamp_ms,
-        "listeners": dict(found.listeners.get(one.node_id, {})),
+        "node": replica.node_id,
+        "directory_id": None if replica.directory_id is None else uuid_text(replica.directory_id),
+        "log_end_offset": replica.log_end_offset,
+        "lag": replica.lag,
+        "last_fetch_timestamp_ms": replica.last_fetch_timestamp_ms,
+        "last_caught_up_timestamp_ms": replica.last_caught_up_timestamp_ms,
+        "listeners": dict(description.listeners.get(replica.node_id, {})),
     }

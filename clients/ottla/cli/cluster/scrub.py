@@ -30,8 +30,10 @@ from ottla.protocol.calls.scrub import ScrubStatus
 
 POLL_SECONDS: Final = 0.25
 PATIENCE_SECONDS: Final = {"no_copy": 2.0, "waiting": 15.0, "repairing": 120.0, "absent": 30.0}
-"""How long the command waits without any change: for a range in that state, or for a broker that
-has left during the scrub."""
+"""How long the command waits without progress, by the state of a damaged range.
+
+"absent" applies to a broker that has left during the scrub.
+"""
 
 
 class _StartByDefault(Group):
@@ -85,11 +87,11 @@ def start(
     with common.admin(bootstrap) as admin:
         before = admin.start_scrub(topic, broker_id, validate_only=not executed)
         if detach or not executed:
-            done = "Started a scrub on" if executed else "Would start a scrub on"
-            _report_change(before, done, json_output, executed)
+            action = "Started a scrub on" if executed else "Would start a scrub on"
+            _report_change(before, action, json_output, executed)
             return
         after = _follow(before, lambda: admin.scrub_status(topic, broker_id))
-    is_stopped = any(part.was_stopped for one in after for part in one.directories)
+    is_stopped = any(directory.was_stopped for broker in after for directory in broker.directories)
     _report(after, json_output, ["the scrub was stopped"] if is_stopped else [])
     if not json_output:
         count = _damage_count(after) - _damage_count(before)
@@ -123,9 +125,9 @@ def stop(
     """End the scrubs that were started by hand, and pause the scheduled one for a day."""
     executed = is_executed(dry_run, execute, by_default=True)
     with common.admin(bootstrap) as admin:
-        found = admin.stop_scrub(broker_id, validate_only=not executed)
-    done = "Stopped scrubbing on" if executed else "Would stop scrubbing on"
-    _report_change(found, done, json_output, executed)
+        statuses = admin.stop_scrub(broker_id, validate_only=not executed)
+    action = "Stopped scrubbing on" if executed else "Would stop scrubbing on"
+    _report_change(statuses, action, json_output, executed)
 
 
 @app.command("give-up")
@@ -164,10 +166,13 @@ def give_up(
         lost = call(validate_only=True)
         if lost and executed:
             if must_ask(yes):
-                confirm([f"No consumer will receive {one}." for one in lost], "Give them up")
+                confirm(
+                    [f"No consumer will receive {lost_range}." for lost_range in lost],
+                    "Give them up",
+                )
             lost = call()
     if json_output:
-        print_json({"ranges": [asdict(one) for one in lost], "executed": executed})
+        print_json({"ranges": [asdict(lost_range) for lost_range in lost], "executed": executed})
     elif lost:
         say(f"{'Gave up' if executed else 'Would give up'} {', '.join(map(str, lost))}.")
     else:
@@ -185,39 +190,43 @@ def reset_count(
     """Forget how often the disks have damaged data, and end the warnings of lost records."""
     executed = is_executed(dry_run, execute, by_default=True)
     with common.admin(bootstrap) as admin:
-        found = admin.reset_damage_count(broker_id, validate_only=not executed)
-    done = "Reset the count of" if executed else "Would reset the count of"
-    _report_change(found, done, json_output, executed)
+        statuses = admin.reset_damage_count(broker_id, validate_only=not executed)
+    action = "Reset the count of" if executed else "Would reset the count of"
+    _report_change(statuses, action, json_output, executed)
 
 
 def _follow(started: list[ScrubStatus], read: Callable[[], list[ScrubStatus]]) -> list[ScrubStatus]:
     """Wait for the passes and the repairs. A broker that has missed the start keeps its error."""
-    missed = {one.broker_id: one for one in started if not one.directories}
+    missed = {broker.broker_id: broker for broker in started if not broker.directories}
     sizes: dict[tuple[int, str], int] = {}
     line = ProgressLine()
-    last, changed_at = None, time.monotonic()
+    last_ranges, changed_at = None, time.monotonic()
     try:
         while True:
             time.sleep(POLL_SECONDS)
-            found = [missed.get(one.broker_id, one) for one in read()]
-            damage = [part for one in found for part in one.damage]
-            if any(one.is_running for one in found):
-                left = 0
-                for one in found:
-                    for part in (part for part in one.directories if part.state == "requested"):
-                        sizes[one.broker_id, part.path] = part.total_bytes
-                        left += part.total_bytes - part.checked_bytes
-                line(f"Checking {bytes_bar(sum(sizes.values()) - left, sum(sizes.values()))}")
-                last = None
+            statuses = [missed.get(broker.broker_id, broker) for broker in read()]
+            damage = [part for broker in statuses for part in broker.damage]
+            if any(broker.is_running for broker in statuses):
+                bytes_left = 0
+                for broker in statuses:
+                    for part in (part for part in broker.directories if part.state == "requested"):
+                        sizes[broker.broker_id, part.path] = part.total_bytes
+                        bytes_left += part.total_bytes - part.checked_bytes
+                line(f"Checking {bytes_bar(sum(sizes.values()) - bytes_left, sum(sizes.values()))}")
+                last_ranges = None
                 continue
             line(f"Repairing {counted(len(damage), 'range')}" if damage else "Checking has ended.")
-            if (ranges := [*map(str, damage)]) != last:
-                last, changed_at = ranges, time.monotonic()
+            if (ranges := [*map(str, damage)]) != last_ranges:
+                last_ranges, changed_at = ranges, time.monotonic()
             states = [part.state for part in damage]
-            states += ["absent" for o in found if not o.directories and o.broker_id not in missed]
-            patience = max((PATIENCE_SECONDS.get(state, 0) for state in states), default=0)
-            if time.monotonic() - changed_at >= patience:
-                return found
+            states += [
+                "absent"
+                for broker in statuses
+                if not broker.directories and broker.broker_id not in missed
+            ]
+            timeout_s = max((PATIENCE_SECONDS.get(state, 0) for state in states), default=0)
+            if time.monotonic() - changed_at >= timeout_s:
+                return statuses
     except KeyboardInterrupt:
         line.end()
         note("The scrub continues. 'ottla scrub stop' ends it.")
@@ -226,48 +235,59 @@ def _follow(started: list[ScrubStatus], read: Callable[[], list[ScrubStatus]]) -
         line.end()
 
 
-def _damage_count(found: Sequence[ScrubStatus]) -> int:
-    return sum(part.damage_count for one in found for part in one.directories)
+def _damage_count(statuses: Sequence[ScrubStatus]) -> int:
+    return sum(directory.damage_count for broker in statuses for directory in broker.directories)
 
 
 def _report_change(
-    found: Sequence[ScrubStatus], done: str, json_output: bool, executed: bool
+    statuses: Sequence[ScrubStatus], action: str, json_output: bool, executed: bool
 ) -> None:
     if json_output:
-        print_json({"brokers": [asdict(one) for one in found], "executed": executed})
+        print_json({"brokers": [asdict(broker) for broker in statuses], "executed": executed})
     else:
-        say(f"{done} {counted(sum(bool(one.directories) for one in found), 'broker')}.")
-    _fail_with([f"broker {one.broker_id}: {one.error}" for one in found if not one.directories])
+        say(f"{action} {counted(sum(bool(broker.directories) for broker in statuses), 'broker')}.")
+    _fail_with(
+        [
+            f"broker {broker.broker_id}: {broker.error}"
+            for broker in statuses
+            if not broker.directories
+        ]
+    )
 
 
-def _report(found: Sequence[ScrubStatus], json_output: bool, errors: Sequence[str] = ()) -> None:
+def _report(statuses: Sequence[ScrubStatus], json_output: bool, errors: Sequence[str] = ()) -> None:
     if json_output:
-        print_json({"brokers": [asdict(one) for one in found]})
+        print_json({"brokers": [asdict(broker) for broker in statuses]})
     else:
         columns = ["#broker", "directory", "scrub", "last finished", "#damage in 30 days"]
-        print_table(columns, [*_rows(found)])
-        for one in found:
-            for part in one.damage:
-                suggest(visible(f"broker {one.broker_id}: {part.problem()}"))
+        print_table(columns, [*_rows(statuses)])
+        for broker in statuses:
+            for part in broker.damage:
+                suggest(visible(f"broker {broker.broker_id}: {part.problem()}"))
     errors = [*errors] + [
-        f"broker {one.broker_id} is not fully checked: {error}"
-        for one in found
-        for error in (one.error, *(part.error for part in one.directories))
+        f"broker {broker.broker_id} is not fully checked: {error}"
+        for broker in statuses
+        for error in (broker.error, *(part.error for part in broker.directories))
         if error
     ]
-    if ranges := {str(part) for one in found for part in one.damage}:
+    if ranges := {str(part) for broker in statuses for part in broker.damage}:
         errors.append(f"damage remains in {counted(len(ranges), 'range')}")
     _fail_with(errors)
 
 
-def _rows(found: Sequence[ScrubStatus]) -> Iterator[list[str]]:
-    for one in found:
-        for part in one.directories:
-            state = part.state
-            if part.total_bytes:
-                state += f", {bytes_text(part.checked_bytes)} of {bytes_text(part.total_bytes)}"
-            last = "never" if part.age_ms is None else f"{time_text(part.age_ms / 1000)} ago"
-            yield [str(one.broker_id), part.path, state, last, str(part.damage_count)]
+def _rows(statuses: Sequence[ScrubStatus]) -> Iterator[list[str]]:
+    for broker in statuses:
+        for directory in broker.directories:
+            state = directory.state
+            if directory.total_bytes:
+                state += (
+                    f", {bytes_text(directory.checked_bytes)} of "
+                    f"{bytes_text(directory.total_bytes)}"
+                )
+            last = (
+                "never" if directory.age_ms is None else f"{time_text(directory.age_ms / 1000)} ago"
+            )
+            yield [str(broker.broker_id), directory.path, state, last, str(directory.damage_count)]
 
 
 def _fail_with(errors: Sequence[str]) -> None:

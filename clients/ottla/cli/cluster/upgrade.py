@@ -23,6 +23,7 @@ if TYPE_CHECKING:
 app = typer.Typer(no_args_is_help=True)
 
 NO_WAY_BACK = "This cannot be undone: no node can run an older release afterwards."
+"""The warning in a dry run of `finalize`."""
 
 
 @app.callback()
@@ -58,18 +59,20 @@ def _levels(admin: Admin) -> Levels:
     brokers = admin.describe_levels()
     voters = admin.describe_quorum().voters
     registered = admin.describe_cluster(include_fenced=True).brokers
-    ids = {one.node_id for one in voters}
-    stopped = {one.broker_id for one in registered if one.fenced} - ids | _silent(voters)
-    others = ids - brokers.keys() - stopped
+    voter_ids = {voter.node_id for voter in voters}
+    stopped = {broker.broker_id for broker in registered if broker.fenced} - voter_ids | _silent(
+        voters
+    )
+    others = voter_ids - brokers.keys() - stopped
     controllers = admin.describe_controller_levels(sorted(others)) if others else {}
     nodes: dict[int, BrokerLevels | NodeLevels] = {**brokers, **controllers}
-    finalized = max(one.finalized for one in brokers.values())
-    latest = max(one.level_max for one in nodes.values())
+    finalized = max(levels.finalized for levels in brokers.values())
+    latest = max(levels.level_max for levels in nodes.values())
     return Levels(
         dict(sorted(nodes.items())),
         {
-            one: "stopped" if one in stopped else "unknown"
-            for one in sorted((stopped | others) - nodes.keys())
+            node_id: "stopped" if node_id in stopped else "unknown"
+            for node_id in sorted((stopped | others) - nodes.keys())
         },
         finalized,
         latest,
@@ -78,10 +81,17 @@ def _levels(admin: Admin) -> Levels:
 
 
 def _silent(voters: Sequence[QuorumReplica]) -> set[int]:
-    """Return the voters that do not respond to the leader, whose own time is the newest."""
-    fetched_at = {one.node_id: one.last_fetch_timestamp_ms or 0 for one in voters}
+    """Return the voters that do not respond to the leader.
+
+    Their silence is measured from the newest fetch time, which is the leader's.
+    """
+    fetched_at = {voter.node_id: voter.last_fetch_timestamp_ms or 0 for voter in voters}
     newest = max(fetched_at.values(), default=0)
-    return {one for one, at in fetched_at.items() if newest - at > SILENT_MS_MAX}
+    return {
+        node_id
+        for node_id, timestamp_ms in fetched_at.items()
+        if newest - timestamp_ms > SILENT_MS_MAX
+    }
 
 
 def _obstacle(
@@ -92,7 +102,7 @@ def _obstacle(
     The active controller reports this. But an active controller of the first release does not know
     later levels, so the nodes are checked first.
     """
-    behind = [node for node, one in nodes.items() if one.level_max < level]
+    behind = [node for node, levels in nodes.items() if levels.level_max < level]
     if behind:
         return f"nodes {behind} run a release that does not support level {level}: upgrade them"
     try:
@@ -119,22 +129,22 @@ def status(
     """
     _, target = chosen_cluster(context, data, bootstrap)
     with common.admin(target) as admin:
-        found = _levels(admin)
+        cluster_levels = _levels(admin)
     if json_output:
         print_json(
             {
-                "finalized_level": found.finalized,
-                "latest_level": found.latest,
-                "obstacle": found.obstacle,
+                "finalized_level": cluster_levels.finalized,
+                "latest_level": cluster_levels.latest,
+                "obstacle": cluster_levels.obstacle,
                 "nodes": [
                     {
                         "node": node,
                         "state": "running",
-                        "version": one.version,
-                        "level_min": one.level_min,
-                        "level_max": one.level_max,
+                        "version": levels.version,
+                        "level_min": levels.level_min,
+                        "level_max": levels.level_max,
                     }
-                    for node, one in found.nodes.items()
+                    for node, levels in cluster_levels.nodes.items()
                 ]
                 + [
                     {
@@ -144,22 +154,25 @@ def status(
                         "level_min": None,
                         "level_max": None,
                     }
-                    for node, state in found.absent.items()
+                    for node, state in cluster_levels.absent.items()
                 ],
             }
         )
         return
     rows = [
-        [str(node), one.version or "0.1.0", f"{one.level_min} to {one.level_max}"]
-        for node, one in found.nodes.items()
+        [str(node), levels.version or "0.1.0", f"{levels.level_min} to {levels.level_max}"]
+        for node, levels in cluster_levels.nodes.items()
     ]
-    rows += [[str(node), state, ""] for node, state in found.absent.items()]
+    rows += [[str(node), state, ""] for node, state in cluster_levels.absent.items()]
     print_table(["#Node", "Version", "Levels"], rows)
-    say(f"The cluster has finalized level {found.finalized}.")
-    if found.obstacle is not None:
-        say(f"Level {found.latest} cannot be finalized yet: {found.obstacle}.")
-    elif found.latest > found.finalized:
-        suggest(f"Every node supports level {found.latest}: 'ottla upgrade finalize' raises it.")
+    say(f"The cluster has finalized level {cluster_levels.finalized}.")
+    if cluster_levels.obstacle is not None:
+        say(f"Level {cluster_levels.latest} cannot be finalized yet: {cluster_levels.obstacle}.")
+    elif cluster_levels.latest > cluster_levels.finalized:
+        suggest(
+            f"Every node supports level {cluster_levels.latest}: 'ottla upgrade finalize' raises "
+            "it."
+        )
 
 
 @app.command()
@@ -179,19 +192,27 @@ def finalize(
 
       ottla upgrade finalize
     """
-    is_real = is_executed(dry_run, execute, by_default=True)
+    executed = is_executed(dry_run, execute, by_default=True)
     _, target = chosen_cluster(context, data, bootstrap)
     with common.admin(target) as admin:
-        found = _levels(admin)
-        if found.obstacle is not None:
-            raise ProtocolError(ErrorCode.INVALID_UPDATE_VERSION, found.obstacle)
-        if is_real and found.latest > found.finalized:
-            admin.finalize_level(found.latest)
+        cluster_levels = _levels(admin)
+        if cluster_levels.obstacle is not None:
+            raise ProtocolError(ErrorCode.INVALID_UPDATE_VERSION, cluster_levels.obstacle)
+        if executed and cluster_levels.latest > cluster_levels.finalized:
+            admin.finalize_level(cluster_levels.latest)
     if json_output:
-        print_json({"from": found.finalized, "to": found.latest, "executed": is_real})
-    elif found.latest == found.finalized:
-        say(f"The cluster has finalized level {found.latest} already.")
-    elif is_real:
-        say(f"The cluster has finalized level {found.latest}. No node can run an older release.")
+        print_json(
+            {"from": cluster_levels.finalized, "to": cluster_levels.latest, "executed": executed}
+        )
+    elif cluster_levels.latest == cluster_levels.finalized:
+        say(f"The cluster has finalized level {cluster_levels.latest} already.")
+    elif executed:
+        say(
+            f"The cluster has finalized level {cluster_levels.latest}. No node can run an older "
+            "release."
+        )
     else:
-        say(f"This would raise the level from {found.finalized} to {found.latest}. {NO_WAY_BACK}")
+        say(
+            f"This would raise the level from {cluster_levels.finalized} to "
+            f"{cluster_levels.latest}. {NO_WAY_BACK}"
+        )

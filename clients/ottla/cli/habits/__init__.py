@@ -1,6 +1,6 @@
-"""Command lines that people know from kcat, rpk, Docker and Kafka's scripts.
+"""Translates the command lines of kcat, rpk, Docker and Kafka's scripts into Ottla's.
 
-`table` says what their words and options mean, `translation` applies it to a line, and `response`
-decides whether the result runs or is only shown. `equivalence` lists the translations that are
-tested against the real tools.
+`table` defines what their words and options mean, and `translation` applies it to a line.
+`response` decides whether the result runs or is only shown. `equivalence` lists the translations
+that are tested against the real tools.
 """

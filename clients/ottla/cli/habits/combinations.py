@@ -16,7 +16,9 @@ _PRINTED: Final = {
     "print.key": "%k",
     "print.value": "%s",
 }
-"""What the console consumer and kcat can print, in their order."""
+"""The --format placeholder for each field that the console consumer and kcat can print, in the
+order in which they print them.
+"""
 _ENTITIES: Final = {
     "topics": ("--topic", None),
     "brokers": ("--broker", "--all-brokers"),
@@ -26,10 +28,11 @@ _ENTITIES: Final = {
     "clients": ("--client", "--any-client"),
     "ips": ("--ip", "--any-ip"),
 }
-"""For each type of kafka-configs, the options for one entity and for the default."""
+"""For each entity type of kafka-configs, Ottla's options for one entity and for the default."""
 
 
 def consume(line: Line) -> None:
+    """Complete a translated `consume` line: its patterns, its --format and its topic."""
     _patterns(line)
     printed = {"print.value": "true", **dict(line.fields)}
     if line.values("-K"):
@@ -51,7 +54,9 @@ def _patterns(line: Line) -> None:
 
     kcat and rpk search a pattern anywhere in a name. Ottla and Kafka match the whole name.
     """
-    for name in [one for one in line.arguments if line.values("regex") or one.startswith("^")]:
+    for name in [
+        argument for argument in line.arguments if line.values("regex") or argument.startswith("^")
+    ]:
         line.arguments.remove(name)
         if "|" in name:
             pattern = f".*(?:{name}).*"
@@ -63,6 +68,7 @@ def _patterns(line: Line) -> None:
 
 
 def produce(line: Line) -> None:
+    """Complete a translated `produce` line: its key separator and its topic."""
     if line.value("parse.key") == "true":
         line.options.append(("--key-separator", line.value("key", "\\t")))
     line.arguments[:0] = line.values("topic")
@@ -97,9 +103,7 @@ def group_first(line: Line) -> None:
 
 
 def literal_topics(line: Line) -> None:
-    """Add a caveat if kafka-topics could read a topic as a pattern, in which a dot is
-    a wildcard.
-    """
+    """Add a caveat if kafka-topics could read a topic name as a regular expression."""
     if not all(re.fullmatch(r"[\w-]+", name) for name in line.arguments):
         line.caveats.append("kafka-topics reads --topic as a pattern, and Ottla as one name.")
 
@@ -108,8 +112,8 @@ def topic_as_option(line: Line) -> None:
     """Turn the arguments into --topic options, and the fields into changes of settings."""
     line.options += [("--topic", name) for name in [*line.arguments, *line.values("topic")]]
     line.arguments = line.values("set") or line.values("delete")
-    line.arguments += [one.replace("=", "+=", 1) for one in line.values("append")]
-    line.arguments += [one.replace("=", "-=", 1) for one in line.values("subtract")]
+    line.arguments += [change.replace("=", "+=", 1) for change in line.values("append")]
+    line.arguments += [change.replace("=", "-=", 1) for change in line.values("subtract")]
     if line.values("set") and line.values("delete"):
         line.differences.append("To remove settings too, run 'ottla config unset' afterwards.")
 
@@ -125,10 +129,10 @@ def entities(line: Line) -> None:
         line.caveats.append("kafka-configs has no += or -=; in Ottla they change a list's items.")
     names = [None if key == "default" else name for key, name in line.fields if key != "type"]
     for number, kind in enumerate(line.values("type")):
-        one, default = _ENTITIES.get(kind, (None, None))
+        option, default = _ENTITIES.get(kind, (None, None))
         name = names[number] if number < len(names) else ""
-        if one is not None and name:
-            line.options.append((one, name))
+        if option is not None and name:
+            line.options.append((option, name))
         elif default is not None and name is None:
             line.options.append((default,))
         elif line.command != ["quota", "describe"]:

@@ -78,8 +78,8 @@ _DIFFERENCES: Final = {
 
 def tool_named(word: str) -> str:
     """Return kcat or the name of one of Kafka's scripts, or "" if the word is neither."""
-    found = re.fullmatch(_TOOL, word)
-    return found[1] if found else ""
+    match = re.fullmatch(_TOOL, word)
+    return match[1] if match else ""
 
 
 def used_options(line: Line) -> set[str]:

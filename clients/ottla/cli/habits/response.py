@@ -34,7 +34,7 @@ def own_arguments(arguments: Sequence[str], tree: Tree) -> list[str] | None:
             confirm_on_terminal(doubt.question)
     if not line.is_translated:
         return list(arguments)
-    commands = [shlex.join(["ottla", *part.words]) for part in (line, *line.following)]
+    commands = [shlex.join(["ottla", *part.words]) for part in (line, *line.further_commands)]
     indented = [f"  {command}" for command in commands]
     differences = line.differences + ([f"{line.error}."] if line.error else [])
     caveats = [] if not line.command or line.has("--help") else equivalence.caveats(line)
@@ -47,7 +47,9 @@ def own_arguments(arguments: Sequence[str], tree: Tree) -> list[str] | None:
             note(f"Running: {commands[0]}")
         return line.words
     if reasons := dict.fromkeys(differences + caveats):
-        heading = "The closest commands are:" if line.following else "The closest command is:"
+        heading = (
+            "The closest commands are:" if line.further_commands else "The closest command is:"
+        )
         fail("\n".join(["Ottla cannot run this as typed.", *reasons, heading, *indented]))
     else:
         fail("\n".join(["Ottla spells this differently, and has changed nothing. Run:", *indented]))

@@ -9,7 +9,7 @@ The two tools share the names of their options, but not their meaning:
     no host, to remove         the host "*"      every host
 
 One Ottla command has one principal and one permission, so a line may become several commands. Their
-order opens no access in between: a ban is added first, and removed last.
+order opens no access in between: a deny entry is added first, and removed last.
 """
 
 from __future__ import annotations
@@ -160,12 +160,14 @@ def _resources_of_role(line: Line, role: str, resources: list[str]) -> list[str]
 
 def _command(line: Line, name: str, arguments: list[str], options: list[tuple[str, ...]]) -> Line:
     options = [*line.options, *options]
-    return replace(line, command=["acl", name], arguments=arguments, options=options, following=[])
+    return replace(
+        line, command=["acl", name], arguments=arguments, options=options, further_commands=[]
+    )
 
 
 def _replace(line: Line, commands: list[Line]) -> None:
     if not commands:
         line.arguments = []
         return
-    first, *line.following = commands
+    first, *line.further_commands = commands
     line.command, line.arguments, line.options = first.command, first.arguments, first.options

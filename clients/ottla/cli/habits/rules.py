@@ -1,4 +1,4 @@
-"""The kinds of entries in the table of habits.
+"""The kinds of entries in the translation table.
 
 The key of a rule is the option's names, and a pattern if the option has a value:
 
@@ -20,14 +20,17 @@ from typing import TypeAlias
 
 @dataclass(frozen=True, slots=True)
 class Lacking:
-    """Ottla has no such option. `advice` says what to do instead."""
+    """Marks an option that Ottla does not have. `advice` says what to do instead."""
 
     advice: str
 
 
 @dataclass(frozen=True, slots=True)
 class Doubt:
-    """The option is Ottla's own and keeps its meaning, but the value suggests another tool's."""
+    """Marks an Ottla option whose value suggests that the user meant another tool's option.
+
+    The option keeps Ottla's meaning, and the user gets a warning.
+    """
 
     warning: str
     question: str = ""
@@ -36,14 +39,17 @@ class Doubt:
 
 @dataclass(frozen=True, slots=True)
 class Each:
-    """The value is a list with commas, and `template` applies to each item."""
+    """Marks an option whose value is a comma-separated list. `template` applies to each item."""
 
     template: str
 
 
 @dataclass(frozen=True, slots=True)
 class Field:
-    """The meaning depends on other options. The value goes into `Line.fields` under `name`."""
+    """Marks an option whose meaning depends on other options.
+
+    Its value is saved in `Line.fields` under `name`.
+    """
 
     name: str
 
@@ -63,11 +69,12 @@ class Line:
     options: list[tuple[str, ...]] = field(default_factory=list)
     """The options. Each is a name, or a name and a value."""
     fields: list[tuple[str, str]] = field(default_factory=list)
+    """Names and values that are translated only after the whole line has been read."""
     differences: list[str] = field(default_factory=list)
     """Sentences about what the line does not do as typed."""
     caveats: list[str] = field(default_factory=list)
     """Sentences about how Ottla's command differs, although every option is translated."""
-    following: list[Line] = field(default_factory=list)
+    further_commands: list[Line] = field(default_factory=list)
     """Further commands, if a single command cannot do all that was typed."""
     tool: str = ""
     """The tool that the user has named, if any: kcat or one of Kafka's scripts."""
@@ -81,7 +88,7 @@ class Line:
     @property
     def words(self) -> list[str]:
         options = [word for option in self.options for word in option]
-        if any(one.startswith("-") for one in self.arguments):
+        if any(argument.startswith("-") for argument in self.arguments):
             return [*self.front, *self.command, *options, "--", *self.arguments]
         return [*self.front, *self.command, *self.arguments, *options]
 
@@ -103,8 +110,8 @@ class Habit:
     """A pattern for the first words of the other tool's command."""
     command: str
     """Ottla's command."""
-    needs: str = ""
-    """Patterns for options that select this habit, as NAME or NAME=VALUE. Each must be present."""
+    required_options: str = ""
+    """Patterns for the options that a line must have to match, as NAME or NAME=VALUE."""
     rules: Rules = field(default_factory=dict)
     """Rules that take precedence over the options of Ottla's command."""
     defaults: Mapping[str, str] = field(default_factory=dict)
@@ -112,3 +119,4 @@ class Habit:
     combine: Callable[[Line], None] | None = None
     """A function that completes the line from its fields."""
     difference: str = ""
+    """A sentence on how Ottla's command differs. If it is set, the command is only shown."""

@@ -1,4 +1,4 @@
-"""Applies the table of habits to a command line.
+"""Applies the translation table to a command line.
 
 A line that Ottla's own parser accepts is never translated: on Ottla's commands, the table has rules
 only for options and values that the command would refuse.
@@ -39,16 +39,19 @@ def translate(arguments: Sequence[str], tree: Tree) -> Line | None:
             words = _replace_start(words, pattern, replacement)
             if len(words) > 3 and re.fullmatch(table.BEFORE_SUBCOMMAND, words[1]):
                 moved, words = moved + words[1:3], [words[0], *words[3:]]
-    for habit, rest in _candidates(words, tree, names_tool=names_tool):
-        reader = _Reader(habit, _find(habit.command, tree))
+    for foreign_command, rest in _candidates(words, tree, names_tool=names_tool):
+        reader = _Reader(foreign_command, _find(foreign_command.command, tree))
         line = reader.read([*moved, *rest])
-        if all(any(re.fullmatch(need, one) for one in reader.seen) for need in habit.needs.split()):
+        if all(
+            any(re.fullmatch(need, option) for option in reader.seen)
+            for need in foreign_command.required_options.split()
+        ):
             line.front, line.tool = front, tool
             line.is_translated |= [*front, *line.command, *rest] != list(arguments)
             if line.is_translated:
                 reader.complete()
             else:
-                line.doubts += _ignored_values(line.options, reader.own)
+                line.doubts += _ignored_values(line.options, reader.ottla_options)
             line.doubts += _ignored_values(_front_options(front, root), _options_of(root))
             return line
     if [*front, *moved, *words] != list(arguments):
@@ -62,8 +65,8 @@ def translate(arguments: Sequence[str], tree: Tree) -> Line | None:
 
 def _match_start(words: list[str], pattern: str) -> int | None:
     """Return how many of the first words match `pattern`, or None if it does not match."""
-    found = re.match(rf"(?:{pattern})(?: |$|(?<![^ ])(?=-))", " ".join(words))
-    return None if found is None else len(found[0].split())
+    match = re.match(rf"(?:{pattern})(?: |$|(?<![^ ])(?=-))", " ".join(words))
+    return None if match is None else len(match[0].split())
 
 
 def _replace_start(words: list[str], pattern: str, replacement: str) -> list[str]:
@@ -78,13 +81,13 @@ def _split_front(words: list[str], root: Any) -> tuple[list[str], list[str], lis
 
     Returns Ottla's own options, other tools' connection options, and the remaining words.
     """
-    own = _options_of(root)
+    root_options = _options_of(root)
     front: list[str] = []
     moved: list[str] = []
     while words:
         name, has_value, _ = words[0].partition("=")
-        if name in own:
-            count, target = 1 if has_value or own[name].is_flag else 2, front
+        if name in root_options:
+            count, target = 1 if has_value or root_options[name].is_flag else 2, front
         elif re.fullmatch(table.BEFORE_COMMAND, name):
             count, target = 1 if has_value else 2, moved
         else:
@@ -109,17 +112,17 @@ def _own_command(words: list[str], tree: Tree) -> str | None:
 def _candidates(
     words: list[str], tree: Tree, *, names_tool: bool
 ) -> Iterator[tuple[Habit, list[str]]]:
-    """Yield the habits that begin like `words`, each with the remaining words.
+    """Yield the table's commands that begin like `words`, each with the remaining words.
 
     Ottla's own command has precedence, unless the line began with the name of another tool.
     """
-    own = _own_command(words, tree)
-    if (own is None or names_tool) and set(words).difference(_HELP):
-        for habit in table.HABITS:
-            if (count := _match_start(words, habit.typed)) is not None:
-                yield habit, words[count:]
-    if own is not None:
-        yield Habit(own, own), words[len(own.split()) :]
+    ottla_command = _own_command(words, tree)
+    if (ottla_command is None or names_tool) and set(words).difference(_HELP):
+        for foreign_command in table.HABITS:
+            if (count := _match_start(words, foreign_command.typed)) is not None:
+                yield foreign_command, words[count:]
+    if ottla_command is not None:
+        yield Habit(ottla_command, ottla_command), words[len(ottla_command.split()) :]
 
 
 def _find(path: str, tree: Tree) -> Any:
@@ -131,22 +134,24 @@ def _find(path: str, tree: Tree) -> Any:
 
 def _options_of(command: Any) -> dict[str, Any]:
     return {
-        name: one
-        for one in command.params
-        if one.param_type_name == "option"
-        for name in (*one.opts, *one.secondary_opts)
+        name: parameter
+        for parameter in command.params
+        if parameter.param_type_name == "option"
+        for name in (*parameter.opts, *parameter.secondary_opts)
     }
 
 
 def _front_options(front: list[str], root: Any) -> Iterator[tuple[str, ...]]:
-    own, words = _options_of(root), iter(front)
+    root_options, words = _options_of(root), iter(front)
     for word in words:
         name, has_value, value = word.partition("=")
-        if not own[name].is_flag:
+        if not root_options[name].is_flag:
             yield name, value if has_value else next(words, "")
 
 
-def _ignored_values(options: Iterable[tuple[str, ...]], own: dict[str, Any]) -> Iterator[Doubt]:
+def _ignored_values(
+    options: Iterable[tuple[str, ...]], known_options: dict[str, Any]
+) -> Iterator[Doubt]:
     """Yield a warning for each ignored value of a repeated option that takes one value.
 
     The parser keeps the last value. Scripts override options this way, so a repetition is no error,
@@ -154,7 +159,7 @@ def _ignored_values(options: Iterable[tuple[str, ...]], own: dict[str, Any]) -> 
     """
     values: dict[str, list[str]] = {}
     for name, *value in options:
-        if value and not own[name].multiple:
+        if value and not known_options[name].multiple:
             values.setdefault(name, []).extend(value)
     for name, (*earlier, last) in values.items():
         for ignored in dict.fromkeys(earlier):
@@ -166,13 +171,13 @@ def _ignored_values(options: Iterable[tuple[str, ...]], own: dict[str, Any]) -> 
 
 
 class _Reader:
-    """Reads the words after a command as the tool of one habit would."""
+    """Reads the words after a command as the other tool would."""
 
-    def __init__(self, habit: Habit, command: Any) -> None:
-        self._habit = habit
+    def __init__(self, foreign_command: Habit, command: Any) -> None:
+        self._habit = foreign_command
         self._command = command
-        self.own = _options_of(command)
-        self._line = Line(habit.command.split())
+        self.ottla_options = _options_of(command)
+        self._line = Line(foreign_command.command.split())
         self._words: list[str] = []
         self.seen: list[str] = []
         """Each option as NAME, and also as NAME=VALUE if it has a value."""
@@ -195,39 +200,45 @@ class _Reader:
                 self._line.arguments.append(word)
                 self._line.typed.append((equivalence.ARGUMENT, word))
         if foreign := table.FOREIGN_ARGUMENTS.get(self._habit.command):
-            self._line.is_translated |= any(re.match(foreign, one) for one in self._line.arguments)
+            self._line.is_translated |= any(
+                re.match(foreign, argument) for argument in self._line.arguments
+            )
         return self._line
 
     def complete(self) -> None:
         """Add what follows from the whole line, and report what the command would refuse."""
-        line, habit = self._line, self._habit
+        line, foreign_command = self._line, self._habit
         if line.has(*_HELP):
             line.arguments, line.options, line.differences = [], [("--help",)], []
             return
-        for option, others in habit.defaults.items():
+        for option, others in foreign_command.defaults.items():
             if not line.has(option.split()[0], *others.split()):
                 self._add(option, [])
-        for combine in (habit.combine, table.COMBINATIONS.get(habit.command)):
+        for combine in (foreign_command.combine, table.COMBINATIONS.get(foreign_command.command)):
             if combine is not None:
                 combine(line)
         line.options = list(dict.fromkeys(line.options))
         names = [option[0] for option in line.options]
         for name in dict.fromkeys(names):
-            if names.count(name) > 1 and name in self.own and not self.own[name].multiple:
+            if (
+                names.count(name) > 1
+                and name in self.ottla_options
+                and not self.ottla_options[name].multiple
+            ):
                 line.differences.append(f"Only one {name} applies.")
-        if line.command == habit.command.split() and not line.has(*_HELP):
+        if line.command == foreign_command.command.split() and not line.has(*_HELP):
             self._check_arguments()
-        if line.differences and "--dry-run" in self.own:
+        if line.differences and "--dry-run" in self.ottla_options:
             self._only_preview()
         elif line.differences and line.command == ["down"] and line.has("--delete"):
             # An option that was left out may have limited the deletion.
             line.options.remove(("--delete",))
-        if habit.difference:
-            line.differences.append(habit.difference)
+        if foreign_command.difference:
+            line.differences.append(foreign_command.difference)
 
     def _only_preview(self) -> None:
         """Make the commands change nothing. An option that was left out may have limited them."""
-        for line in (self._line, *self._line.following):
+        for line in (self._line, *self._line.further_commands):
             kept = [option for option in line.options if option[0] not in _RUN_MODES]
             line.options = [*kept, ("--dry-run",)]
         self._line.caveats.append(
@@ -236,14 +247,20 @@ class _Reader:
 
     def _check_arguments(self) -> None:
         line = self._line
-        places = [one for one in self._command.params if one.param_type_name == "argument"]
-        for missing in places[len(line.arguments) :]:
+        positionals = [
+            parameter
+            for parameter in self._command.params
+            if parameter.param_type_name == "argument"
+        ]
+        for missing in positionals[len(line.arguments) :]:
             if missing.required:
                 name = (missing.metavar or missing.name.upper()).rstrip(".…")
                 line.arguments.append(name)
                 line.differences.append(f"Fill in {name}.")
-        if len(line.arguments) > len(places) and all(one.nargs == 1 for one in places):
-            del line.arguments[len(places) :]
+        if len(line.arguments) > len(positionals) and all(
+            parameter.nargs == 1 for parameter in positionals
+        ):
+            del line.arguments[len(positionals) :]
             line.differences.append("The command takes fewer arguments than you typed.")
 
     def _option(self, name: str, attached: str | None) -> bool:
@@ -252,10 +269,10 @@ class _Reader:
         following = attached if attached is not None else next(iter(self._words), None)
         self._line.typed.append((name, following or ""))
         rule = _rule(name, following, self._habit.rules, table.OPTIONS.get(self._habit.command, {}))
-        if rule is None and name not in self.own and name not in _HELP:
+        if rule is None and name not in self.ottla_options and name not in _HELP:
             rule = _rule(name, following, table.COMMON)
             result = rule[0] if rule else None
-            if isinstance(result, str) and result and result.split()[0] not in self.own:
+            if isinstance(result, str) and result and result.split()[0] not in self.ottla_options:
                 rule = None
         if rule is None:
             return self._keep(name, attached, following)
@@ -273,15 +290,17 @@ class _Reader:
         return bool(values)
 
     def _keep(self, name: str, attached: str | None, following: str | None) -> bool:
-        line, own = self._line, self.own.get(name)
-        if own is None and name not in _HELP:
+        line, parameter = self._line, self.ottla_options.get(name)
+        if parameter is None and name not in _HELP:
             line.differences.append(f"Ottla has no equivalent of {name}.")
             if attached is None and following and not following.startswith("-"):
                 # The next word is probably the option's value, which may be a secret.
                 del self._words[0]
             return True
-        if own is None or own.is_flag:
-            line.options.append((name if own is None or name[1] == "-" else own.opts[0],))
+        if parameter is None or parameter.is_flag:
+            line.options.append(
+                (name if parameter is None or name[1] == "-" else parameter.opts[0],)
+            )
             if attached is not None and name[1] == "-":
                 line.differences.append(f"{name} has no value in Ottla.")
             return False
@@ -290,14 +309,14 @@ class _Reader:
             return True
         if attached is None:
             del self._words[0]
-            is_option = following.partition("=")[0] in (*self.own, *_HELP)
-            if is_option and own.metavar not in _FREE_TEXT:
+            is_option = following.partition("=")[0] in (*self.ottla_options, *_HELP)
+            if is_option and parameter.metavar not in _FREE_TEXT:
                 line.error = (
                     f"{name} needs a value, but the option {following.partition('=')[0]} follows "
-                    f"it; if that is the value, write {own.opts[0]}={following}"
+                    f"it; if that is the value, write {parameter.opts[0]}={following}"
                 )
         self.seen.append(f"{name}={following}")
-        line.options.append((own.opts[0], following))
+        line.options.append((parameter.opts[0], following))
         return True
 
     def _apply(self, name: str, result: Result, values: list[str]) -> None:
@@ -336,6 +355,6 @@ def _rule(name: str, following: str | None, *tables: Rules) -> tuple[Result, lis
                 continue
             if not pattern or (pattern == "!" and (following or "-").startswith("-")):
                 return result, []
-            if following is not None and (found := re.fullmatch(pattern, following, re.DOTALL)):
-                return result, [found[0], *found.groups("")]
+            if following is not None and (match := re.fullmatch(pattern, following, re.DOTALL)):
+                return result, [match[0], *match.groups("")]
     return None

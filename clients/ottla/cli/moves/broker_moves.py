@@ -131,26 +131,28 @@ def unregister(
 
     execute = is_executed(dry_run, execute, by_default=True)
     with common.admin(bootstrap) as admin:
-        held = holdings_of(admin, broker_id)
+        holdings = holdings_of(admin, broker_id)
         if execute:
             admin.unregister_broker(broker_id)
-        elif held.is_registered and held.refusal is not None:
-            raise ConfigError(held.refusal)
+        elif holdings.is_registered and holdings.refusal is not None:
+            raise ConfigError(holdings.refusal)
     if json_output:
-        print_json({"broker": broker_id, "unregistered": execute, "partitions": held.partitions})
+        print_json(
+            {"broker": broker_id, "unregistered": execute, "partitions": holdings.partitions}
+        )
     elif execute:
         say(f"Broker {broker_id} is no longer registered.")
-    elif held.is_registered:
+    elif holdings.is_registered:
         say(f"Broker {broker_id} would be removed.")
     else:
         say(f"Broker {broker_id} is not registered.")
-    if held.partitions:
-        names = named("partition", held.partitions)
+    if holdings.partitions:
+        names = named("partition", holdings.partitions)
         note(
             f"warning: broker {broker_id} still has replicas of {names}. Keep its disks until "
             f"'ottla broker drain {broker_id}' has succeeded."
         )
-    _warn_of_deleted_topics(broker_id, held)
+    _warn_of_deleted_topics(broker_id, holdings)
 
 
 def _move(
@@ -175,9 +177,9 @@ def _move(
         )
         return
     if kind != "fill":
-        held = admin.broker_holdings(broker_id)
-        _warn_of_deleted_topics(broker_id, held)
-        _warn_of_folders(broker_id, held)
+        holdings = admin.broker_holdings(broker_id)
+        _warn_of_deleted_topics(broker_id, holdings)
+        _warn_of_folders(broker_id, holdings)
     pursue(
         admin, Goal(kind, broker_id), rate, dry_run=dry_run, detach=detach, json_output=json_output
     )
@@ -204,30 +206,31 @@ def _move_without_goal(
     )
     if dry_run:
         return
-    moved = carry_out(admin, targets, rate) if targets else 0
-    if is_drain and (left := holdings_of(admin, broker_id).partitions):
+    moved_bytes = carry_out(admin, targets, rate) if targets else 0
+    if is_drain and (remaining := holdings_of(admin, broker_id).partitions):
         raise MoveError(
-            f"broker {broker_id} still has replicas of {named('partition', left)}: drain it again"
+            f"broker {broker_id} still has replicas of {named('partition', remaining)}: drain it "
+            "again"
         )
     if targets or json_output:
-        show_done(len(targets), moved, json_output=json_output)
+        show_done(len(targets), moved_bytes, json_output=json_output)
 
 
-def _warn_of_folders(broker_id: int, held: Holdings) -> None:
-    for folder in held.set_aside:
+def _warn_of_folders(broker_id: int, holdings: Holdings) -> None:
+    for folder in holdings.set_aside:
         note(visible(f"warning: {folder} may have the only copy of committed records."))
-    if held.set_aside:
+    if holdings.set_aside:
         note(
             f"Broker {broker_id} is not empty until you replay and delete these folders, or accept "
             f"their loss with 'ottla reassign give-up {broker_id}'."
         )
 
 
-def _warn_of_deleted_topics(broker_id: int, held: Holdings) -> None:
+def _warn_of_deleted_topics(broker_id: int, holdings: Holdings) -> None:
     from ottla.core.health.problems import named
 
-    if held.deleted_topics:
-        names = named("deleted topic", held.deleted_topics)
+    if holdings.deleted_topics:
+        names = named("deleted topic", holdings.deleted_topics)
         note(
             f"warning: broker {broker_id} keeps the logs of {names}. "
             "These do not move, so an undeletion may need this broker."

@@ -84,9 +84,10 @@ class ClusterLayout:
         if broker_id not in self.free_bytes:
             return None
         expected = sum(
-            bytes_of(self.sizes, *key, one.replicas) - bytes_of(self.sizes, *key, (broker_id,))
-            for key, one in self.ongoing.items()
-            if broker_id in one.adding
+            bytes_of(self.sizes, *key, reassignment.replicas)
+            - bytes_of(self.sizes, *key, (broker_id,))
+            for key, reassignment in self.ongoing.items()
+            if broker_id in reassignment.adding
         )
         return int(FREE_SHARE_MAX * self.free_bytes[broker_id]) - expected
 
@@ -114,9 +115,13 @@ def layout_of(admin: Admin) -> ClusterLayout:
     ongoing += admin.list_reassignments()  # a move may have begun or ended meanwhile
     directories = admin.describe_log_directories(live_ids)
     free_bytes = {
-        broker_id: sum(one.usable_bytes for one in found if not (one.error or one.is_cordoned))
-        for broker_id, found in directories.items()
-        if all(one.error or one.usable_bytes >= 0 for one in found)
+        broker_id: sum(
+            directory.usable_bytes
+            for directory in broker_directories
+            if not (directory.error or directory.is_cordoned)
+        )
+        for broker_id, broker_directories in directories.items()
+        if all(directory.error or directory.usable_bytes >= 0 for directory in broker_directories)
     }
     return ClusterLayout(
         live,
@@ -124,11 +129,12 @@ def layout_of(admin: Admin) -> ClusterLayout:
         _sizes(directories),
         free_bytes,
         frozenset(brokers_with_flag(admin, live_ids, DRAINED)),
-        {(one.topic, one.index): one for one in ongoing},
+        {(reassignment.topic, reassignment.index): reassignment for reassignment in ongoing},
         frozenset(
             broker_id
-            for broker_id, found in directories.items()
-            if {directory.is_cordoned for directory in found if not directory.error} == {True}
+            for broker_id, broker_directories in directories.items()
+            if {directory.is_cordoned for directory in broker_directories if not directory.error}
+            == {True}
         ),
     )
 
@@ -146,10 +152,10 @@ def holdings_of(admin: Admin, broker_id: int) -> Holdings:
         if error.code is not ErrorCode.CLUSTER_AUTHORIZATION_FAILED:
             raise
     partitions = [
-        f"{topic.name}-{one.index}"
+        f"{topic.name}-{partition.index}"
         for topic in admin.list_topics(internal=True)
-        for one in topic.partitions
-        if broker_id in one.replicas
+        for partition in topic.partitions
+        if broker_id in partition.replicas
     ]
     registered = {broker.broker_id for broker in admin.describe_cluster().brokers}
     return Holdings(broker_id in registered, tuple(partitions))
@@ -164,8 +170,8 @@ def check_nothing_is_hidden(
         if broker_id in layout.sizes:
             topics = {topic for topic, _ in layout.sizes[broker_id]}
         else:
-            held = holdings_of(admin, broker_id).partitions
-            topics = layout.hidden_topics | {name.rpartition("-")[0] for name in held}
+            partitions = holdings_of(admin, broker_id).partitions
+            topics = layout.hidden_topics | {name.rpartition("-")[0] for name in partitions}
         if not topics <= visible:
             raise ConfigError(
                 f"broker {broker_id} may have replicas of topics that you may not describe, or "
@@ -179,26 +185,31 @@ def sizes_of(admin: Admin, broker_ids: Sequence[int]) -> dict[int, dict[tuple[st
 
 
 def _sizes(
-    found: Mapping[int, Sequence[LogDirectoryDescription]],
+    directories_by_broker: Mapping[int, Sequence[LogDirectoryDescription]],
 ) -> dict[int, dict[tuple[str, int], int]]:
     return {
-        broker_id: {key: size for one in directories for key, size in one.sizes.items()}
-        for broker_id, directories in found.items()
+        broker_id: {key: size for directory in directories for key, size in directory.sizes.items()}
+        for broker_id, directories in directories_by_broker.items()
     }
 
 
 def latest_sizes(
     admin: Admin, broker_ids: Sequence[int], sizes: dict[int, dict[tuple[str, int], int]]
 ) -> set[int]:
-    """Update `sizes`, and return the brokers that responded. If a broker does not respond in time,
-    its previous sizes are kept: it most likely still has its logs."""
+    """Update `sizes`, and return the brokers that responded.
+
+    A broker that does not respond in time keeps its previous sizes, since it most likely still has
+    its logs.
+    """
     responded = set()
     for broker_id in broker_ids:
         with contextlib.suppress(OttlaError):
             (directories,) = admin.describe_log_directories(
                 [broker_id], timeout_ms=ANSWER_MS_MAX
             ).values()
-            sizes[broker_id] = {key: size for one in directories for key, size in one.sizes.items()}
+            sizes[broker_id] = {
+                key: size for directory in directories for key, size in directory.sizes.items()
+            }
             responded.add(broker_id)
     return responded
 

@@ -52,7 +52,7 @@ class BrokerLogs:
     """The brokers that refused the request, did not respond, or were not asked."""
 
     def add(self, broker_id: int, directories: Sequence[LogDirectoryDescription]) -> None:
-        sizes = {key: size for one in directories for key, size in one.sizes.items()}
+        sizes = {key: size for directory in directories for key, size in directory.sizes.items()}
         self.sizes[broker_id] = sizes
         for directory in directories:
             for key, copied_bytes in directory.future_sizes.items():
@@ -76,13 +76,13 @@ def read_broker_logs(admin: Admin) -> BrokerLogs:
             logs.unknown_ids.append(broker_id)
             continue
         try:
-            found = admin.describe_log_directories([broker_id], timeout_ms=ANSWER_MS_MAX)
+            directories = admin.describe_log_directories([broker_id], timeout_ms=ANSWER_MS_MAX)
         except OttlaError as error:
             logs.unknown_ids.append(broker_id)
             if not isinstance(error, ProtocolError):
                 silent_count += 1
         else:
-            logs.add(broker_id, found[broker_id])
+            logs.add(broker_id, directories[broker_id])
     if logs.unknown_ids:
         note(
             f"warning: the log directories of {brokers_text(logs.unknown_ids)} could not be "

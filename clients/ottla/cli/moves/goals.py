@@ -1,4 +1,4 @@
-"""States a goal, and waits until the active controller has reached it."""
+"""Submits a reassignment goal, such as draining a broker, and waits until it is reached."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def require_goals(admin: Admin, instead: str) -> None:
 def pursue(
     admin: Admin, goal: Goal, rate: int | None, *, dry_run: bool, detach: bool, json_output: bool
 ) -> None:
-    """State the goal, show its plan and its progress, and print the result."""
+    """Submit the goal, show its plan and its progress, and print the result."""
     changes = admin.set_goals([goal], rate=rate, validate_only=dry_run)
     if json_output:
         if dry_run or detach:
@@ -57,31 +57,31 @@ def wait_for(
     Raises MoveError if a goal is withdrawn or replaced, or stays blocked.
     """
     total_count, total_bytes = len(changes), sum(change.bytes_to_move for change in changes)
-    with move_progress() as shown:
+    with move_progress() as display:
         while active := _active(admin, goals):
-            known = [one.progress for one in active if one.progress is not None]
-            if len(known) == len(active):
-                count = sum(one.partitions_left for one in known)
-                size = sum(one.bytes_left for one in known)
+            progresses = [status.progress for status in active if status.progress is not None]
+            if len(progresses) == len(active):
+                count = sum(progress.partitions_left for progress in progresses)
+                size = sum(progress.bytes_left for progress in progresses)
                 total_count, total_bytes = max(total_count, count), max(total_bytes, size)
-                shown.show(total_bytes - size, total_bytes, total_count - count, total_count)
-                shown.explain(known)
+                display.show(total_bytes - size, total_bytes, total_count - count, total_count)
+                display.explain(progresses)
             time.sleep(POLL_SECONDS)
         if total_count:
-            shown.show(total_bytes, total_bytes, total_count, total_count)
+            display.show(total_bytes, total_bytes, total_count, total_count)
     return total_count, total_bytes
 
 
 def _active(admin: Admin, goals: Sequence[Goal]) -> list[GoalStatus]:
-    found = {one.goal: one for one in admin.move_status().goals}
+    statuses = {status.goal: status for status in admin.move_status().goals}
     for goal in goals:
-        if goal not in found:
-            why = "another goal has replaced it" + (
+        if goal not in statuses:
+            reason = "another goal has replaced it" + (
                 ", or the topic is deleted" if goal.topic else ""
             )
-        elif found[goal].state == "withdrawn":
-            why = "somebody has cancelled it, or has reassigned one of its partitions"
+        elif statuses[goal].state == "withdrawn":
+            reason = "somebody has cancelled it, or has reassigned one of its partitions"
         else:
             continue
-        raise MoveError(f"the goal to {goal} is not reached: {why}")
-    return [found[goal] for goal in goals if found[goal].state != "reached"]
+        raise MoveError(f"the goal to {goal} is not reached: {reason}")
+    return [statuses[goal] for goal in goals if statuses[goal].state != "reached"]

@@ -1,4 +1,4 @@
-"""`ottla healing status | pause | resume`."""
+"""`ottla healing status | pause | resume`: control the automatic re-replication of partitions."""
 
 from __future__ import annotations
 
@@ -29,33 +29,33 @@ def status(bootstrap: BootstrapOption = None, json_output: JsonOption = False) -
       ottla healing status
     """
     with common.admin(bootstrap) as admin:
-        found = admin.healing_status()
+        healing = admin.healing_status()
     if json_output:
-        print_json(asdict(found))
+        print_json(asdict(healing))
     else:
-        say(f"Healing is {found.state}.")
-        if found.state == "off" and not found.waiting:
+        say(f"Healing is {healing.state}.")
+        if healing.state == "off" and not healing.waiting:
             suggest("'ottla config set ottla.healing.enable=true --all-brokers' turns it on.")
-        for clause in found.waiting:
+        for clause in healing.waiting:
             say(visible(f"{clause[:1].upper()}{clause[1:]}."))
-        if found.moves:
+        if healing.moves:
             print_table(
                 ["Topic", "#Partition", "From", "To", "Reason", "#To copy"],
                 [
                     [
-                        one.topic,
-                        str(one.partition),
-                        ids_text(one.removing),
-                        ids_text(one.adding),
-                        one.reason,
-                        bytes_text(one.bytes_left),
+                        move.topic,
+                        str(move.partition),
+                        ids_text(move.removing),
+                        ids_text(move.adding),
+                        move.reason,
+                        bytes_text(move.bytes_left),
                     ]
-                    for one in found.moves
+                    for move in healing.moves
                 ],
             )
-    for obstacle in found.obstacles:
+    for obstacle in healing.obstacles:
         fail(visible(f"healing is blocked: {obstacle}"))
-    if found.obstacles:
+    if healing.obstacles:
         raise typer.Exit(1)
 
 

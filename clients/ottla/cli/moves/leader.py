@@ -77,9 +77,9 @@ def elect(
         wanted = None
         if topics:
             wanted = [
-                (found.name, index)
-                for found in admin.describe_topics(topics)
-                for index in (partition or [p.index for p in found.partitions])
+                (description.name, index)
+                for description in admin.describe_topics(topics)
+                for index in (partition or [p.index for p in description.partitions])
             ]
         results = admin.elect_leaders(wanted, unclean=unclean)
         elected = {topic for (topic, _), error in results.items() if error is None}
@@ -107,7 +107,7 @@ def _show_results(
                     "elected": error is None,
                     "error": None if error is None else error.code.name,
                 }
-                for (topic, index), error in sorted(results.items(), key=lambda one: one[0])
+                for (topic, index), error in sorted(results.items(), key=lambda item: item[0])
             ]
         )
         return
@@ -122,7 +122,7 @@ def _show_results(
                 str(index),
                 "elected" if error is None else f"{error.message} ({error.code.name})",
             ]
-            for (topic, index), error in sorted(results.items(), key=lambda one: one[0])
+            for (topic, index), error in sorted(results.items(), key=lambda item: item[0])
         ],
     )
 
@@ -145,25 +145,27 @@ def _dry_run(
                 "the election would include topics that you may not describe; ask for that "
                 "right, or name your topics with --topic"
             )
-        found = admin.describe_topics(topics) if topics else admin.list_topics(internal=True)
-        live = [one.broker_id for one in admin.describe_cluster().brokers if not one.fenced]
+        descriptions = admin.describe_topics(topics) if topics else admin.list_topics(internal=True)
+        live = [
+            broker.broker_id for broker in admin.describe_cluster().brokers if not broker.fenced
+        ]
         demoted = demoted_brokers(admin, live)
-    if indexes and max(indexes) >= len(found[0].partitions):
-        raise OttlaError(f"topic '{found[0].name}' has no partition {max(indexes)}")
+    if indexes and max(indexes) >= len(descriptions[0].partitions):
+        raise OttlaError(f"topic '{descriptions[0].name}' has no partition {max(indexes)}")
 
-    def preferred(one: PartitionDescription) -> int:
-        return min(one.replicas, key=demoted.__contains__)
+    def preferred(partition: PartitionDescription) -> int:
+        return min(partition.replicas, key=demoted.__contains__)
 
-    def needs_election(one: PartitionDescription) -> bool:
+    def needs_election(partition: PartitionDescription) -> bool:
         if unclean:
-            return one.leader_id is None
-        return one.leader_id != preferred(one)
+            return partition.leader_id is None
+        return partition.leader_id != preferred(partition)
 
     waiting = [
-        (topic.name, one, preferred(one))
-        for topic in found
-        for one in topic.partitions
-        if (not indexes or one.index in indexes) and needs_election(one)
+        (topic.name, partition, preferred(partition))
+        for topic in descriptions
+        for partition in topic.partitions
+        if (not indexes or partition.index in indexes) and needs_election(partition)
     ]
     if unclean and waiting and not json_output:
         _show_loss(bootstrap, waiting)
@@ -179,15 +181,23 @@ def _dry_run(
         raise OttlaError(f"the election would fail for {named('partition', failing)}: {cause}")
 
 
-def _show_loss(bootstrap: str | None, found: list[tuple[str, PartitionDescription, int]]) -> None:
+def _show_loss(
+    bootstrap: str | None, elections: list[tuple[str, PartitionDescription, int]]
+) -> None:
     """Show how many bytes the live replicas of leaderless partitions have."""
     with common.admin(bootstrap) as admin:
-        live = [one.broker_id for one in admin.describe_cluster().brokers if not one.fenced]
+        live = [
+            broker.broker_id for broker in admin.describe_cluster().brokers if not broker.fenced
+        ]
         by_broker = sizes_of(admin, live)
-        archived, note = _archived(admin, {topic for topic, _, _ in found})
+        archived, note = _archived(admin, {topic for topic, _, _ in elections})
     rows = []
-    for topic, one, _ in found:
-        sizes = {r: by_broker[r].get((topic, one.index), 0) for r in one.replicas if r in by_broker}
+    for topic, partition, _ in elections:
+        sizes = {
+            r: by_broker[r].get((topic, partition.index), 0)
+            for r in partition.replicas
+            if r in by_broker
+        }
         logs = ", ".join(f"{broker_id}: {size:,}" for broker_id, size in sizes.items())
         outcome = "continues with one of these logs" if any(sizes.values()) else "begins EMPTY"
         if topic in archived:
@@ -196,7 +206,7 @@ def _show_loss(bootstrap: str | None, found: list[tuple[str, PartitionDescriptio
                 if any(sizes.values())
                 else "continues from the archive"
             )
-        rows.append([topic, str(one.index), logs, outcome if sizes else "no live replica"])
+        rows.append([topic, str(partition.index), logs, outcome if sizes else "no live replica"])
     print_table(["Topic", "#Partition", "Bytes by broker", "After the election"], rows)
     if note:
         say(note)
@@ -212,8 +222,8 @@ def _archived(admin: Admin, topics: set[str]) -> tuple[set[str], str]:
         if topic in ("__consumer_offsets", "__share_group_state", "_schemas"):
             return True
         names = ("remote.storage.enable", "ottla.backup.enable")
-        found = admin.describe_configs(ConfigResource(ResourceKind.TOPIC, topic), names)
-        return any(one.value == "true" for one in found)
+        entries = admin.describe_configs(ConfigResource(ResourceKind.TOPIC, topic), names)
+        return any(entry.value == "true" for entry in entries)
 
     try:
         refusal = admin.backup_status().refusal
@@ -228,10 +238,15 @@ def _archived(admin: Admin, topics: set[str]) -> tuple[set[str], str]:
     return archived, _FROM_ARCHIVE if archived else ""
 
 
-def _show(found: list[tuple[str, PartitionDescription, int]], *, json_output: bool) -> None:
+def _show(elections: list[tuple[str, PartitionDescription, int]], *, json_output: bool) -> None:
     if json_output:
-        print_json([{"topic": t, "partition": one.index, "elected": False} for t, one, _ in found])
-    elif not found:
+        print_json(
+            [
+                {"topic": t, "partition": partition.index, "elected": False}
+                for t, partition, _ in elections
+            ]
+        )
+    elif not elections:
         say("Every partition has its leader already.")
     else:
         print_table(
@@ -239,10 +254,10 @@ def _show(found: list[tuple[str, PartitionDescription, int]], *, json_output: bo
             [
                 [
                     topic,
-                    str(one.index),
-                    "none" if one.leader_id is None else str(one.leader_id),
+                    str(partition.index),
+                    "none" if partition.leader_id is None else str(partition.leader_id),
                     str(preferred),
                 ]
-                for topic, one, preferred in found
+                for topic, partition, preferred in elections
             ],
         )

@@ -29,6 +29,8 @@ class MoveError(OttlaError):
 
 
 class MoveProgress:
+    """Draws the progress line of running moves, and reports why they are delayed."""
+
     def __init__(self, line: ProgressLine) -> None:
         self._line = line
         self._pace = Pace()
@@ -59,7 +61,7 @@ class MoveProgress:
                 self._shown.add(text)
                 self._line.end()
                 note(text)
-        if not all(one.is_blocked for one in progresses):
+        if not all(progress.is_blocked for progress in progresses):
             self._unblocked_at = now
         elif now - self._unblocked_at >= BLOCKED_SECONDS_MAX:
             obstacle = progresses[0].obstacles[0]
@@ -67,8 +69,8 @@ class MoveProgress:
 
 
 def delay_lines(progresses: Sequence[Progress]) -> list[str]:
-    lines = [f"Waiting: {one}." for progress in progresses for one in progress.waiting]
-    lines += [f"Blocked: {one}." for progress in progresses for one in progress.obstacles]
+    lines = [f"Waiting: {reason}." for progress in progresses for reason in progress.waiting]
+    lines += [f"Blocked: {obstacle}." for progress in progresses for obstacle in progress.obstacles]
     return [visible(line) for line in dict.fromkeys(lines)]
 
 

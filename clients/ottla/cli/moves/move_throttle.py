@@ -28,8 +28,10 @@ if TYPE_CHECKING:
 
 
 class MoveThrottle:
-    """The throttle for the reassignment of `partitions`. It includes what an earlier command has
-    left for them."""
+    """The replication throttle for the reassignment of `partitions`.
+
+    It includes the settings that an interrupted command has left for these partitions.
+    """
 
     def __init__(self, admin: Admin, partitions: Collection[tuple[str, int]]) -> None:
         self._admin = admin
@@ -44,19 +46,21 @@ class MoveThrottle:
         """Limit the copying to `rate` bytes per second for each broker in each direction."""
         from ottla.client.configs import ConfigChange, ConfigOperation
 
-        copying = [one for one in copying if one.adding]
-        shared = bool(self._entries) or bool(self._others())
+        copying = [move for move in copying if move.adding]
+        is_shared = bool(self._entries) or bool(self._others())
         wanted = wanted_entries(copying)
-        missing = missing_entries(wanted, self._lists({one.topic for one in wanted}))
+        missing = missing_entries(wanted, self._lists({throttled.topic for throttled in wanted}))
         self._change_lists(missing, ConfigOperation.APPEND)
         self._entries += missing
         live = self._live()
-        for broker_id in sorted({b for one in copying for b in (*one.adding, *one.others)}):
-            there = self._own_rates(broker_id) if broker_id in live and not shared else {}
-            for name, value in there.items():
+        for broker_id in sorted({b for move in copying for b in (*move.adding, *move.others)}):
+            existing_rates = (
+                self._own_rates(broker_id) if broker_id in live and not is_shared else {}
+            )
+            for name, value in existing_rates.items():
                 if value != str(rate):
                     say(f"Broker {broker_id} already has {name}={value}, which is kept.")
-            names = [name for name in RATES if name not in there]
+            names = [name for name in RATES if name not in existing_rates]
             self._rates |= {(broker_id, name) for name in names}
             if names:
                 self._admin.alter_configs(
@@ -65,8 +69,10 @@ class MoveThrottle:
                 )
 
     def end(self) -> None:
-        """Remove the throttle, with what an earlier command has left. The rates stay while another
-        reassignment is throttled. They are removed when that one ends."""
+        """Remove the throttle, including the settings that an earlier command has left.
+
+        The rates stay while another reassignment is throttled. They are removed when that one ends.
+        """
         from ottla.client.configs import ConfigChange, ConfigOperation
 
         if self._rates and not self._others():
@@ -80,7 +86,7 @@ class MoveThrottle:
                         raise
         self._rates.clear()
         self._change_lists(self._entries, ConfigOperation.SUBTRACT)
-        for topic in sorted({one.topic for one in self._entries}):
+        for topic in sorted({throttled.topic for throttled in self._entries}):
             empty = [name for name, value in self._lists({topic})[topic].items() if not value]
             if empty:
                 self._admin.alter_configs(
@@ -90,16 +96,21 @@ class MoveThrottle:
 
     def _others(self) -> list[ListEntries]:
         """Return the list entries of other reassignments in progress."""
-        ongoing = {(one.topic, one.index) for one in self._admin.list_reassignments()}
+        ongoing = {
+            (reassignment.topic, reassignment.index)
+            for reassignment in self._admin.list_reassignments()
+        }
         others = ongoing - self._partitions
         return entries_of(others, self._lists({topic for topic, _ in others}))
 
     def _change_lists(self, changes: Iterable[ListEntries], operation: int) -> None:
         from ottla.client.configs import ConfigChange, ConfigOperation
 
-        for one in changes:
-            change = ConfigChange(one.name, ConfigOperation(operation), ",".join(one.entries))
-            self._admin.alter_configs(_topic(one.topic), [change])
+        for throttled in changes:
+            change = ConfigChange(
+                throttled.name, ConfigOperation(operation), ",".join(throttled.entries)
+            )
+            self._admin.alter_configs(_topic(throttled.topic), [change])
 
     def _lists(self, topics: Iterable[str]) -> dict[str, dict[str, str]]:
         """Return the lists of throttled replicas that are set for each topic itself."""

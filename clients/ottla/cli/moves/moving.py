@@ -26,26 +26,31 @@ LAST_LOOKS_MAX: Final = 10
 
 
 def carry_out(admin: Admin, targets: Targets, rate: int | None) -> int:
-    """Move partitions to their targets and wait for the end. Return the number of copied bytes. The
-    progress goes to standard error. Raises MoveError if a partition ends up elsewhere."""
+    """Move partitions to their targets, wait for the end, and return the number of copied bytes.
+
+    The progress goes to standard error. Raises MoveError if a partition ends up elsewhere.
+    """
     copying = _copying(admin, targets)
     if admin.has_goals():
         admin.reassign(targets, rate=rate)
-        moved = _watch(admin, copying, explains=True)
+        moved_bytes = _watch(admin, copying, explains=True)
     else:
         with own_mover.moves(admin, targets, copying, rate):
-            moved = _watch(admin, copying, explains=False)
+            moved_bytes = _watch(admin, copying, explains=False)
     _check_replicas(admin, targets)
-    return moved
+    return moved_bytes
 
 
 def _copying(admin: Admin, targets: Targets) -> list[Copying]:
     """Return the partitions that are moving, or are not at their targets."""
-    ongoing = {(one.topic, one.index): one for one in admin.list_reassignments()}
+    ongoing = {
+        (reassignment.topic, reassignment.index): reassignment
+        for reassignment in admin.list_reassignments()
+    }
     copying = []
     for key, original in _replicas(admin, targets).items():
-        if (one := ongoing.get(key)) is not None:
-            original = tuple(b for b in one.replicas if b not in one.adding)
+        if (reassignment := ongoing.get(key)) is not None:
+            original = tuple(b for b in reassignment.replicas if b not in reassignment.adding)
         elif original == targets[key]:
             continue
         adding = tuple(b for b in targets[key] if b not in original)
@@ -56,8 +61,8 @@ def _copying(admin: Admin, targets: Targets) -> list[Copying]:
 def _replicas(admin: Admin, targets: Targets) -> Targets:
     """Return each partition's current replicas. Raises ProtocolError for an unknown topic."""
     topics = admin.describe_topics(sorted({topic for topic, _ in targets}))
-    found = {(t.name, p.index): p.replicas for t in topics for p in t.partitions}
-    return {key: found.get(key, ()) for key in targets}
+    replicas = {(t.name, p.index): p.replicas for t in topics for p in t.partitions}
+    return {key: replicas.get(key, ()) for key in targets}
 
 
 def _check_replicas(admin: Admin, targets: Targets) -> None:
@@ -79,24 +84,27 @@ def _check_replicas(admin: Admin, targets: Targets) -> None:
 
 def _watch(admin: Admin, copying: list[Copying], *, explains: bool) -> int:
     """Show the progress until all moves have ended. Return the number of copied bytes."""
-    measures = [Measure(one) for one in copying]
-    keys = {one.key for one in copying}
+    measures = [Measure(move) for move in copying]
+    keys = {move.key for move in copying}
     sizes: dict[int, dict[tuple[str, int], int]] = {}
-    looks_left = LAST_LOOKS_MAX
-    with move_progress() as shown:
+    polls_left = LAST_LOOKS_MAX
+    with move_progress() as display:
         while True:
-            open_keys = keys & {(one.topic, one.index) for one in admin.list_reassignments()}
+            open_keys = keys & {
+                (reassignment.topic, reassignment.index)
+                for reassignment in admin.list_reassignments()
+            }
             live = [b.broker_id for b in admin.describe_cluster().brokers if not b.fenced]
             responded = latest_sizes(admin, live, sizes)
             for measure in measures:
                 measure.note(sizes, responded, is_open=measure.copying.key in open_keys)
-            there = sum(measure.there for measure in measures)
-            whole = sum(measure.whole for measure in measures)
-            shown.show(there, whole, len(keys) - len(open_keys), len(keys))
+            copied_bytes = sum(measure.there for measure in measures)
+            total_bytes = sum(measure.whole for measure in measures)
+            display.show(copied_bytes, total_bytes, len(keys) - len(open_keys), len(keys))
             if not open_keys:
-                looks_left -= 1
-                if looks_left == 0 or all(measure.is_measured for measure in measures):
-                    return there
+                polls_left -= 1
+                if polls_left == 0 or all(measure.is_measured for measure in measures):
+                    return copied_bytes
             elif explains:
-                shown.explain([admin.move_status().moves])
+                display.explain([admin.move_status().moves])
             time.sleep(POLL_SECONDS)

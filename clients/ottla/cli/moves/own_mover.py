@@ -1,4 +1,4 @@
-"""The command line's own mover, for Apache Kafka and for clusters below metadata.version 29.
+"""Plans and throttles moves in the client, for Apache Kafka and below metadata.version 29.
 
 These clusters have no goals, and their moves have no rate. So the command plans with what its user
 may see, and throttles with Kafka's settings (move_throttle.py).
@@ -34,7 +34,11 @@ if TYPE_CHECKING:
 def check_targets(admin: Admin, targets: Targets) -> None:
     """Raise ConfigError for what the cluster would refuse after it has begun the other moves."""
     topics = admin.describe_topics(sorted({topic for topic, _ in targets}))
-    partitions = {(topic.name, one.index): one for topic in topics for one in topic.partitions}
+    partitions = {
+        (topic.name, partition.index): partition
+        for topic in topics
+        for partition in topic.partitions
+    }
     # Older releases of Kafka do not list brokers that are down.
     known = {broker.broker_id for broker in admin.describe_cluster().brokers}
     for (topic, index), target in sorted(targets.items()):
@@ -56,9 +60,14 @@ def moves(
 ) -> Iterator[None]:
     """Set the throttle and begin the moves. Remove the throttle once the caller has waited."""
     check_targets(admin, targets)
-    ongoing = {(one.topic, one.index): one.target for one in admin.list_reassignments()}
+    ongoing = {
+        (reassignment.topic, reassignment.index): reassignment.target
+        for reassignment in admin.list_reassignments()
+    }
     wanted = {
-        one.key: targets[one.key] for one in copying if ongoing.get(one.key) != targets[one.key]
+        move.key: targets[move.key]
+        for move in copying
+        if ongoing.get(move.key) != targets[move.key]
     }
     throttle = MoveThrottle(admin, targets)
     if rate is not None:
@@ -91,9 +100,9 @@ def targets_for_broker(
         if (layout.topics, layout.ongoing) != (before.topics, before.ongoing):
             changes = _plan(layout, broker_id, is_drain=is_drain)
     targets = {
-        key: one.target
-        for key, one in layout.ongoing.items()
-        if broker_id in (one.removing if is_drain else one.adding)
+        key: reassignment.target
+        for key, reassignment in layout.ongoing.items()
+        if broker_id in (reassignment.removing if is_drain else reassignment.adding)
     }
     if json_output and dry_run:
         print_json(plan_json(changes))
@@ -105,10 +114,15 @@ def targets_for_broker(
 
 
 def _plan(layout: ClusterLayout, broker_id: int, *, is_drain: bool) -> list[Change]:
-    live, own = frozenset(layout.live_ids), frozenset({broker_id})
+    live, this_broker = frozenset(layout.live_ids), frozenset({broker_id})
     if is_drain:
-        return plan_for(layout, (), live - own, Wishes(keep=True))
-    return plan_for(replace(layout, drained=layout.drained - own), (), live | own, Wishes(fill=own))
+        return plan_for(layout, (), live - this_broker, Wishes(keep=True))
+    return plan_for(
+        replace(layout, drained=layout.drained - this_broker),
+        (),
+        live | this_broker,
+        Wishes(fill=this_broker),
+    )
 
 
 def _set_drained(admin: Admin, broker_id: int, *, drained: bool) -> None:

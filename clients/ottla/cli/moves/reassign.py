@@ -207,7 +207,11 @@ def apply(
             changes = admin.reassign(targets, rate=rate, validate_only=True)
         else:
             changes = changes_of(admin, targets)
-    if fewer := [f"{one.topic}-{one.index}" for one in changes if len(one.after) < len(one.before)]:
+    if fewer := [
+        f"{change.topic}-{change.index}"
+        for change in changes
+        if len(change.after) < len(change.before)
+    ]:
         warning = f"warning: the plan lowers the replication factor of {named('partition', fewer)}."
         if execute and must_ask(yes):
             confirm([warning], "Apply it")
@@ -264,69 +268,80 @@ def status(bootstrap: BootstrapOption = None, json_output: JsonOption = False) -
     with common.admin(bootstrap) as admin:
         ongoing = admin.list_reassignments()
         logs = read_broker_logs(admin)
-        pursued = admin.move_status() if not json_output and admin.has_goals() else None
-    found = []
-    for one in ongoing:
-        others = tuple(broker for broker in one.replicas if broker not in one.adding)
-        found.append((one, *copied(logs.sizes, Copying(one.topic, one.index, one.adding, others))))
+        move_status = admin.move_status() if not json_output and admin.has_goals() else None
+    rows = []
+    for reassignment in ongoing:
+        others = tuple(
+            broker for broker in reassignment.replicas if broker not in reassignment.adding
+        )
+        rows.append(
+            (
+                reassignment,
+                *copied(
+                    logs.sizes,
+                    Copying(reassignment.topic, reassignment.index, reassignment.adding, others),
+                ),
+            )
+        )
     if json_output:
         print_json(
             [
                 {
-                    "topic": one.topic,
-                    "partition": one.index,
-                    "replicas": [*one.target],
-                    "adding": [*one.adding],
-                    "removing": [*one.removing],
-                    "bytes_copied": there,
-                    "bytes_in_all": whole,
+                    "topic": reassignment.topic,
+                    "partition": reassignment.index,
+                    "replicas": [*reassignment.target],
+                    "adding": [*reassignment.adding],
+                    "removing": [*reassignment.removing],
+                    "bytes_copied": copied_bytes,
+                    "bytes_in_all": total_bytes,
                 }
-                for one, there, whole in found
+                for reassignment, copied_bytes, total_bytes in rows
             ]
         )
         note_disk_moves(logs.moves)
         return
-    if pursued is not None:
-        _show_goals(pursued)
-    if found:
-        _show_reassignments(found)
+    if move_status is not None:
+        _show_goals(move_status)
+    if rows:
+        _show_reassignments(rows)
     if logs.moves:
         show_disk_moves(logs.moves)
-    if not found and not logs.moves:
+    if not rows and not logs.moves:
         say("No partition is being reassigned.")
 
 
-def _show_reassignments(found: Sequence[tuple[OngoingReassignment, int, int]]) -> None:
+def _show_reassignments(rows: Sequence[tuple[OngoingReassignment, int, int]]) -> None:
     """Print each reassignment with the bytes that it has copied, and that it copies in all."""
     print_table(
         ["Topic", "#Partition", "Replicas then", "Adding", "Removing", "#Copied", "#Of"],
         [
             [
-                one.topic,
-                str(one.index),
-                ids_text(one.target),
-                ids_text(one.adding),
-                ids_text(one.removing),
-                bytes_text(there),
-                bytes_text(whole),
+                reassignment.topic,
+                str(reassignment.index),
+                ids_text(reassignment.target),
+                ids_text(reassignment.adding),
+                ids_text(reassignment.removing),
+                bytes_text(copied_bytes),
+                bytes_text(total_bytes),
             ]
-            for one, there, whole in found
+            for reassignment, copied_bytes, total_bytes in rows
         ],
     )
 
 
-def _show_goals(found: MoveStatus) -> None:
+def _show_goals(move_status: MoveStatus) -> None:
     from ottla.cli.moves.move_progress import delay_lines
 
-    progresses = [found.moves]
-    for one in found.goals:
-        if one.state != "active":
+    progresses = [move_status.moves]
+    for status in move_status.goals:
+        if status.state != "active":
             continue
-        line = f"Goal: {one.goal}" + (f" at {bytes_text(one.rate)}/s" if one.rate else "")
-        if (left := one.progress) is not None:
-            progresses.append(left)
+        line = f"Goal: {status.goal}" + (f" at {bytes_text(status.rate)}/s" if status.rate else "")
+        if (progress := status.progress) is not None:
+            progresses.append(progress)
             line += (
-                f", with {left.partitions_left} partitions and {bytes_text(left.bytes_left)} left"
+                f", with {progress.partitions_left} partitions and "
+                f"{bytes_text(progress.bytes_left)} left"
             )
         say(f"{line}.")
     for line in delay_lines(progresses):
@@ -377,13 +392,13 @@ def cancel(
             goals = _active_goals(admin)
         else:
             goals = admin.withdraw_goals(topics or (), validate_only=not execute)
-        ongoing = [one for one in _moving(admin, topics) if not indexes or one[1] in indexes]
+        ongoing = [key for key in _moving(admin, topics) if not indexes or key[1] in indexes]
         refused = admin.cancel_reassignments(ongoing) if ongoing and execute else {}
         if indexes and goals:
             # The controller has withdrawn the goals that would undo the cancellation.
             remaining = _active_goals(admin)
             goals = [goal for goal in goals if goal not in remaining]
-        cancelled = [one for one in ongoing if one not in refused]
+        cancelled = [key for key in ongoing if key not in refused]
         if cancelled and execute:
             _check_cancelled(admin, cancelled)
             if not has_goals:
@@ -400,8 +415,8 @@ def cancel(
             suggest(f"It receives no new replicas until 'ottla broker fill {goal.broker_id}'.")
     if ongoing:
         count = f"{len(cancelled)} of {len(ongoing)}" if refused else len(ongoing)
-        what = "the move of 1 partition" if count == 1 else f"the moves of {count} partitions"
-        say(f"{'Cancelled' if execute else 'Would cancel'} {what}.")
+        subject = "the move of 1 partition" if count == 1 else f"the moves of {count} partitions"
+        say(f"{'Cancelled' if execute else 'Would cancel'} {subject}.")
         _fail_if_refused(refused)
     elif disk_moves:
         say("No move was cancelled: this command cancels only moves between brokers.")
@@ -419,7 +434,7 @@ def _active_goals(admin: Admin) -> list[Goal]:
 
 def _moving(admin: Admin, topics: Sequence[str] | None) -> list[tuple[str, int]]:
     ongoing = admin.list_reassignments()
-    return [(one.topic, one.index) for one in ongoing if not topics or one.topic in topics]
+    return [(move.topic, move.index) for move in ongoing if not topics or move.topic in topics]
 
 
 def _fail_if_refused(refused: Mapping[tuple[str, int], ProtocolError]) -> None:
@@ -439,16 +454,18 @@ def _check_cancelled(admin: Admin, partitions: Sequence[tuple[str, int]]) -> Non
     from ottla.core.health.problems import named
 
     cancelled = set(partitions)
-    left = [one for one in admin.list_reassignments() if (one.topic, one.index) in cancelled]
-    if again := [f"{one.topic}-{one.index}" for one in left if one.adding]:
+    remaining = [
+        move for move in admin.list_reassignments() if (move.topic, move.index) in cancelled
+    ]
+    if restarted := [f"{move.topic}-{move.index}" for move in remaining if move.adding]:
         raise ConfigError(
-            f"the moves of {named('partition', again)} have begun again; if healing makes them, "
-            "run 'ottla healing pause' first"
+            f"the moves of {named('partition', restarted)} have begun again; if healing makes "
+            "them, run 'ottla healing pause' first"
         )
-    if left:
+    if remaining:
         note(
-            f"The unfinished copies of {len(left)} partitions are removed once another replica is "
-            "checked: 'ottla reassign status' shows them."
+            f"The unfinished copies of {len(remaining)} partitions are removed once another "
+            "replica is checked: 'ottla reassign status' shows them."
         )
 
 
@@ -476,15 +493,17 @@ def give_up(
     execute = is_executed(dry_run, execute, by_default=False)
     with common.admin(bootstrap) as admin:
         require_goals(admin, "no move waits for a proof")
-        losses = [one for one in admin.move_losses(broker_id) if not topics or one.topic in topics]
-        lines = [f"{one.topic}-{one.partition} may lose {one.records}." for one in losses]
+        losses = [
+            loss for loss in admin.move_losses(broker_id) if not topics or loss.topic in topics
+        ]
+        lines = [f"{loss.topic}-{loss.partition} may lose {loss.records}." for loss in losses]
         if execute and must_ask(yes):
             confirm(lines, f"Give up these records of broker {broker_id}")
-        partitions = [(one.topic, one.partition) for one in losses]
+        partitions = [(loss.topic, loss.partition) for loss in losses]
         admin.give_up_replicas(broker_id, partitions, validate_only=not execute)
-        held = set(admin.broker_holdings(broker_id).partitions)
-    replicas = [f"{one.topic}-{one.partition}" for one in losses if one.folder is None]
-    if execute and held.intersection(replicas):
+        hosted = set(admin.broker_holdings(broker_id).partitions)
+    replicas = [f"{loss.topic}-{loss.partition}" for loss in losses if loss.folder is None]
+    if execute and hosted.intersection(replicas):
         raise ConfigError("a partition has changed meanwhile, and keeps its replica: try again")
     if json_output:
         print_json({"broker": broker_id, "losses": [*map(asdict, losses)], "executed": execute})

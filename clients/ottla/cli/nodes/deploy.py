@@ -138,7 +138,9 @@ def init(
         raise typer.BadParameter(
             f"name at least {controllers} hosts; 'ottla up --secure' runs a cluster on one machine"
         )
-    chosen = dict(map(parse_setting, settings or ())) | ({URL_SETTING: archive} if archive else {})
+    node_settings = dict(map(parse_setting, settings or ())) | (
+        {URL_SETTING: archive} if archive else {}
+    )
     cluster_id = uuid_text(random_uuid(random.SystemRandom()))
     counts = _broker_counts(names, brokers, cores)
     plan = Plan(cluster_id, port, days).with_added(names, racks or (), controllers, counts)
@@ -146,23 +148,23 @@ def init(
         if folder.exists():
             with folder.locked() as stored:
                 plan = dataclasses.replace(plan, cluster_id=stored.cluster_id)
-                if plan != stored or not folder.has(chosen, env_file):
+                if plan != stored or not folder.has(node_settings, env_file):
                     raise ConfigError(
                         f"{out} has a cluster with other machines or settings; change it with "
                         "'ottla deploy add', 'resize' or 'update', or choose another --out"
                     )
                 folder.check_retention(plan)
                 folder.write(plan)
-            done = f"{out} has this cluster already."
+            summary = f"{out} has this cluster already."
         else:
-            folder.create(plan, chosen, env_file)
-            done = f"Wrote cluster {cluster_id} to {out}. {_expiry(plan)}"
-    done += _brokers_and_ports(plan, plan.machines)
-    done += "\nThis folder has all keys of the cluster: keep a copy in a safe place."
-    _show(folder, plan, done, plan.machines, json_output)
-    if URL_SETTING not in chosen:
+            folder.create(plan, node_settings, env_file)
+            summary = f"Wrote cluster {cluster_id} to {out}. {_expiry(plan)}"
+    summary += _brokers_and_ports(plan, plan.machines)
+    summary += "\nThis folder has all keys of the cluster: keep a copy in a safe place."
+    _show(folder, plan, summary, plan.machines, json_output)
+    if URL_SETTING not in node_settings:
         note(f"warning: there is no backup until {out / 'settings.toml'} has {URL_SETTING}.")
-    elif env_file is None and archive_folder(chosen) is None:
+    elif env_file is None and archive_folder(node_settings) is None:
         note(f"Nodes use their machine's identity, unless {out / 'environment'} has credentials.")
 
 
@@ -226,11 +228,12 @@ def add(
         folder.check_retention(plan)
         folder.write(plan)
     added = [*map(plan.machine, names)]
-    done = " ".join(
-        f"{one.host} is node {one.node_id}{' already' if one in before.machines else ''}."
-        for one in added
+    summary = " ".join(
+        f"{machine.host} is node "
+        f"{machine.node_id}{' already' if machine in before.machines else ''}."
+        for machine in added
     )
-    _show(folder, plan, done + _brokers_and_ports(plan, added), added, json_output)
+    _show(folder, plan, summary + _brokers_and_ports(plan, added), added, json_output)
 
 
 @app.command()
@@ -258,17 +261,17 @@ def resize(
         folder.check_retention(plan)
         folder.write(plan)
     resized = [*map(plan.machine, names)]
-    done = f"Updated {out}.{_brokers_and_ports(plan, resized)}"
-    ended: list[int] = []
+    summary = f"Updated {out}.{_brokers_and_ports(plan, resized)}"
+    removed_ids: list[int] = []
     for machine in resized:
         former_ids = before.machine(machine.host).broker_ids
-        ended.extend(former_ids[machine.brokers :])
-    if ended:
-        done += (
-            f"\nFor {_broker_names(ended)}, run 'ottla broker drain ID' before you install, and "
-            "'ottla broker unregister ID' afterwards."
+        removed_ids.extend(former_ids[machine.brokers :])
+    if removed_ids:
+        summary += (
+            f"\nFor {_broker_names(removed_ids)}, run 'ottla broker drain ID' before you install, "
+            "and 'ottla broker unregister ID' afterwards."
         )
-    _show(folder, plan, done, resized, json_output)
+    _show(folder, plan, summary, resized, json_output)
 
 
 @app.command()
@@ -310,11 +313,17 @@ def replace(
             _show_dry_run(old, f"give node {successor.node_id} to {new}", json_output)
             return
         folder.write(plan, revoked=dead)
-    done = (
+    summary = (
         f"{new} is node {successor.node_id}. Each other machine refuses the old certificate once "
         "it has its new folder."
     )
-    _show(folder, plan, done, sorted(plan.machines, key=lambda one: one != successor), json_output)
+    _show(
+        folder,
+        plan,
+        summary,
+        sorted(plan.machines, key=lambda machine: machine != successor),
+        json_output,
+    )
 
 
 @app.command()
@@ -337,7 +346,7 @@ def remove(
         old = plan.machine(parse_host(host))
         plan = plan.without(old)
         if not force:
-            drains = ", ".join(f"'ottla broker drain {one}'" for one in old.broker_ids)
+            drains = ", ".join(f"'ottla broker drain {broker_id}'" for broker_id in old.broker_ids)
             remedy = f"run {drains}, and 'ottla deploy uninstall' there"
             _refuse_running(plan, old, remedy)
         folder.check_retention(plan)
@@ -345,8 +354,10 @@ def remove(
             _show_dry_run(old.host, "delete its folder", json_output)
             return
         folder.write(plan, revoked=old)
-    done = f"Removed {old.host}. Each machine refuses its certificate once it has its new folder."
-    _show(folder, plan, done, plan.machines, json_output)
+    summary = (
+        f"Removed {old.host}. Each machine refuses its certificate once it has its new folder."
+    )
+    _show(folder, plan, summary, plan.machines, json_output)
 
 
 @app.command()
@@ -375,12 +386,12 @@ def uninstall(dry_run: DryRunOption = False, execute: ExecuteOption = False) -> 
     from ottla.tools.deploy import installing
 
     with _file_errors():
-        found = installing.uninstall(execute=execute)
-    if found is None:
+        installed = installing.uninstall(execute=execute)
+    if installed is None:
         say("No node is installed on this machine.")
     else:
         verb = "Uninstalled" if execute else "Would uninstall"
-        say(f"{verb} node {found.node_id} of cluster {found.cluster_id}. Its data stays.")
+        say(f"{verb} node {installed.node_id} of cluster {installed.cluster_id}. Its data stays.")
 
 
 @contextlib.contextmanager
@@ -433,11 +444,11 @@ def _refuse_running(plan: Plan, machine: Machine, remedy: str) -> None:
 def _brokers_and_ports(plan: Plan, machines: Sequence[Machine]) -> str:
     """Return a line with the ids and ports of each machine that has several brokers."""
     lines = ""
-    for one in machines:
-        if one.brokers > 1:
+    for machine in machines:
+        if machine.brokers > 1:
             firsts = (plan.port, plan.port + HTTP_PORT_DISTANCE, plan.port + INTERNAL_PORT_DISTANCE)
-            ports = ", ".join(f"{first}-{first + one.brokers - 1}" for first in firsts)
-            lines += f"\n{one.host} runs {_broker_names(one.broker_ids)} on ports {ports}."
+            ports = ", ".join(f"{first}-{first + machine.brokers - 1}" for first in firsts)
+            lines += f"\n{machine.host} runs {_broker_names(machine.broker_ids)} on ports {ports}."
     return lines
 
 
@@ -458,25 +469,28 @@ def _show_dry_run(host: str, action: str, json_output: bool) -> None:
 
 
 def _show(
-    folder: ClusterFolder, plan: Plan, done: str, machines: Sequence[Machine], json_output: bool
+    folder: ClusterFolder, plan: Plan, summary: str, machines: Sequence[Machine], json_output: bool
 ) -> None:
     """Print what was done, and how to install `machines`."""
     if json_output:
         listed = [
             {
-                "node_id": one.node_id,
-                "host": one.host,
-                "folder": str(folder.folder_of(one)),
-                "broker_ids": [*one.broker_ids],
+                "node_id": machine.node_id,
+                "host": machine.host,
+                "folder": str(folder.folder_of(machine)),
+                "broker_ids": [*machine.broker_ids],
             }
-            for one in machines
+            for machine in machines
         ]
         print_json({"cluster_id": plan.cluster_id, "install": listed})
         return
-    say(f"{done}\n\nCopy each folder to its machine, and install it there, one after the other:\n")
-    for one in machines:
-        target = f"[{one.host}]:" if ":" in one.host else f"{one.host}:"
-        say(f"  {shlex.join(['scp', '-r', str(folder.folder_of(one)), target])}")
-        say(f"  ssh -t {one.host} sudo ottla deploy install {one.folder_name}")
+    say(
+        f"{summary}\n\nCopy each folder to its machine, and install it there, one after the "
+        "other:\n"
+    )
+    for machine in machines:
+        target = f"[{machine.host}]:" if ":" in machine.host else f"{machine.host}:"
+        say(f"  {shlex.join(['scp', '-r', str(folder.folder_of(machine)), target])}")
+        say(f"  ssh -t {machine.host} sudo ottla deploy install {machine.folder_name}")
     path = str(folder.path) if "/" in str(folder.path) else f"./{folder.path}"
     say(f"\nThen check the cluster:\n\n  ottla doctor --production --cluster {shlex.quote(path)}")

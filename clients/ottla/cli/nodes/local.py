@@ -94,8 +94,8 @@ def down(
     count = "1 broker" if len(running) == 1 else f"{len(running)} brokers"
     stopped = f"{count} stopped" if running else "no broker was running"
     deleted = f"the cluster in {data}" if data.exists() else data
-    kept = f"{deleted} is deleted" if delete else f"the data stays in {data}"
-    out.print(f"{stopped}; {kept}.", soft_wrap=True, markup=False)
+    data_text = f"{deleted} is deleted" if delete else f"the data stays in {data}"
+    out.print(f"{stopped}; {data_text}.", soft_wrap=True, markup=False)
     if delete and elsewhere:
         places = ", ".join(map(str, elsewhere))
         out.print(f"These folders of log.dirs stay: {places}.", soft_wrap=True, markup=False)
@@ -134,7 +134,7 @@ def status(
     if cluster is not None:
         running_bootstrap(cluster)
 
-    def judge() -> Diagnosis:
+    def run_doctor() -> Diagnosis:
         return diagnose(
             observe_for_doctor(target.bootstrap, cluster, target.security, with_groups=False)
         )
@@ -144,21 +144,23 @@ def status(
             explaining_isolation(target.bootstrap, target.security),
             Admin(target.bootstrap, timeout_seconds=10.0, security=target.security) as admin,
         ):
-            seen = observe(
+            cluster_status = observe(
                 admin, target.bootstrap, cluster, internal=internal, security=target.security
             )
     except DeadlineError:
         if not json_output:
-            print_findings(console(), judge().findings)  # The findings explain the error.
+            print_findings(console(), run_doctor().findings)  # The findings explain the error.
         raise
-    verdict = judge()
+    diagnosis = run_doctor()
     if json_output:
-        findings = [finding_json(finding) for finding in verdict.findings]
-        print_json_line({**status_json(seen), "healthy": verdict.healthy, "findings": findings})
+        findings = [finding_json(finding) for finding in diagnosis.findings]
+        print_json_line(
+            {**status_json(cluster_status), "healthy": diagnosis.healthy, "findings": findings}
+        )
     else:
         out = console()
-        out.print(status_view(seen, {}, with_partitions=True))
-        print_findings(out, verdict.findings)
+        out.print(status_view(cluster_status, {}, with_partitions=True))
+        print_findings(out, diagnosis.findings)
 
 
 def logs(
@@ -308,36 +310,36 @@ def restart(
         existing_cluster(data).plan.node(node)
     else:
         existing_cluster(data)
-    began = time.monotonic()
+    started_s = time.monotonic()
     with locked(data), spinner("Restarting", quiet=json_output) as show:
         cluster = existing_cluster(data)
-        done = restart_nodes(
+        result = restart_nodes(
             cluster, node, timeout_seconds=timeout, force=force, on_step=show, on_delay=note
         )
-    seconds = time.monotonic() - began
+    seconds = time.monotonic() - started_s
     if json_output:
         print_json_line(
             {
-                "started": done.started,
-                "restarted": done.restarted,
-                "killed": done.killed,
-                "ready": not done.waiting,
+                "started": result.started,
+                "restarted": result.restarted,
+                "killed": result.killed,
+                "ready": not result.waiting,
                 "seconds": round(seconds, 3),
             }
         )
         return
     out = console()
-    for verb, nodes in (("started", done.started), ("restarted", done.restarted)):
+    for verb, nodes in (("started", result.started), ("restarted", result.restarted)):
         if nodes:
             noun = "Node" if len(nodes) == 1 else "Nodes"
             out.print(f"{noun} {', '.join(map(str, nodes))} {verb}.", soft_wrap=True)
-    if done.killed:
+    if result.killed:
         out.print(
-            f"Node {', '.join(map(str, done.killed))} did not stop in time and was killed; its log "
-            "was checked at the start.",
+            f"Node {', '.join(map(str, result.killed))} did not stop in time and was killed; its "
+            "log was checked at the start.",
             soft_wrap=True,
         )
-    if done.waiting:
+    if result.waiting:
         suggest(
             "The cluster is not ready yet: most of its controllers are stopped. 'ottla restart' "
             "starts them."

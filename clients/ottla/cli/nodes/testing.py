@@ -57,7 +57,7 @@ def run_test_cluster(
     """
     require_posix()
     parent_pid = os.getppid()
-    chosen = dict(map(parse_setting, settings or []))
+    node_settings = dict(map(parse_setting, settings or []))
 
     from ottla.tools.local.launcher import shared_launcher
 
@@ -68,7 +68,7 @@ def run_test_cluster(
 
     cluster = Cluster(
         brokers,
-        settings=chosen,
+        settings=node_settings,
         secure=secure,
         apply=apply,
         topics=topics or (),

@@ -117,16 +117,23 @@ def up(
 
       ottla up --apply ottla.yaml    with the topics, users and schemas of a file
     """
-    wanted = None if apply is None else read_file(apply, needs_passwords=False)
-    chosen = dict(parse_setting(text) for text in settings or [])
-    of_archive = _archive_settings(archive, archive_lag)
+    declaration = None if apply is None else read_file(apply, needs_passwords=False)
+    node_settings = dict(parse_setting(text) for text in settings or [])
+    archive_settings = _archive_settings(archive, archive_lag)
     with started_cluster(
-        data, brokers, port, chosen, of_archive, detach=detach, secure=secure, quiet=json_output
+        data,
+        brokers,
+        port,
+        node_settings,
+        archive_settings,
+        detach=detach,
+        secure=secure,
+        quiet=json_output,
     ) as (cluster, seconds):
         _warn_of_port(port, len(cluster.plan.nodes))
-        if wanted is not None:
+        if declaration is not None:
             target = Target(cluster.plan.bootstrap, cluster.security)
-            if not apply_at_start(wanted, target, quiet=json_output) and detach:
+            if not apply_at_start(declaration, target, quiet=json_output) and detach:
                 raise typer.Exit(1)
         if json_output:
             print_json_line(up_json(cluster, seconds))
@@ -150,8 +157,10 @@ def started_cluster(
     secure: bool,
     quiet: bool,
 ) -> Iterator[tuple[LocalCluster, float]]:
-    """Yield the ready cluster and the seconds of its start. With `detach`, it outlives the
-    block."""
+    """Start the cluster, and yield it with the seconds that the start took.
+
+    With `detach`, the cluster outlives the block.
+    """
     from ottla.tools.local.launcher import shared_launcher
 
     require_posix()
@@ -163,24 +172,24 @@ def started_cluster(
 
     signal.signal(signal.SIGTERM, _interrupt)
     missing = missing_folders(data)
-    with contextlib.ExitStack() as watched:
+    with contextlib.ExitStack() as stack:
         with locked(data), left_as_found(data, missing):
             cluster = _cluster_to_start(
                 data, brokers, port, chosen, of_archive, detach=detach, secure=secure
             )
-            before = set(cluster.running())
+            running_before = set(cluster.running())
             started = time.monotonic()
             try:
                 _start(cluster, tied=not detach, quiet=quiet)
             except BaseException:
-                _undo_start(cluster, before)
+                _undo_start(cluster, running_before)
                 raise
             try:
                 cluster.write_prometheus_config()
             except OSError as error:
                 note(f"warning: cannot write the file for Prometheus in {data}: {error.strerror}")
             if not detach:
-                watched.enter_context(parent_pipe.held(data))
+                stack.enter_context(parent_pipe.held(data))
         yield cluster, time.monotonic() - started
 
 
@@ -203,23 +212,23 @@ def _interrupt(*_: object) -> NoReturn:
 def _archive_settings(archive: str | None, lag: str | None) -> dict[str, str]:
     from ottla.core.text.units import parse_duration_ms
 
-    found = {} if archive is None else {URL_SETTING: archive_url(archive)}
+    settings = {} if archive is None else {URL_SETTING: archive_url(archive)}
     if lag is not None:
         lag_ms = parse_duration_ms(lag)
         if lag_ms is None:
             raise typer.BadParameter(
                 f"expected a time such as 5s, not '{lag}'", param_hint="--archive-lag"
             )
-        found[LAG_SETTING] = str(lag_ms)
-    return found
+        settings[LAG_SETTING] = str(lag_ms)
+    return settings
 
 
 def _cluster_to_start(
     data: Path,
     brokers: int | None,
     port: int | None,
-    chosen: dict[str, str],
-    of_archive: dict[str, str],
+    node_settings: dict[str, str],
+    archive_settings: dict[str, str],
     *,
     detach: bool,
     secure: bool,
@@ -233,43 +242,47 @@ def _cluster_to_start(
     from ottla.tools.local.plan import ClusterPlan, grown, moved, plan_ports
 
     cluster = LocalCluster.load(data)
-    before = {} if cluster is None else cluster.plan.settings
-    options = ["--set"] if chosen else []
-    if changed := {name: value for name, value in of_archive.items() if before.get(name) != value}:
+    old_settings = {} if cluster is None else cluster.plan.settings
+    options = ["--set"] if node_settings else []
+    if changed := {
+        name: value for name, value in archive_settings.items() if old_settings.get(name) != value
+    }:
         options.append("--archive" if URL_SETTING in changed else "--archive-lag")
-        chosen = chosen | changed
+        node_settings = node_settings | changed
     if cluster is None:
         nodes = plan_ports(brokers or DEFAULT_BROKERS, port or DEFAULT_PORT)
         cluster_id = uuid_text(random_uuid(random.SystemRandom()))
-        plan = ClusterPlan(cluster_id, nodes, chosen, secure)
+        plan = ClusterPlan(cluster_id, nodes, node_settings, secure)
         LocalCluster(data, plan).check_ports_free()
         _check_settings(plan, data, options)
         create_archive(changed.get(URL_SETTING, ""))
         return LocalCluster.create(data, plan)
     plan = cluster.plan
-    asked = (brokers or len(plan.nodes), port or plan.nodes[0].client_port)
+    requested = (brokers or len(plan.nodes), port or plan.nodes[0].client_port)
     becomes_secure = secure and not plan.secure
-    is_as_asked = asked == (len(plan.nodes), plan.nodes[0].client_port) and not chosen
+    is_unchanged = requested == (len(plan.nodes), plan.nodes[0].client_port) and not node_settings
     if cluster.running() and (len(cluster.running()) == len(plan.nodes)):
-        if detach and is_as_asked and not becomes_secure:
+        if detach and is_unchanged and not becomes_secure:
             return cluster  # The cluster already runs as requested.
         raise OttlaError(
             f"the cluster in {data} already runs at {plan.bootstrap}; stop it with 'ottla down', "
             "or choose another folder with --data and other ports with --port"
         )
-    if asked[1] != plan.nodes[0].client_port:
+    if requested[1] != plan.nodes[0].client_port:
         if cluster.running():
             raise OttlaError("some nodes of the cluster run; stop them before you change the ports")
-        plan = moved(plan, asked[1])
-    plan = grown(plan, asked[0], plan.nodes[0].client_port)
-    plan = replace(plan, settings={**plan.settings, **chosen})
+        plan = moved(plan, requested[1])
+    plan = grown(plan, requested[0], plan.nodes[0].client_port)
+    plan = replace(plan, settings={**plan.settings, **node_settings})
     _check_settings(plan, data, options)
     if URL_SETTING in changed:
         if cluster.running():
             raise OttlaError(
                 "some nodes of the cluster run; stop them before you change the archive"
             )
-        change_archive(str(before.get(URL_SETTING, "")), changed[URL_SETTING], plan.cluster_id)
+        change_archive(
+            str(old_settings.get(URL_SETTING, "")), changed[URL_SETTING], plan.cluster_id
+        )
     if becomes_secure:
         _create_administrator(cluster)
         plan = replace(plan, secure=True)
@@ -279,7 +292,7 @@ def _cluster_to_start(
 
 
 def _create_administrator(cluster: LocalCluster) -> None:
-    """Start an open cluster once more, and give it the user that a secure one needs first."""
+    """Start an unsecured cluster briefly, to create the administrator that a secure one needs."""
     from ottla.client.admin import Admin
     from ottla.tools.local.plan import ADMINISTRATOR
     from ottla.tools.local.secure_files import administrator_password
@@ -312,10 +325,10 @@ def parse_setting(text: str) -> tuple[str, str]:
     return name.strip(), setting_value(name.strip(), value.strip())
 
 
-def _undo_start(cluster: LocalCluster, before: set[int]) -> None:
+def _undo_start(cluster: LocalCluster, running_before: set[int]) -> None:
     """Stop the nodes that a failed start has started. Nodes that ran before keep running."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)
-    for node_id in set(cluster.running()) - before:
+    for node_id in set(cluster.running()) - running_before:
         cluster.kill(node_id)
 
 
@@ -325,20 +338,20 @@ def _start(cluster: LocalCluster, *, tied: bool, quiet: bool) -> None:
     from ottla.tools.local.leaders import settle_leaders
     from ottla.tools.local.lost_voters import add_lost_voters, start_lost_voters
 
-    everyone = {node.node_id for node in cluster.plan.nodes}
-    waiting = set(everyone)
+    node_ids = {node.node_id for node in cluster.plan.nodes}
+    waiting = set(node_ids)
     security: Security | None = None
-    is_full_restart = not cluster.running() and any(map(cluster.is_initialised, everyone))
+    is_full_restart = not cluster.running() and any(map(cluster.is_initialised, node_ids))
 
     def is_ready() -> bool:
         for node in cluster.plan.nodes:
             if node.node_id in waiting:
-                if brokers_seen(cluster.plan.address(node.node_id), security=security) < everyone:
+                if brokers_seen(cluster.plan.address(node.node_id), security=security) < node_ids:
                     return False
                 waiting.discard(node.node_id)
         return True
 
-    with spinner(f"Starting {len(everyone)} broker{'s' if len(everyone) > 1 else ''}", quiet=quiet):
+    with spinner(f"Starting {len(node_ids)} broker{'s' if len(node_ids) > 1 else ''}", quiet=quiet):
         start_lost_voters(cluster, tied=tied)
         cluster.start_all(tied=tied)
         security = cluster.security
@@ -363,14 +376,14 @@ def _warn_of_archive(cluster: LocalCluster) -> None:
     with Admin(cluster.plan.bootstrap, security=cluster.security) as admin:
         while time.monotonic() < deadline:
             try:
-                found = admin.backup_status()
+                status = admin.backup_status()
             except OttlaError as error:
                 note(f"warning: nothing is backed up yet: {error}")
                 return
-            if found.generation:
+            if status.generation:
                 return
-            if found.obstacle is not None:
-                note(f"warning: nothing is backed up yet: {found.obstacle}")
+            if status.obstacle is not None:
+                note(f"warning: nothing is backed up yet: {status.obstacle}")
                 return
             time.sleep(0.05)
     note("warning: the archive has not responded yet; watch it with 'ottla backup status'")
@@ -422,8 +435,10 @@ def console_url(cluster: LocalCluster) -> str | None:
 def _own_command() -> str:
     """Return how the user can call this program: by its path if the shell does not find it."""
     program = Path(sys.argv[0])
-    found = any((Path(folder) / program.name).is_file() for folder in os.get_exec_path() if folder)
-    if found or program.name != "ottla":
+    is_on_path = any(
+        (Path(folder) / program.name).is_file() for folder in os.get_exec_path() if folder
+    )
+    if is_on_path or program.name != "ottla":
         return "ottla"
     with contextlib.suppress(ValueError):
         return str(program.absolute().relative_to(Path.cwd()))

@@ -43,18 +43,18 @@ def watch_until_interrupted(cluster: LocalCluster, *, quiet: bool) -> None:
         raise OttlaError(reason)
     if quiet:
         return
-    who = "Stopped" if interrupted else "Another command stopped the cluster"
+    cause = "Stopped" if interrupted else "Another command stopped the cluster"
     note = "" if clean else " A broker had to be killed."
-    kept = (
+    data_text = (
         f"the data stays in {cluster.directory}"
         if cluster.exists_in(cluster.directory)
         else "its data is deleted"
     )
-    console().print(f"{who}; {kept}.{note}", soft_wrap=True, markup=False)
+    console().print(f"{cause}; {data_text}.{note}", soft_wrap=True, markup=False)
 
 
 def _goes_on(cluster: LocalCluster) -> bool:
-    """Whether a node runs, or another command is about to start one again."""
+    """Return whether a node runs, or another command is about to start one again."""
     from ottla.tools.local.cluster import locked
 
     if cluster.running():
@@ -91,7 +91,7 @@ def _show_live(cluster: LocalCluster) -> None:
     from ottla.tools.local.health import observe
 
     bootstrap, security = cluster.plan.bootstrap, cluster.security
-    earlier: ClusterStatus | None = None
+    last_status: ClusterStatus | None = None
     problem: str | None = None
     with (
         Admin(bootstrap, timeout_seconds=5.0, security=security) as admin,
@@ -99,12 +99,12 @@ def _show_live(cluster: LocalCluster) -> None:
     ):
         while _goes_on(cluster):
             try:
-                seen = observe(admin, bootstrap, cluster, security=security)
+                status = observe(admin, bootstrap, cluster, security=security)
                 problem = None
-                rates = seen.rates(earlier)
-                earlier = seen
+                rates = status.rates(last_status)
+                last_status = status
             except OttlaError as error:
                 problem = str(error)
-            if earlier is not None:
-                live.update(status_view(earlier, rates, problem, "Ctrl-C stops"), refresh=True)
+            if last_status is not None:
+                live.update(status_view(last_status, rates, problem, "Ctrl-C stops"), refresh=True)
             time.sleep(REFRESH_SECONDS)

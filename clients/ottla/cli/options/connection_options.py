@@ -71,23 +71,26 @@ TlsKeyOption = Annotated[str | None, _option("--tls-key", "FILE", "Its key as a 
 
 
 def remember(options: dict[str, Any]) -> None:
-    """Keep the options that precede the command. Those that are None or False were not given."""
+    """Store the connection options that precede the command. None and False mean not given."""
     given = {name: value for name, value in options.items() if value}
     target.typed = cast("ClusterSettings", given)
     next_steps.own_options.clear()
 
 
 def add_to_commands(group: Any) -> None:
-    """Let each command below `group` that connects to a cluster accept the group's connection
-    options."""
-    shared = [one for one in group.params if getattr(one, "rich_help_panel", None) == PANEL]
+    """Add the group's connection options to each of its commands that connects to a cluster."""
+    shared = [
+        option for option in group.params if getattr(option, "rich_help_panel", None) == PANEL
+    ]
     for command in _commands(group):
-        for one in command.params:
-            if one.name in ("bootstrap", "data"):
-                one.callback = next_steps.remember
-        if any(one.name == "bootstrap" for one in command.params):
-            taken = {option for one in command.params for option in one.opts}
-            command.params += [_repeated(one) for one in shared if taken.isdisjoint(one.opts)]
+        for parameter in command.params:
+            if parameter.name in ("bootstrap", "data"):
+                parameter.callback = next_steps.remember
+        if any(parameter.name == "bootstrap" for parameter in command.params):
+            taken = {option for parameter in command.params for option in parameter.opts}
+            command.params += [
+                _repeated(option) for option in shared if taken.isdisjoint(option.opts)
+            ]
 
 
 def _commands(group: Any) -> Iterator[Any]:

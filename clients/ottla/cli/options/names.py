@@ -1,4 +1,4 @@
-"""The form of a list that has only names, for scripts."""
+"""The option `--names`, which makes a list print only names, for scripts."""
 
 from __future__ import annotations
 

@@ -31,7 +31,7 @@ YesOption = Annotated[
 
 
 def is_executed(dry_run: bool, execute: bool, *, by_default: bool) -> bool:
-    """Whether the command changes something."""
+    """Return whether the command makes its change, rather than only showing it."""
     if dry_run and execute:
         raise typer.BadParameter("--dry-run and --execute exclude each other")
     return execute or (by_default and not dry_run)
@@ -49,6 +49,7 @@ def foresee_refusal(reason: str, *, dry_run: bool) -> None:
 
 
 def must_ask(yes: bool) -> bool:
+    """Return whether to ask for confirmation: on a terminal, unless --yes was given."""
     return not yes and sys.stdin is not None and sys.stdin.isatty() and sys.stderr.isatty()
 
 

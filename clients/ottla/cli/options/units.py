@@ -61,11 +61,11 @@ def seconds(given: str | float) -> float:
 
 def setting_value(name: str, text: str) -> str:
     """Convert the value of a setting to the unit that its name ends with."""
-    likely = _RETENTION_UNITS.get(name.removeprefix("log.").removeprefix("local."))
-    if likely and re.fullmatch("[1-9][0-9]{0,2}", text):
+    likely_unit = _RETENTION_UNITS.get(name.removeprefix("log.").removeprefix("local."))
+    if likely_unit and re.fullmatch("[1-9][0-9]{0,2}", text):
         note(
             f"warning: {name}={text} means {text} {name.rpartition('.')[2]}, which removes nearly "
-            f"every record. If you mean more, add a unit, as in {name}={text}{likely}."
+            f"every record. If you mean more, add a unit, as in {name}={text}{likely_unit}."
         )
     with usage_errors():
         return units.setting_value(name, text)
@@ -74,9 +74,9 @@ def setting_value(name: str, text: str) -> str:
 def offset(given: str | int) -> int:
     """Parse an option that is an offset, such as 12742 or 12,742."""
     with contextlib.suppress(ConfigError):
-        found = parse_position(f"offset {str(given).removeprefix('+')}", now_ms=0)
-        if found.offset is not None:
-            return found.offset
+        position = parse_position(f"offset {str(given).removeprefix('+')}", now_ms=0)
+        if position.offset is not None:
+            return position.offset
     raise typer.BadParameter(f"expected an offset, from 0 on, not '{given}'")
 
 
@@ -91,6 +91,7 @@ def shift(given: str | int) -> int:
 
 
 def moment(text: str, option: str) -> Moment:
+    """Parse the value of `option` as a time, such as -2h."""
     with usage_errors(option):
         return parse_time(text, now_ms=_now_ms())
 
@@ -98,9 +99,9 @@ def moment(text: str, option: str) -> Moment:
 def end_position(text: str, option: str) -> Position:
     """Parse where a range of records ends: an offset, a time, or 'end'."""
     with usage_errors(option), contextlib.suppress(UnknownFormError):
-        found = parse_position(text, now_ms=_now_ms())
-        if found.kind in ("latest", "offset", "time"):
-            return found
+        position = parse_position(text, now_ms=_now_ms())
+        if position.kind in ("latest", "offset", "time"):
+            return position
     raise typer.BadParameter(
         f"expected an offset or 'end', not '{text}'; or a time such as {TIME_FORMS}",
         param_hint=option,
@@ -112,7 +113,7 @@ def is_future(found: Moment) -> bool:
 
 
 def note_reading(text: str, found: Moment) -> None:
-    """Tell the user how a time was read, unless that is obvious."""
+    """Report on standard error how a time was parsed, unless that is obvious."""
     if found.note is not None:
         note(f"'{text}' is {found.note}.")
 

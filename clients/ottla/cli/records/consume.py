@@ -64,7 +64,7 @@ class Command(plain_help.Command):
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         hint = "it has no value here, and prints the keys; to find a key, use --with-key KEY"
-        if any(one.startswith("--key=") for one in args):
+        if any(argument.startswith("--key=") for argument in args):
             raise typer.BadParameter(hint, ctx, param_hint="--key")
         pairs = list(pairwise(args))  # the parser empties `args`
         rest = super().parse_args(ctx, args)
@@ -304,7 +304,7 @@ def consume(
     if not topics and not patterns:
         raise typer.BadParameter("name a topic, or use --pattern", param_hint="TOPIC")
     with units.usage_errors("--pattern"):
-        compiled = [compile_pattern(one) for one in patterns or ()]
+        compiled = [compile_pattern(pattern) for pattern in patterns or ()]
     if format_text == "json":  # as in rpk
         format_text, json_output = None, True
     for other, is_used in (("--json", json_output), ("--key", key)):
@@ -315,11 +315,11 @@ def consume(
         _check_share_options(share, group, from_beginning=from_beginning, isolation=isolation)
     where, filters = where or [], filters or []
     conditions = [("--contains", contains), ("--with-key", with_key)]
-    conditions += [("--where", one) for one in where]
-    conditions += [("--filter", one.strip()) for one in filters]
+    conditions += [("--where", condition) for condition in where]
+    conditions += [("--filter", expression.strip()) for expression in filters]
     has_filter = any(text for _, text in conditions)
     if group is not None or share is not None:
-        if any(one is not None for one in (partition, offset, start, until, last)):
+        if any(option is not None for option in (partition, offset, start, until, last)):
             raise typer.BadParameter("a group chooses its partitions and offsets by itself")
         if has_filter:
             raise typer.BadParameter("a group would lose the records that a filter leaves out")
@@ -352,7 +352,7 @@ def consume(
         decoder = _decoders(cluster, target, schema, registry) if decode or has_filter else None
 
         @cache
-        def wanted(topic: str) -> Filter | None:
+        def filter_for(topic: str) -> Filter | None:
             if decoder is None or not has_filter:
                 return None
             return _filter(decoder(topic), with_key, contains, where, filters)
@@ -360,8 +360,8 @@ def consume(
         selection = TopicSelection(cluster, topics, compiled)
         if decoder is not None:  # report a wrong schema or filter before anything is read
             decoder(selection.names[0])
-            wanted(selection.names[0])
-        show = RecordPrinter(
+            filter_for(selection.names[0])
+        printer = RecordPrinter(
             decoder if decode else None,
             with_key=key,
             as_json=json_output,
@@ -374,8 +374,8 @@ def consume(
             _ISOLATION[isolation],
             max_messages,
             timeout,
-            wanted,
-            show,
+            filter_for,
+            printer,
             interrupted,
         )
         if share is not None:
@@ -390,20 +390,20 @@ def consume(
                 raise typer.BadParameter(
                     f"topic '{name}' has partitions 0–{count - 1}", param_hint="--partition"
                 )
-        ends = to_end or until is not None or (last is not None and not follow)
-        if ends or start is not None or last is not None or (has_filter and from_beginning):
+        has_end = to_end or until is not None or (last is not None and not follow)
+        if has_end or start is not None or last is not None or (has_filter and from_beginning):
             first, stop = _position("--from", start, counts), _position("--until", until, counts)
             starts: dict[TopicPartition, int] = {}
             for name in selection.names:
                 indexes = partitions_of(session, name, partition)
                 starts |= consume_stored(
-                    session, name, indexes, first, stop, offset, last, follows=not ends
+                    session, name, indexes, first, stop, offset, last, follows=not has_end
                 )
                 if interrupted or session.left == 0:
                     break
-            if not ends:
+            if not has_end:
                 follow_offsets(session, partition, starts, "earliest")
-            elif has_filter and not show.count and not interrupted and session.left != 0:
+            elif has_filter and not printer.count and not interrupted and session.left != 0:
                 note("No record matches.")
         elif offset is not None:
             follow_offsets(session, partition, starts_at(session, partition, offset), None)
@@ -411,7 +411,7 @@ def consume(
             follow_from(session, partition, from_beginning=from_beginning)
         if decoder is not None:
             for name in selection.names:
-                show.warn(decoder(name).warning)
+                printer.warn(decoder(name).warning)
 
 
 def _decoders(
@@ -431,7 +431,10 @@ def _filter(
 ) -> Filter:
     from ottla.tools.search import Filter
 
-    if any(re.match(r"not [^<>!]*$|[^=<>!]*=.* (and|or) .*[=<>]", one, re.I) for one in where):
+    if any(
+        re.match(r"not [^<>!]*$|[^=<>!]*=.* (and|or) .*[=<>]", condition, re.I)
+        for condition in where
+    ):
         note("--where reads this as one condition. For 'and', 'or' and 'not', use --filter.")
     with units.usage_errors():
         return Filter(decoder, key or "", text or "", expressions=filters, where=where)

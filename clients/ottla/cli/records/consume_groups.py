@@ -17,18 +17,20 @@ def consume_in_group(session: Session, group: str, *, from_beginning: bool, to_e
         ends = {}
         if to_end:
             latest = {
-                (topic, one.index): int(OffsetSpec.LATEST)
+                (topic, partition.index): int(OffsetSpec.LATEST)
                 for topic in session.topics.names
-                for one in session.cluster.topic(topic).partitions
+                for partition in session.cluster.topic(topic).partitions
             }
             listed = list_offsets(session.cluster, latest, ISOLATION_LEVELS[session.isolation])
-            ends = {key: one.offset or 0 for key, one in listed.items()}
+            ends = {key: result.offset or 0 for key, result in listed.items()}
         for records in polls(session, consumer.poll):
             for record in records:
                 session.show(record)
             flush()
-            at = consumer.positions()
-            if to_end and all(at.get(key, -1) >= ends.get(key, 0) for key in consumer.assignment()):
+            positions = consumer.positions()
+            if to_end and all(
+                positions.get(key, -1) >= ends.get(key, 0) for key in consumer.assignment()
+            ):
                 return
             if not to_end and session.topics.refresh():
                 consumer.subscribe(session.topics.names)

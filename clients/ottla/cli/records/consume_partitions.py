@@ -46,15 +46,15 @@ def consume_stored(
     log = TopicLog(session.cluster, topic, isolation=ISOLATION_LEVELS[session.isolation])
     ranges = log.ranges(indexes)
     if offset is not None:
-        (whole,) = ranges.values()
-        if not whole.start <= offset <= whole.stop + sum(log.held_back.values()):
+        (offset_range,) = ranges.values()
+        if not offset_range.start <= offset <= offset_range.stop + sum(log.held_back.values()):
             raise ConfigError(
                 f"partition {indexes[0]} of topic '{topic}' has no offset {offset}; it "
-                f"begins at {whole.start} and ends before {whole.stop}"
+                f"begins at {offset_range.start} and ends before {offset_range.stop}"
             )
         start = Position("offset", offset=offset)
-    wanted = session.wanted(topic)
-    stored = StoredRecords(log, ranges, wanted, lambda: bool(session.interrupted))
+    record_filter = session.wanted(topic)
+    stored = StoredRecords(log, ranges, record_filter, lambda: bool(session.interrupted))
     stored.narrow(start, until)
     if last is not None:
         with on_interrupt(signal.default_int_handler):  # nothing is printed yet
@@ -69,11 +69,11 @@ def consume_stored(
                 f"An open transaction hides {sum(log.held_back.values()):,} later offsets; "
                 "--isolation read_uncommitted reads them."
             )
-        if wanted is not None and wanted.too_large:
-            note(f"{wanted.too_large:,} values were too large to compare their fields.")
+        if record_filter is not None and record_filter.too_large:
+            note(f"{record_filter.too_large:,} values were too large to compare their fields.")
     if session.interrupted and len(session.topics.names) > 1:
         note(f"The command was reading topic {topic}.")
-    return {(topic, index): one.stop for index, one in ranges.items()}
+    return {(topic, index): offsets.stop for index, offsets in ranges.items()}
 
 
 def partitions_of(session: Session, topic: str, partition: int | None) -> list[int]:
@@ -116,14 +116,14 @@ def follow_offsets(
         consumer.assign(starts)
         for records in polls(session, consumer.poll):
             for record in records:
-                wanted = session.wanted(record.topic)
-                if wanted is None or wanted.matches(record):
+                record_filter = session.wanted(record.topic)
+                if record_filter is None or record_filter.matches(record):
                     session.show(record)
-                if wanted is not None:
-                    session.show.warn(wanted.decoder.warning)
+                if record_filter is not None:
+                    session.show.warn(record_filter.decoder.warning)
             flush()
             if session.topics.refresh():
                 known = {**starts, **consumer.positions()}
-                every = starts_at(session, partition, OffsetSpec.EARLIEST)
-                starts = {key: known.get(key, first) for key, first in every.items()}
+                earliest = starts_at(session, partition, OffsetSpec.EARLIEST)
+                starts = {key: known.get(key, first) for key, first in earliest.items()}
                 consumer.assign(starts)

@@ -26,6 +26,8 @@ _Record = TypeVar("_Record")
 
 @dataclass(frozen=True, slots=True)
 class Session:
+    """The options and the state of one run of `ottla consume`."""
+
     target: Target
     cluster: Cluster
     topics: TopicSelection
@@ -33,12 +35,14 @@ class Session:
     max_messages: int | None
     timeout: float | None
     wanted: Callable[[str], Filter | None]
-    """The filter for a topic."""
+    """Returns the filter for a topic, or None if all its records are printed."""
     show: RecordPrinter
     interrupted: list[int]
+    """The signals that were received. The list is empty until the first Ctrl-C."""
 
     @property
     def left(self) -> int | None:
+        """The number of records that may still be printed, or None without a limit."""
         return None if self.max_messages is None else self.max_messages - self.show.count
 
 
@@ -58,13 +62,13 @@ def polls(
     session: Session, poll: Callable[[float, int], list[_Record]], records_max: int = _RECORDS_MAX
 ) -> Iterator[list[_Record]]:
     """Poll until the command ends, and never ask for more records than may still be printed."""
-    idle, timeout = 0.0, session.timeout
+    idle_s, timeout = 0.0, session.timeout
     while not session.interrupted and session.left != 0:
-        wait = _POLL_SECONDS if timeout is None else min(_POLL_SECONDS, timeout - idle)
-        records = poll(max(0.0, wait), min(session.left or records_max, records_max))
+        wait_s = _POLL_SECONDS if timeout is None else min(_POLL_SECONDS, timeout - idle_s)
+        records = poll(max(0.0, wait_s), min(session.left or records_max, records_max))
         yield records
-        idle = 0.0 if records else idle + wait
-        if timeout is not None and not records and idle >= timeout:
+        idle_s = 0.0 if records else idle_s + wait_s
+        if timeout is not None and not records and idle_s >= timeout:
             return
 
 
@@ -86,8 +90,8 @@ def until_interrupted() -> Iterator[list[int]]:
 
 @contextlib.contextmanager
 def on_interrupt(handler: Callable[[int, FrameType | None], object]) -> Iterator[None]:
-    before = signal.signal(signal.SIGINT, handler)
+    previous_handler = signal.signal(signal.SIGINT, handler)
     try:
         yield
     finally:
-        signal.signal(signal.SIGINT, before)
+        signal.signal(signal.SIGINT, previous_handler)

@@ -1,5 +1,4 @@
-"""The topic that `ottla produce` writes to. It creates the partitions that a copy needs, and warns
-if the topic will not keep the records as they are."""
+"""Prepares the topic that `ottla produce` writes to."""
 
 from __future__ import annotations
 
@@ -17,6 +16,12 @@ if TYPE_CHECKING:
 
 
 class Destination:
+    """The topic that `ottla produce` writes to.
+
+    The class creates the partitions that copied records need, and warns if the topic will not keep
+    the records as they are.
+    """
+
     def __init__(self, admin: Admin, topic: str) -> None:
         self._admin = admin
         self.topic = topic
@@ -65,6 +70,7 @@ class Destination:
             )
 
     def report(self) -> None:
+        """Report on standard error that the topic was created, if it is new."""
         if self._is_new:
             note(f"Created topic {self.topic} with {self._created_with}.")
 

@@ -1,4 +1,4 @@
-"""`ottla dlt list | show | retry`."""
+"""`ottla dlt list | show | retry`: inspect dead letter topics, and send their records again."""
 
 from __future__ import annotations
 
@@ -65,7 +65,11 @@ def list_(
     target = find_target(bootstrap)
     if not topics:
         with common.admin(target) as admin:
-            topics = [one.name for one in admin.list_topics() if source_topic(one.name)]
+            topics = [
+                description.name
+                for description in admin.list_topics()
+                if source_topic(description.name)
+            ]
     if names_only:
         print_names(topics, json_output=json_output)
         return
@@ -233,4 +237,4 @@ def _letters(
     for key, offsets in reader.ranges(topic, partition).items():
         progress = retried.get(key, Progress())
         letters = reader.read(key, starting_at(offsets, progress.offset))
-        yield from (one for one in letters if not progress.is_done(one.offset))
+        yield from (letter for letter in letters if not progress.is_done(letter.offset))

@@ -38,7 +38,10 @@ class Summary:
 
 
 def summarize(topic: str, letters: Iterator[ConsumerRecord]) -> Summary:
-    """Count by reading, because transaction markers and aborted letters have offsets too."""
+    """Summarize the waiting dead letters of a topic.
+
+    They are counted by reading, because transaction markers and aborted records have offsets too.
+    """
     oldest = latest = next(letters, None)
     if oldest is None or latest is None:
         return Summary(topic)
@@ -55,18 +58,18 @@ def summarize(topic: str, letters: Iterator[ConsumerRecord]) -> Summary:
 
 def print_summaries(summaries: list[Summary], *, as_json: bool) -> None:
     if as_json:
-        _print_json([asdict(one) for one in summaries])
+        _print_json([asdict(summary) for summary in summaries])
     elif not summaries:
         say("There are no dead letter topics.")
     else:
         rows = [
             [
-                one.topic,
-                f"{one.waiting}{'+' if one.has_more else ''}",
-                _time(one.oldest_timestamp_ms),
-                printable(one.latest_error, _BRIEF_CHARACTERS_MAX),
+                summary.topic,
+                f"{summary.waiting}{'+' if summary.has_more else ''}",
+                _time(summary.oldest_timestamp_ms),
+                printable(summary.latest_error, _BRIEF_CHARACTERS_MAX),
             ]
-            for one in summaries
+            for summary in summaries
         ]
         print_table(["Topic", "#Waiting", "Oldest", "Latest error"], rows)
 
@@ -111,16 +114,16 @@ def print_report(report: Report, selection: Selection, *, executed: bool, as_jso
                 "without_headers": report.without_headers,
                 "duplicates": report.duplicates,
                 "unsendable": report.unsendable,
-                "problems": [asdict(one) for one in report.problems],
+                "problems": [asdict(problem) for problem in report.problems],
             }
         )
         return
     if sent:
         rows = [[topic, str(partition), str(count)] for (topic, partition), count in sent]
         print_table(["To topic", "#Partition", "#Records"], rows)
-    for one in report.problems:
-        place = f"{selection.topic}-{one.partition} offset {one.offset}"
-        say(f"Cannot send {place}: {printable(one.reason)}")
+    for problem in report.problems:
+        place = f"{selection.topic}-{problem.partition} offset {problem.offset}"
+        say(f"Cannot send {place}: {printable(problem.reason)}")
     send, skip = ("Sent", "Skipped") if executed else ("Would send", "Would skip")
     say(f"{send} {_counted(report.sent.total(), 'record')}.")
     if report.without_headers:
@@ -143,14 +146,16 @@ def printable(text: str | bytes | None, characters_max: int | None = None) -> st
     if characters_max is not None and len(text) > characters_max:
         half = characters_max // 2
         text = f"{text[:half]}…{text[-half:]}"
-    return "".join(one if one.isprintable() else ascii(one)[1:-1] for one in text)
+    return "".join(
+        character if character.isprintable() else ascii(character)[1:-1] for character in text
+    )
 
 
 def _lines(letter: ConsumerRecord, retried: Retried, characters_max: int | None) -> list[str]:
     failure = read_failure(letter.headers)
     topic, partition, offset, group = (
-        "?" if one is None else printable(str(one), characters_max)
-        for one in (failure.topic, failure.partition, failure.offset, failure.group)
+        "?" if value is None else printable(str(value), characters_max)
+        for value in (failure.topic, failure.partition, failure.offset, failure.group)
     )
     done = ", done" if _is_done(letter, retried) else ""
     return [

@@ -76,7 +76,7 @@ def read_lines(
 
 
 def _more_waits(stream: ByteStream) -> bool:
-    """Whether a read would return at once."""
+    """Return whether a read would return at once."""
     try:
         descriptor = stream.fileno()
     except (OSError, ValueError):  # a stream in memory
@@ -102,6 +102,7 @@ class Form:
     line_count: int | None = None
     """The number of lines up to the last that is not empty, or None if it is unknown."""
     empty_at_end: int = 0
+    """The number of empty lines at the end of the file."""
 
 
 class Utf8Stream:
@@ -135,9 +136,11 @@ class Utf8Stream:
                 break
             chunk += more
         encoding = self._form.encoding
-        found, mark_bytes = next(((e, len(m)) for m, e in MARKS if chunk.startswith(m)), (None, 0))
-        if found is not None and encoding in (None, found):
-            encoding, chunk = found, chunk[mark_bytes:]
+        marked_encoding, mark_bytes = next(
+            ((e, len(m)) for m, e in MARKS if chunk.startswith(m)), (None, 0)
+        )
+        if marked_encoding is not None and encoding in (None, marked_encoding):
+            encoding, chunk = marked_encoding, chunk[mark_bytes:]
         elif encoding is None:
             encoding = _unmarked_utf16(chunk[:SAMPLE_BYTES])
         if encoding not in (None, "utf-8"):
@@ -189,7 +192,7 @@ def whole_of(stream: ByteStream, encoding: str | None) -> bytes:
 
 
 def is_file(stream: ByteStream) -> bool:
-    """Whether the stream is a file, which can be read twice."""
+    """Return whether the stream is a file, which can be read twice."""
     try:
         return stat.S_ISREG(os.fstat(stream.fileno()).st_mode)
     except (OSError, ValueError):
@@ -203,14 +206,17 @@ def examine(
     encoding: str | None,
     check: Callable[[int, bytes], object] = lambda number, line: None,
 ) -> Form:
-    """Read a file to its end, and return to its start. ConfigError names the first line with a
-    fault. `check` receives each line that is not empty, and raises ConfigError for a fault."""
+    """Check every line of a file, rewind it, and return how its lines must be read.
+
+    Raises ConfigError for the first line with a fault. `check` receives each line that is not
+    empty, and raises ConfigError for a fault.
+    """
     start = stream.tell()
     if encoding is None:
-        found, mark_bytes = encoding_of(stream.read(SAMPLE_BYTES))
+        detected, mark_bytes = encoding_of(stream.read(SAMPLE_BYTES))
         stream.seek(start)
-        if found != "utf-8" and not mark_bytes:
-            encoding = found  # UTF-16 without a mark
+        if detected != "utf-8" and not mark_bytes:
+            encoding = detected  # UTF-16 without a mark
     cr_ends = encoding != BINARY and _has_cr_alone(Utf8Stream(stream, Form(encoding)))
     stream.seek(start)
     form = Form(encoding, cr_ends)
@@ -246,16 +252,16 @@ def examine(
 
 
 def _has_cr_alone(stream: ByteStream) -> bool:
-    """Whether lines end with CR alone, as on old Macs."""
-    found = False
+    """Return whether lines end with CR alone, as on old Macs."""
+    has_cr = False
     try:
         while chunk := stream.read1(_SIZE):
             if b"\n" in chunk:
                 return False
-            found = found or b"\r" in chunk
+            has_cr = has_cr or b"\r" in chunk
     except UnicodeError:
         return False
-    return found
+    return has_cr
 
 
 def _is_utf8(line: bytes) -> bool:

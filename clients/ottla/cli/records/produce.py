@@ -281,20 +281,22 @@ def produce(
         common.admin(target) as admin,
     ):
         name = "standard input" if file is None else str(file)
-        only: NewRecord | None = None
+        single_record: NewRecord | None = None
         if deletes_one_key:
-            only = reader.record(None)
+            single_record = reader.record(None)
         elif whole:
-            only = reader.record(_whole(stream, name, form.encoding, is_json=bool(subject)))
+            single_record = reader.record(
+                _whole(stream, name, form.encoding, is_json=bool(subject))
+            )
         elif is_file(stream):
             form = examine(stream, name, None, form.encoding, reader.read)
         try:
-            only = only and reader.encoded(only)
+            single_record = single_record and reader.encoded(single_record)
         except ConfigError as error:
             raise ConfigError(f"the record {error}; nothing was sent") from None
         destination = Destination(admin, topic)
         destination.require(reader.partitions_needed)
-        if only is None and stream.isatty():
+        if single_record is None and stream.isatty():
             note(f"Type a {'key' if tombstone else 'record'} in each line; Ctrl-D ends.")
         with (
             _progress(f"to {topic}", size, is_typed=stream.isatty()) as progress,
@@ -303,8 +305,8 @@ def produce(
             ) as producer,
         ):
             skipped = form.empty_at_end
-            if only is not None:
-                _send(producer, topic, only)
+            if single_record is not None:
+                _send(producer, topic, single_record)
             else:
                 lines = reader.decided(lines_of(stream, form, producer.flush, progress))
                 skipped += _send_lines(producer, destination, lines, reader, stream)
@@ -383,9 +385,9 @@ def _finish(producer: Producer) -> None:
 
 
 def _header(text: str) -> tuple[str, bytes]:
-    name, found, value = text.partition("=")
+    name, separator, value = text.partition("=")
     # A name with ": " is written as for curl, and the "=" then belongs to the value.
-    if not found or not name or ": " in name or not name.isprintable():
+    if not separator or not name or ": " in name or not name.isprintable():
         raise typer.BadParameter(
             f"{text!r} is not NAME=VALUE, for example source=shop", param_hint="--header"
         )
@@ -399,13 +401,13 @@ def _whole(stream: BufferedReader, name: str, encoding: str | None, *, is_json: 
         value = whole_of(stream, encoding)
     except UnicodeError:
         raise ConfigError(f"{name} is not {encoding} text; nothing was sent") from None
-    marked = next((found for mark, found in MARKS if value.startswith(mark)), None)
-    if encoding is None and marked is not None:
+    marked_encoding = next((candidate for mark, candidate in MARKS if value.startswith(mark)), None)
+    if encoding is None and marked_encoding is not None:
         if is_json:
-            return _whole(BufferedReader(BytesIO(value)), name, marked, is_json=True)
+            return _whole(BufferedReader(BytesIO(value)), name, marked_encoding, is_json=True)
         note(
             f"warning: {name} begins with a byte-order mark, and is sent unchanged; "
-            f"--encoding {marked} sends its text as plain UTF-8"
+            f"--encoding {marked_encoding} sends its text as plain UTF-8"
         )
     return value
 
@@ -490,8 +492,10 @@ def _input(file: Path | None) -> Iterator[tuple[BufferedReader, int | None]]:
 def _progress(
     description: str, size: int | None, *, is_typed: bool
 ) -> Iterator[Callable[[int], None]]:
-    """Yield a function to call with the number of bytes read. It moves a progress bar, if standard
-    error is a terminal and the input is not typed."""
+    """Yield a function to call with the number of bytes read.
+
+    It advances a progress bar, if standard error is a terminal and the input is not typed.
+    """
     if is_typed or not sys.stderr.isatty():
         yield lambda count: None
         return

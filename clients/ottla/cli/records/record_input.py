@@ -34,8 +34,10 @@ _ONLY_IN_RECORDS: Final = frozenset({"key_base64", "value_base64", "value_json",
 
 @dataclass(slots=True)
 class RecordReader:
-    """Reads lines as the options of the command ask. A file may be read twice; each warning is
-    reported once."""
+    """Turns input lines into records, according to the options of `ottla produce`.
+
+    A file may be read twice, but each warning is reported once.
+    """
 
     warn: Callable[[str], None]
     reads_records: bool | None = None
@@ -90,12 +92,16 @@ class RecordReader:
         """
         if self.key_encoder is not None and record.key is not None:
             record.key = _encode(self.key_encoder, record.key, "key")
-            record.headers = tuple(one for one in record.headers if one[0] != "__key_schema_id")
+            record.headers = tuple(
+                header for header in record.headers if header[0] != "__key_schema_id"
+            )
         if self.value_encoder is not None and record.value is not None:
             if b"\n" not in record.value and _JSON_START.fullmatch(record.value):
                 raise ConfigError("begins JSON that has several lines; send it with --whole")
             record.value = _encode(self.value_encoder, record.value, "value")
-            record.headers = tuple(one for one in record.headers if one[0] != "__value_schema_id")
+            record.headers = tuple(
+                header for header in record.headers if header[0] != "__value_schema_id"
+            )
         return record
 
     def _read(self, number: int, line: bytes) -> NewRecord | None:
@@ -105,8 +111,8 @@ class RecordReader:
         if self.reads_records:
             return None if is_blank else self._from_json(line)
         if self.separator is not None:
-            key, found, value = line.partition(self.separator)
-            if found:
+            key, has_separator, value = line.partition(self.separator)
+            if has_separator:
                 deletes = self.tombstone and not value
                 return NewRecord(None if deletes else value, key, self.headers, self.partition)
             if is_blank:
@@ -158,21 +164,21 @@ class RecordReader:
             self.warn(f"warning: line {number} {text}")
 
 
-def _encode(encoder: Encoder, text: bytes, what: str) -> bytes:
+def _encode(encoder: Encoder, text: bytes, part: str) -> bytes:
     try:
         return encoder.encode(text)
     except ValueError as error:
-        raise ConfigError(f"has a {what} that {error}") from None
+        raise ConfigError(f"has a {part} that {error}") from None
 
 
 def _fields(line: bytes) -> set[str]:
     """Return the field names of a JSON object that has a value, or none for any other line."""
     try:
-        found = json.loads(line)
+        document = json.loads(line)
     except (ValueError, RecursionError):
         return set()
-    has_value = isinstance(found, dict) and not found.keys().isdisjoint(VALUE_FIELDS)
-    return set(found) if has_value else set()
+    has_value = isinstance(document, dict) and not document.keys().isdisjoint(VALUE_FIELDS)
+    return set(document) if has_value else set()
 
 
 def _is_record(names: set[str]) -> bool:

@@ -87,7 +87,7 @@ class RecordPrinter:
             write(record_format.apply(record))
 
     def _explained(self, value: Shown) -> Shown:
-        if value.note and not any(one.endswith(value.note) for one in self._notes):
+        if value.note and not any(reported.endswith(value.note) for reported in self._notes):
             self.warn(value.note, "a value is not decoded: ")
         return value
 

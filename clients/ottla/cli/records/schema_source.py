@@ -1,4 +1,4 @@
-"""Where `ottla consume` gets schemas."""
+"""Loads the schemas with which `ottla consume` decodes records."""
 
 from __future__ import annotations
 
@@ -31,12 +31,14 @@ class CommandSchemas(SchemaSource):
                     self._client = registry_of(self._target)
                 except NoRegistryError:
                     raise refusal from None
-        known = {(one.subject, one.version, one.id) for one in schemas.all_versions()}
+        known = {
+            (version.subject, version.version, version.id) for version in schemas.all_versions()
+        }
         log_id, offset = place = schemas.place
         records = [
-            (offset, schema_key(one.fields), json.dumps(one.fields).encode())
-            for one in self._client.schemas(deleted=True)
-            if (one.subject, one.version, one.id) not in known
+            (offset, schema_key(version.fields), json.dumps(version.fields).encode())
+            for version in self._client.schemas(deleted=True)
+            if (version.subject, version.version, version.id) not in known
         ]
         schemas.add(place, log_id, records, offset)
         return not schemas.is_full

@@ -39,23 +39,26 @@ class StoredRecords:
     def narrow(self, start: Position | None, until: Position | None) -> None:
         """Limit the ranges to the offsets from `start` (inclusive) to `until` (exclusive)."""
         starts, stops = self._offsets(start), self._offsets(until)
-        for index, whole in self.ranges.items():
-            stop = min(stops.get(index, whole.stop), whole.stop)
-            self.ranges[index] = range(min(starts.get(index, whole.start), stop), stop)
+        for index, offsets in self.ranges.items():
+            stop = min(stops.get(index, offsets.stop), offsets.stop)
+            self.ranges[index] = range(min(starts.get(index, offsets.start), stop), stop)
 
     def keep_last(self, count: int) -> None:
-        """Keep the newest `count` records that match. Offsets cannot be counted instead: compaction
-        and transactions leave gaps. The records are read again later, which bounds the memory."""
-        found: dict[int, range] = {}
+        """Narrow the ranges to the newest `count` records that match.
+
+        Offsets cannot be counted instead, because compaction and transactions leave gaps. The
+        records are read again later, which bounds the memory.
+        """
+        newest: dict[int, range] = {}
         scan = Scan(self._log, self.ranges, self._wanted, newest_first=True)
         while count and not scan.is_done:
             # A step that runs out of time may return a match before a newer one is found.
             for record in scan.step(min(count, _STEP_RECORDS), seconds=math.inf):
-                newer = found.get(record.partition)
+                newer = newest.get(record.partition)
                 stop = record.offset + 1 if newer is None else newer.stop
-                found[record.partition] = range(record.offset, stop)
+                newest[record.partition] = range(record.offset, stop)
                 count -= 1
-        self.ranges = found
+        self.ranges = newest
 
     def read(self, count: int | None) -> Iterator[list[ConsumerRecord]]:
         """Yield up to `count` records in batches, oldest first."""

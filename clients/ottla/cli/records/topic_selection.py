@@ -57,6 +57,6 @@ class TopicSelection:
         cluster, matching = self._cluster, []
         if self._patterns:
             topics = cluster.retry("listing the topics", lambda: cluster.metadata(None).topics)
-            names = [one.name for one in topics if one.name and not one.is_internal]
+            names = [topic.name for topic in topics if topic.name and not topic.is_internal]
             matching = [name for name in names if any(p.fullmatch(name) for p in self._patterns)]
         return list(dict.fromkeys([*self._named, *sorted(matching)]))

@@ -65,12 +65,12 @@ def status(bootstrap: BootstrapOption = None, json_output: JsonOption = False) -
     The exit code is 1 if the archive has a problem.
     """
     with common.admin(bootstrap) as admin:
-        found, restores = admin.backup_status(), admin.restore_progress()
+        backup, restores = admin.backup_status(), admin.restore_progress()
     if json_output:
-        print_json({**asdict(found), "restores": [asdict(one) for one in restores]})
+        print_json({**asdict(backup), "restores": [asdict(restore) for restore in restores]})
     else:
-        print_status(found, restores)
-    if found.problems:
+        print_status(backup, restores)
+    if backup.problems:
         raise typer.Exit(1)
 
 
@@ -108,7 +108,7 @@ def list_points(
         url = readable_archive(archive, bootstrap)
         points = offline_archive().list_points(url, cluster_id)
     if names_only:
-        print_names((one.name for one in points if one.name), json_output=json_output)
+        print_names((point.name for point in points if point.name), json_output=json_output)
         return
     if json_output:
         print_json([asdict(point) for point in points])
@@ -194,10 +194,13 @@ def verify(
     else:
         for fault in result.faults:
             say(fault.sentence())
-        for one in result.clusters:
-            time_ms = one.newest_timestamp_ms
+        for cluster in result.clusters:
+            time_ms = cluster.newest_timestamp_ms
             newest = "" if time_ms is None else f", up to {moment(time_ms)}"
-            say(f"Cluster {one.cluster_id}: {counted(one.point_count, 'restore point')}{newest}.")
+            say(
+                f"Cluster {cluster.cluster_id}: "
+                f"{counted(cluster.point_count, 'restore point')}{newest}."
+            )
         say(
             f"Read {counted(result.point_count, 'restore point')}: "
             f"{counted(result.object_count, 'object')}, {bytes_text(result.size)}."
@@ -230,23 +233,23 @@ def prune(
             confirm([*_kept(admin.backup_status()), "--now ends all delays."], "Delete for good")
         with spinner("Pruning", quiet=json_output):
             count = admin.prune_archive(now=now, validate_only=not executed)
-        kept = _kept(admin.backup_status())
+        notes = _kept(admin.backup_status())
     if json_output:
-        print_json({"deleted_object_count": count, "notes": kept, "executed": executed})
+        print_json({"deleted_object_count": count, "notes": notes, "executed": executed})
         return
     if executed:
         say(f"Deleted {counted(count, 'object')}.")
     else:
         say("Would delete the objects that no restore point and no topic needs.")
-    for sentence in kept:
+    for sentence in notes:
         say(sentence)
     if now and not executed:
         say("To end all delays and delete for good, add --execute.")
 
 
-def _kept(found: BackupStatus) -> list[str]:
-    expired = counted(len(found.expired_points), "expired restore point")
-    return [f"{expired} can still be undeleted."] * bool(found.expired_points) + [*found.notes]
+def _kept(backup: BackupStatus) -> list[str]:
+    expired = counted(len(backup.expired_points), "expired restore point")
+    return [f"{expired} can still be undeleted."] * bool(backup.expired_points) + [*backup.notes]
 
 
 @app.command()
@@ -321,9 +324,9 @@ def release(
     executed = is_executed(dry_run, execute, by_default=True)
     with common.admin(bootstrap) as admin:
         names = admin.release_restores(topics or (), validate_only=True)
-        reported = {one.name: one.expired for one in admin.restore_progress()}
+        reported = {restore.name: restore.expired for restore in admin.restore_progress()}
         expired = {name: reported.get(name) for name in names}
-        lines = [f"{name}: {expiry_text(one)}." for name, one in expired.items()]
+        lines = [f"{name}: {expiry_text(expiry)}." for name, expiry in expired.items()]
         if executed and must_ask(yes):
             confirm(lines, "Release")
         elif not json_output:
@@ -334,7 +337,7 @@ def release(
         for first in range(0, len(names) if executed else 0, RELEASED_AT_ONCE):
             admin.release_restores(names[first : first + RELEASED_AT_ONCE])
     if json_output:
-        details = {name: one and asdict(one) for name, one in expired.items()}
+        details = {name: expiry and asdict(expiry) for name, expiry in expired.items()}
         print_json({"topics": names, "expired": details, "executed": executed})
     elif names:
         say(f"Retention {'applies' if executed else 'would apply'} to {', '.join(names)}.")

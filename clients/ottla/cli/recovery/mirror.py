@@ -47,7 +47,10 @@ if TYPE_CHECKING:
 
 POLL_SECONDS: Final = 1.0
 PATIENCE_SECONDS: Final = 30.0
-"""How long `--wait` waits for anything but records: a first topic, or the end of a problem."""
+"""How long `--wait` waits while no records are left to copy.
+
+In that time, a first topic may appear or a problem may end.
+"""
 BEHIND: Final = 3
 """The exit code of `status` if nothing has failed, but the lag is too high or unknown."""
 
@@ -239,10 +242,10 @@ def list_links(
     with common.admin(bootstrap) as admin:
         links = admin.list_mirrors()
     if names_only:
-        print_names((one.name for one in links), json_output=json_output)
+        print_names((link.name for link in links), json_output=json_output)
         return
     if json_output:
-        print_json([asdict(one) for one in links])
+        print_json([asdict(link) for link in links])
     elif links:
         mirror_view.print_links(links)
     else:
@@ -286,14 +289,14 @@ def status(
         read = partial(_statuses, admin, name, topics or ())
         if watch:
             mirror_view.watch(read, json_output)
-        found = _wait(read, lag_ms_max, timeout) if wait else read()
+        statuses = _wait(read, lag_ms_max, timeout) if wait else read()
     if json_output:
-        print_json(mirror_view.as_json(found))
+        print_json(mirror_view.as_json(statuses))
     else:
-        mirror_view.print_statuses(found)
-    if any(one.has_failed for one in found):
+        mirror_view.print_statuses(statuses)
+    if any(status.has_failed for status in statuses):
         raise typer.Exit(1)
-    if not all(one.has_caught_up(lag_ms_max) for one in found):
+    if not all(status.has_caught_up(lag_ms_max) for status in statuses):
         raise typer.Exit(BEHIND)
 
 
@@ -324,15 +327,15 @@ def verify(
 
     with common.admin(bootstrap) as admin:
         try:
-            found = admin.verify_mirror(name, topics or (), wait_seconds=timeout, on_progress=show)
+            result = admin.verify_mirror(name, topics or (), wait_seconds=timeout, on_progress=show)
         finally:
             line.end()
     if json_output:
-        print_json({"is_equal": found.is_equal, **asdict(found)})
+        print_json({"is_equal": result.is_equal, **asdict(result)})
     else:
-        mirror_view.print_verification(found)
-    if not found.is_equal:
-        fail(f"found {counted(len(found.differences), 'difference')} from the source")
+        mirror_view.print_verification(result)
+    if not result.is_equal:
+        fail(f"found {counted(len(result.differences), 'difference')} from the source")
         raise typer.Exit(1)
 
 
@@ -373,14 +376,19 @@ def resume(
     executed = is_executed(dry_run, execute, by_default=True)
     with common.admin(bootstrap) as admin:
         former = (
-            [one for one in admin.list_topics() if one.name in (topics or ())] if copy_anew else []
+            [topic for topic in admin.list_topics() if topic.name in (topics or ())]
+            if copy_anew
+            else []
         )
         link = admin.resume_mirror(
             name, topics or (), copy_anew=copy_anew, validate_only=not executed
         )
     _report(link, "resume", executed, json_output)
-    for one in former if executed and not json_output else ():
-        say(f"The old copy stays as '{stopped_name(one.name, one.topic_id)}' until you delete it.")
+    for topic in former if executed and not json_output else ():
+        say(
+            f"The old copy stays as '{stopped_name(topic.name, topic.topic_id)}' until you delete "
+            "it."
+        )
 
 
 app.command()(mirror_switch.promote)
@@ -422,10 +430,10 @@ def _rate(text: str | None) -> int | None:
 
 
 def _statuses(admin: Admin, name: str | None, topics: Sequence[str]) -> list[LinkStatus]:
-    names = [one.name for one in admin.list_mirrors()] if name is None else [name]
+    names = [link.name for link in admin.list_mirrors()] if name is None else [name]
     if not names:
         raise OttlaError("this cluster has no link; connect to the cluster that receives the copy")
-    return [admin.mirror_status(one, topics) for one in names]
+    return [admin.mirror_status(link_name, topics) for link_name in names]
 
 
 def _wait(
@@ -436,25 +444,29 @@ def _wait(
     The wait outlasts an unreachable source, but not a stop or a pause, which only an operator ends.
     """
     line = ProgressLine()
-    started = lagged = time.monotonic()
+    started = last_lagging_s = time.monotonic()
     try:
         while True:
-            found = read()
-            behind = [one for one in found if one.has_failed or not one.has_caught_up(lag_ms_max)]
+            statuses = read()
+            behind = [
+                status
+                for status in statuses
+                if status.has_failed or not status.has_caught_up(lag_ms_max)
+            ]
             if any(
-                (one.topics and not one.has_records(lag_ms_max))
-                or (one.is_syncing and not one.has_failed)
-                for one in behind
+                (status.topics and not status.has_records(lag_ms_max))
+                or (status.is_syncing and not status.has_failed)
+                for status in behind
             ):
-                lagged = time.monotonic()
+                last_lagging_s = time.monotonic()
             if (
                 not behind
-                or time.monotonic() - lagged >= PATIENCE_SECONDS
-                or any(one.link.is_paused for one in behind)
-                or any(topic.state == STOPPED for one in behind for topic in one.topics)
+                or time.monotonic() - last_lagging_s >= PATIENCE_SECONDS
+                or any(status.link.is_paused for status in behind)
+                or any(topic.state == STOPPED for status in behind for topic in status.topics)
                 or (timeout is not None and time.monotonic() - started >= timeout)
             ):
-                return found
+                return statuses
             line(next(iter(behind[0].problems), "") or mirror_view.progress(behind[0]))
             time.sleep(POLL_SECONDS)
     finally:
@@ -465,8 +477,8 @@ def _report(link: Link, verb: str, executed: bool, json_output: bool) -> None:
     if json_output:
         print_json({"link": asdict(link), "executed": executed})
     else:
-        done = f"{verb.title()}d" if executed else f"Would {verb}"
-        say(visible(f"{done} the link '{link.name}' from {link.bootstrap}."))
+        action = f"{verb.title()}d" if executed else f"Would {verb}"
+        say(visible(f"{action} the link '{link.name}' from {link.bootstrap}."))
 
 
 def _report_plan(plan: LinkPlan, verb: str, executed: bool, json_output: bool) -> None:

@@ -26,11 +26,11 @@ def listed(patterns: Sequence[str] | None) -> tuple[str, ...] | None:
 
 def topic_patterns(given: Sequence[str] | None) -> tuple[str, ...] | None:
     """Split topic patterns at commas, which no topic name has. Refuses regular expressions."""
-    patterns = [part.strip() for one in given or () for part in one.split(",")]
-    for one in patterns:
-        if one.startswith(".*") or not set(one).isdisjoint("\\^$|()+"):
+    patterns = [part.strip() for argument in given or () for part in argument.split(",")]
+    for pattern in patterns:
+        if pattern.startswith(".*") or not set(pattern).isdisjoint("\\^$|()+"):
             raise typer.BadParameter(
-                f"'{visible(one)}' looks like a regular expression; a pattern has * for any text "
-                "and ? for one character, as in 'shop-*'"
+                f"'{visible(pattern)}' looks like a regular expression; a pattern has * for any "
+                "text and ? for one character, as in 'shop-*'"
             )
     return listed(patterns)

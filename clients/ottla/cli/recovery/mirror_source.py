@@ -63,6 +63,7 @@ TlsCa = Annotated[
 
 
 def given(**options: str | bool | None) -> ClusterSettings:
+    """Return the options that the user has set, as cluster settings."""
     return cast("ClusterSettings", {name: value for name, value in options.items() if value})
 
 
@@ -77,20 +78,20 @@ def source_of(
     from ottla.client.settings.cluster_settings import merged
     from ottla.client.settings.kafka_properties import read_client_properties
 
-    described, base = "", None
+    described_address, base = "", None
     if config and "cluster" in options:
         raise typer.BadParameter("--from-config and --from-cluster exclude each other")
     if config:
-        described, base = read_client_properties(config)
+        described_address, base = read_client_properties(config)
     elif "cluster" in options:
         named = named_cluster(options["cluster"])
-        described, options = named["bootstrap"], merged(options, named)
-    if _addresses(described) & _addresses(target):
+        described_address, options = named["bootstrap"], merged(options, named)
+    if _addresses(described_address) & _addresses(target):
         raise ConfigError(
             f"{config or options['cluster']} describes the cluster that gets the link, not its "
             "source; choose the target with --bootstrap or --cluster, and the source with --from"
         )
-    address = options.get("bootstrap", described)
+    address = options.get("bootstrap", described_address)
     checked, security = address and plain_address(address), security_from(options, base)
     if "SSL://" in address.upper() and not security.tls:
         raise ConfigError("the source's address asks for TLS; add --from-tls or --from-tls-ca")
@@ -120,36 +121,38 @@ def security_from(settings: ClusterSettings, base: SourceSecurity | None = None)
     from ottla.client.settings.cluster_settings import read_secret
     from ottla.client.settings.key_stores import read_store
 
-    found = base or SourceSecurity()
+    security = base or SourceSecurity()
     if settings.get("tls"):
-        found = replace(found, tls=True)
+        security = replace(security, tls=True)
     if path := settings.get("tls_ca"):
-        found = replace(found, tls=True, tls_ca=_certificates(path))
+        security = replace(security, tls=True, tls_ca=_certificates(path))
     if path := settings.get("tls_cert"):
         key = read_store(settings.get("tls_key", path), key_password="").key
-        found = replace(found, tls=True, tls_cert=_certificates(path), tls_key=key)
-    if bool(found.tls_cert) != bool(found.tls_key):
+        security = replace(security, tls=True, tls_cert=_certificates(path), tls_key=key)
+    if bool(security.tls_cert) != bool(security.tls_key):
         raise ConfigError("the link's certificate and its key belong together; one is missing")
     if path := settings.get("token_file"):
-        return replace(found, mechanism=TOKEN_MECHANISM, secret=read_secret(path, warn_once))
-    user = settings.get("user", found.user)
+        return replace(security, mechanism=TOKEN_MECHANISM, secret=read_secret(path, warn_once))
+    user = settings.get("user", security.user)
     if not user:
         if settings.keys() & {"password_file", "sasl_mechanism"}:
             raise ConfigError("name the link's user at the source with --from-user")
-        return found
+        return security
     if path := settings.get("password_file"):
         secret = read_secret(path, warn_once)
     else:
-        secret = found.secret if found.secret and user == found.user else _ask_password(user)
-    mechanism = settings.get("sasl_mechanism", found.mechanism).upper() or PASSWORD_MECHANISM
-    return replace(found, mechanism=mechanism, user=user, secret=secret)
+        secret = (
+            security.secret if security.secret and user == security.user else _ask_password(user)
+        )
+    mechanism = settings.get("sasl_mechanism", security.mechanism).upper() or PASSWORD_MECHANISM
+    return replace(security, mechanism=mechanism, user=user, secret=secret)
 
 
 def _certificates(path: str) -> str:
     from ottla.client.settings.key_stores import read_store
 
-    if found := read_store(path).certificates:
-        return found
+    if certificates := read_store(path).certificates:
+        return certificates
     raise ConfigError(f"{path} contains no certificate in PEM ('-----BEGIN CERTIFICATE-----')")
 
 

@@ -77,13 +77,13 @@ def promote(
     """
     executed = is_executed(dry_run, execute, by_default=True)
     if executed and must_ask(yes):
-        what = named("topic", topics) if topics else "all topics"
-        confirm([f"The link '{name}' will stop copying {what} for good."], "Promote")
+        subject = named("topic", topics) if topics else "all topics"
+        confirm([f"The link '{name}' will stop copying {subject} for good."], "Promote")
     with common.admin(bootstrap) as admin:
         call = partial(admin.promote_mirror, name, topics or (), allow_members=allow_members)
         report = _result(partial(call, keep_offsets=keep_offsets, validate_only=not executed))
     earlier = {*report.earlier}
-    new = tuple(one for one in report.topics if one.name not in earlier)
+    new = tuple(topic for topic in report.topics if topic.name not in earlier)
     if report.obstacles and not new and not json_output:
         note("Nothing was promoted, and the link continues as before.")
     shown = replace(report, topics=new) if new or report.obstacles else report
@@ -197,8 +197,12 @@ def _end(
     if json_output:
         print_json({**asdict(report), "executed": executed and not report.obstacles})
     else:
-        labels = {str(one): WARNING for one in report.differences if one.severity != NOTE}
-        for line in (*lines, *(f"{labels.get(one, NOTE)}: {one}" for one in report.notes)):
+        labels = {
+            str(difference): WARNING
+            for difference in report.differences
+            if difference.severity != NOTE
+        }
+        for line in (*lines, *(f"{labels.get(text, NOTE)}: {text}" for text in report.notes)):
             suggest(visible(line))
     for obstacle in report.obstacles:
         fail(visible(obstacle))
@@ -211,11 +215,11 @@ def _switch_lines(report: SwitchReport, executed: bool) -> Iterator[str]:
         if not report.obstacles:
             yield "The link has no topic to open."
         return
-    topics = named("topic", [one.name for one in report.topics])
-    is_repeated = {one.name for one in report.topics} <= {*report.earlier}
+    topics = named("topic", [topic.name for topic in report.topics])
+    is_repeated = {topic.name for topic in report.topics} <= {*report.earlier}
     verb = "Opened" if executed else "Would open"
     yield f"{'An earlier switch opened' if is_repeated else verb} {topics} for writes."
-    if failed_over := [one for one in report.topics if one.is_failover]:
+    if failed_over := [topic for topic in report.topics if topic.is_failover]:
         yield from _loss_lines(failed_over)
         yield from _retention_lines(failed_over, executed)
     elif not report.obstacles and not is_repeated:
@@ -227,44 +231,44 @@ def _switch_lines(report: SwitchReport, executed: bool) -> Iterator[str]:
 
 def _loss_lines(topics: Sequence[PromotedTopic]) -> Iterator[str]:
     yield "What may be missing (--json has the offsets of each partition):"
-    for one in topics:
-        ends = [f"{end} in partition {index}" for index, end in enumerate(one.end_offsets)]
+    for topic in topics:
+        ends = [f"{end} in partition {index}" for index, end in enumerate(topic.end_offsets)]
         more = ", …" if len(ends) > NAMES_MAX else ""
         text = f"records from offset {', '.join(ends[:NAMES_MAX])}{more}"
-        if one.complete_timestamp_ms:
-            text += f"; written after about {moment(one.complete_timestamp_ms)}"
-        if one.missing_records:
-            text += f"; at least {counted(one.missing_records, 'record')}"
-        elif None in one.source_end_offsets:
+        if topic.complete_timestamp_ms:
+            text += f"; written after about {moment(topic.complete_timestamp_ms)}"
+        if topic.missing_records:
+            text += f"; at least {counted(topic.missing_records, 'record')}"
+        elif None in topic.source_end_offsets:
             text += "; the source's end is not known"
-        yield f"  {one.name}: {text}"
-        if one.stop_reason:
-            yield f"    It had stopped: {one.stop_reason}"
-    if any(one.aborted or one.doubtful_producer_ids for one in topics):
+        yield f"  {topic.name}: {text}"
+        if topic.stop_reason:
+            yield f"    It had stopped: {topic.stop_reason}"
+    if any(topic.aborted or topic.doubtful_producer_ids for topic in topics):
         yield "Transactions that may be torn:"
-    for one in topics:
-        for aborted in one.aborted:
+    for topic in topics:
+        for aborted in topic.aborted:
             yield (
-                f"  {one.name}-{aborted.partition}: that of producer {aborted.producer_id} from "
+                f"  {topic.name}-{aborted.partition}: that of producer {aborted.producer_id} from "
                 f"offset {aborted.first_offset} is aborted, but may be committed elsewhere"
             )
-        if unnamed := one.aborted_count - len(one.aborted):
-            yield f"  {one.name}: {unnamed:,} more are aborted"
-        if ids := ", ".join(map(str, one.doubtful_producer_ids)):
-            yield f"  {one.name}: the last ones of these producers may lack other parts: {ids}"
+        if unnamed := topic.aborted_count - len(topic.aborted):
+            yield f"  {topic.name}: {unnamed:,} more are aborted"
+        if ids := ", ".join(map(str, topic.doubtful_producer_ids)):
+            yield f"  {topic.name}: the last ones of these producers may lack other parts: {ids}"
     yield "A group may read some records again, or be past records whose results are missing."
 
 
 def _retention_lines(topics: Sequence[PromotedTopic], executed: bool) -> Iterator[str]:
     yield "Retention pauses in a copy, and deletes old records again once the topic is open."
-    if retained := [one for one in topics if one.former_retention_ms is not None]:
+    if retained := [topic for topic in topics if topic.former_retention_ms is not None]:
         yield (
             f"These copies are outdated, so the failover {'has set' if executed else 'would set'} "
             "retention.ms=-1. They grow until you let their old records expire:"
         )
-    for one in retained:
-        setting = f"retention.ms={one.former_retention_ms}"
-        yield f"  {sentence_command('config', 'set', setting, '--topic', one.name)}"
+    for topic in retained:
+        setting = f"retention.ms={topic.former_retention_ms}"
+        yield f"  {sentence_command('config', 'set', setting, '--topic', topic.name)}"
 
 
 def _reverse_lines(report: ReverseReport, executed: bool) -> Iterator[str]:
@@ -273,7 +277,7 @@ def _reverse_lines(report: ReverseReport, executed: bool) -> Iterator[str]:
     yield f"This cluster {'follows' if executed else 'would follow'} the promoted one, read-only."
     if report.continued:
         yield f"No new copy is needed for {named('topic', report.continued)}."
-    for one in report.diverged:
+    for topic in report.diverged:
         verb = "is" if executed else "would be"
-        yield f"Topic '{one.name}' {verb} copied anew: {one.reason}."
-        yield f"  Its former log {verb} kept as topic '{one.aside_name}', until you delete that."
+        yield f"Topic '{topic.name}' {verb} copied anew: {topic.reason}."
+        yield f"  Its former log {verb} kept as topic '{topic.aside_name}', until you delete that."

@@ -30,44 +30,46 @@ def print_links(links: Sequence[Link]) -> None:
         ["link", "source", "user", "TLS", "topics", "except", "#throttle", "paused"],
         [
             [
-                one.name,
-                one.bootstrap,
-                one.user or "-",
-                "yes" if one.tls else "no",
-                " ".join(one.topics),
-                " ".join(one.excluded_topics) or "-",
-                f"{bytes_text(one.bytes_per_second)}/s" if one.bytes_per_second else "-",
-                "yes" if one.is_paused else "no",
+                link.name,
+                link.bootstrap,
+                link.user or "-",
+                "yes" if link.tls else "no",
+                " ".join(link.topics),
+                " ".join(link.excluded_topics) or "-",
+                f"{bytes_text(link.bytes_per_second)}/s" if link.bytes_per_second else "-",
+                "yes" if link.is_paused else "no",
             ]
-            for one in links
+            for link in links
         ],
     )
 
 
 def print_patterns(link: Link) -> None:
     """Print the patterns of a link, unless it selects everything."""
-    for kind, chosen, excluded in (
+    for kind, included, excluded in (
         ("Topics", link.topics, link.excluded_topics),
         ("Groups", link.groups if link.syncs_groups else ("none",), link.excluded_groups),
     ):
-        if excluded or chosen != ("*",):
+        if excluded or included != ("*",):
             exceptions = f", except {' '.join(excluded)}" if excluded else ""
-            say(visible(f"{kind}: {' '.join(chosen)}{exceptions}"))
+            say(visible(f"{kind}: {' '.join(included)}{exceptions}"))
 
 
 def as_json(found: Sequence[LinkStatus]) -> dict[str, Any]:
     return {
         "links": [
-            {**asdict(one), "lag_records": one.lag_records, "lag_ms": one.lag_ms} for one in found
+            {**asdict(status), "lag_records": status.lag_records, "lag_ms": status.lag_ms}
+            for status in found
         ]
     }
 
 
 def progress(status: LinkStatus) -> str:
+    """Return one line with a link's progress bar and lag."""
     if not status.copies:
         return "All topics are promoted." if status.topics else "The link has no topic so far."
     if (percent := status.percent) is None:
-        unknown = [one.name for one in status.copies if one.lag_records is None]
+        unknown = [topic.name for topic in status.copies if topic.lag_records is None]
         return f"The lag of {named('topic', unknown)} is unknown."
     return f"{bar(percent / 100)}  lag: {lag_text(status.lag_records, status.lag_ms)}"
 
@@ -80,11 +82,13 @@ def print_statuses(found: Sequence[LinkStatus], rows_max: int | None = None) -> 
         say(visible(f"Link '{link.name}' from {link.bootstrap}"))
         print_patterns(link)
         say(visible(progress(status)))
-        topics = sorted(status.topics, key=lambda one: (not one.reason, -(one.lag_records or 0)))
+        topics = sorted(
+            status.topics, key=lambda topic: (not topic.reason, -(topic.lag_records or 0))
+        )
         columns = ["topic", "state", "#partitions", "#lag in records", "#lag in time"]
-        _print_rows(columns, [_row(one, link) for one in topics], rows_max)
-        for one in status.findings[:rows_max]:
-            suggest(visible(f"{one.severity}: {one}"))
+        _print_rows(columns, [_row(topic, link) for topic in topics], rows_max)
+        for finding in status.findings[:rows_max]:
+            suggest(visible(f"{finding.severity}: {finding}"))
         _print_clients(status, rows_max)
 
 
@@ -108,13 +112,13 @@ def _print_clients(status: LinkStatus, rows_max: int | None) -> None:
         say("These clients still use the source:")
         rows = [
             [
-                one.kind,
-                one.name or "(no id)",
-                " ".join(one.topics),
-                ", ".join(one.members) or "-",
-                "-" if one.idle_ms is None else f"{time_text(one.idle_ms / 1000)} ago",
+                client.kind,
+                client.name or "(no id)",
+                " ".join(client.topics),
+                ", ".join(client.members) or "-",
+                "-" if client.idle_ms is None else f"{time_text(client.idle_ms / 1000)} ago",
             ]
-            for one in status.clients
+            for client in status.clients
         ]
         _print_rows(["kind", "name", "topics", "members", "#last write"], rows, rows_max)
 
@@ -132,24 +136,24 @@ def watch(read: Callable[[], list[LinkStatus]], json_output: bool) -> NoReturn:
     Only a failure of the first reading, or a refusal, ends the command.
     """
     is_screen = sys.stdout.isatty() and not json_output
-    found: list[LinkStatus] | OttlaError = read()
+    result: list[LinkStatus] | OttlaError = read()
     while True:
         if is_screen:
             write(_CLEAR_SCREEN)
             flush()
-        if isinstance(found, OttlaError):
-            fail(visible(str(found)))
+        if isinstance(result, OttlaError):
+            fail(visible(str(result)))
         elif json_output:
-            say(json.dumps(as_json(found)))
+            say(json.dumps(as_json(result)))
         else:
-            print_statuses(found, WATCHED_ROWS_MAX if is_screen else None)
+            print_statuses(result, WATCHED_ROWS_MAX if is_screen else None)
         time.sleep(WATCH_SECONDS)
         try:
-            found = read()
+            result = read()
         except ProtocolError:
             raise
         except OttlaError as error:
-            found = error
+            result = error
 
 
 def print_verification(found: Verification) -> None:

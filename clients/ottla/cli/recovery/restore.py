@@ -160,9 +160,9 @@ def restore(
         is_dry_run=not executed,
     )
     _check_request(request, directories or [], from_kafka=from_kafka)
-    chosen = dict(map(parse_setting, settings or []))
+    node_settings = dict(map(parse_setting, settings or []))
     if archive is None:
-        if brokers or port or chosen or secure:
+        if brokers or port or node_settings or secure:
             raise typer.BadParameter(
                 "--brokers, --port, --set and --secure describe a new cluster: add --archive"
             )
@@ -193,7 +193,7 @@ def restore(
             data,
             brokers,
             port,
-            chosen,
+            node_settings,
             {URL_SETTING: url},
             detach=True,
             secure=secure,
@@ -268,7 +268,7 @@ def _archive_of_empty_cluster(cluster: target.Target) -> str:
         if names := {topic.name for topic in admin.list_topics()}:
             broker_id = admin.describe_cluster().brokers[0].broker_id
             broker = ConfigResource(ResourceKind.BROKER, str(broker_id))
-            names -= {one.value for one in admin.describe_configs(broker, ["audit.log.topic"])}
+            names -= {entry.value for entry in admin.describe_configs(broker, ["audit.log.topic"])}
     if names:
         raise OttlaError(
             f"Kafka's cluster is restored only into an empty one, and this cluster has "
@@ -300,22 +300,23 @@ def _convert(
     if is_new and not request.is_dry_run:
         create_archive(url)
     with bytes_progress("Converting") as on_progress:
-        done = offline_archive().convert(
+        result = offline_archive().convert(
             directories, None if request.is_dry_run else url, on_progress
         )
     if json_output and request.is_dry_run:
-        print_json({**asdict(done), "manifest_key": None, "executed": False})
+        print_json({**asdict(result), "manifest_key": None, "executed": False})
     else:
         show = note if json_output else say
         show(
-            f"Kafka's cluster {done.cluster_id} has {counted(done.topic_count, 'topic')}, "
-            f"{counted(done.partition_count, 'partition')} and {bytes_text(done.records_bytes)}."
+            f"Kafka's cluster {result.cluster_id} has {counted(result.topic_count, 'topic')}, "
+            f"{counted(result.partition_count, 'partition')} and "
+            f"{bytes_text(result.records_bytes)}."
         )
-        if done.notes:
-            show("Not carried over:" + "".join(f"\n  {sentence}" for sentence in done.notes))
+        if result.notes:
+            show("Not carried over:" + "".join(f"\n  {sentence}" for sentence in result.notes))
         if request.is_dry_run:
             show("Nothing was changed.")
-    return replace(request, cluster_id=done.cluster_id, is_download=True, is_joining=True)
+    return replace(request, cluster_id=result.cluster_id, is_download=True, is_joining=True)
 
 
 def _begin(admin: Admin, request: RestoreRequest) -> RestorePlan:
@@ -354,8 +355,11 @@ def _warn_of_newer_copy(admin: Admin, name: str, plan: RestorePlan) -> None:
 
 
 def _wait(admin: Admin, plan: RestorePlan) -> set[str]:
-    """Show the progress until no topic of the plan waits. Return the topics that the brokers have
-    stopped reporting, because somebody released or deleted them."""
+    """Show the progress until all topics of the plan are restored.
+
+    Returns the topics that the brokers have stopped reporting, because somebody released or deleted
+    them.
+    """
     names = {topic.name for topic in plan.topics}
     line = ProgressLine()
     errors: set[str] = set()
@@ -397,9 +401,9 @@ def _check_released(admin: Admin, names: set[str], ids_before: dict[str, bytes])
     if not names:
         return
     kept = {name for name, _ in ids_before.items() & _topic_ids(admin).items()}
-    if gone := sorted(names - kept):
+    if missing := sorted(names - kept):
         raise OttlaError(
-            f"the restore of {named('topic', gone)} is not confirmed: somebody has deleted the "
+            f"the restore of {named('topic', missing)} is not confirmed: somebody has deleted the "
             "topic, or has released one that you may not describe; see 'ottla topic list'"
         )
 

@@ -41,7 +41,9 @@ if TYPE_CHECKING:
     from ottla.tools.apply.plan import Consent, Plan
 
 BAD_FILE: Final = 2
+"""The exit code if the file has a fault."""
 DIFFERS: Final = 3
+"""The exit code of `--check` if the cluster differs from the file."""
 NAMES_SHOWN_MAX: Final = 5
 RETRY_SECONDS: Final = 1.0
 
@@ -123,20 +125,20 @@ def apply(
     exclude({"--check": check, "--execute": execute})
     execute = is_executed(dry_run, execute, by_default=False)
     rate = parse_throttle(throttle)
-    wanted = read_file(file, needs_passwords=execute and not development)
+    declaration = read_file(file, needs_passwords=execute and not development)
     options = Options(prune=prune, reset_passwords=reset_passwords, development=development)
-    given = {
+    is_allowed = {
         Consent.DATA_LOSS: allow_data_loss,
         Consent.REPARTITION: allow_repartition,
         Consent.LOCKOUT: allow_lockout,
     }
-    consents = {one for one in Consent if given[one]}
+    consents = {consent for consent in Consent if is_allowed[consent]}
     target, deadline, report = find_target(bootstrap), time.monotonic() + wait, RetryReporter()
     while True:
         try:
             with common.admin(target) as admin:
                 applier = Applier(admin, lambda: registry_of(target, registry), rate)
-                plan = applier.plan(wanted, options)
+                plan = applier.plan(declaration, options)
                 if not (plan.refusals or check) and (wait or not execute):
                     _validate(applier, plan)
                 _show(plan, target, consents, quiet=json_output)
@@ -265,7 +267,7 @@ def _print_json(plan: Plan, *, executed: bool) -> None:
         {
             "cluster_id": plan.cluster_id,
             "changes": [str(step) for step in plan.steps],
-            "risks": [{"needs": one.consent.value, "reason": one.reason} for one in plan.risks],
+            "risks": [{"needs": risk.consent.value, "reason": risk.reason} for risk in plan.risks],
             "refusals": plan.refusals,
             "warnings": plan.warnings,
             "not_in_file": plan.unnamed,

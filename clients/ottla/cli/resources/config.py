@@ -138,9 +138,9 @@ def set_(
       ottla config set metrics=org.apache.kafka.producer. interval.ms=60000 --client-metrics all
     """
     resource = _resource(topic, broker, all_brokers, group, client_metrics)
-    wanted = [_change(text) for text in changes]
-    does_it = is_executed(dry_run, execute, by_default=True)
-    _alter(resource, wanted, not does_it, bootstrap, json_output, yes)
+    config_changes = [_change(text) for text in changes]
+    executed = is_executed(dry_run, execute, by_default=True)
+    _alter(resource, config_changes, not executed, bootstrap, json_output, yes)
 
 
 @app.command()
@@ -166,9 +166,9 @@ def unset(
     from ottla.client.configs import ConfigChange, ConfigOperation
 
     resource = _resource(topic, broker, all_brokers, group, client_metrics)
-    wanted = [ConfigChange(key, ConfigOperation.DELETE) for key in keys]
-    does_it = is_executed(dry_run, execute, by_default=True)
-    _alter(resource, wanted, not does_it, bootstrap, json_output, yes)
+    config_changes = [ConfigChange(key, ConfigOperation.DELETE) for key in keys]
+    executed = is_executed(dry_run, execute, by_default=True)
+    _alter(resource, config_changes, not executed, bootstrap, json_output, yes)
 
 
 def _alter(
@@ -209,7 +209,7 @@ def removals(entries: Sequence[ConfigEntry], changes: Sequence[ConfigChange]) ->
     from ottla.client.configs import ConfigOperation
 
     for change in filter(_can_remove, changes):
-        entry = next((one for one in entries if one.name == change.key), None)
+        entry = next((entry for entry in entries if entry.name == change.key), None)
         old = entry.value if entry else None
         new = change.value
         if change.operation is ConfigOperation.DELETE:
@@ -236,23 +236,23 @@ def _resource(
 ) -> ConfigResource:
     from ottla.client.configs import ConfigResource, ResourceKind
 
-    found = []
+    resources = []
     if topic is not None:
-        found.append(ConfigResource(ResourceKind.TOPIC, topic))
+        resources.append(ConfigResource(ResourceKind.TOPIC, topic))
     if broker is not None:
-        found.append(ConfigResource(ResourceKind.BROKER, str(broker)))
+        resources.append(ConfigResource(ResourceKind.BROKER, str(broker)))
     if all_brokers:
-        found.append(ConfigResource(ResourceKind.BROKER, ""))
+        resources.append(ConfigResource(ResourceKind.BROKER, ""))
     if group is not None:
-        found.append(ConfigResource(ResourceKind.GROUP, group))
+        resources.append(ConfigResource(ResourceKind.GROUP, group))
     if client_metrics is not None:
-        found.append(ConfigResource(ResourceKind.CLIENT_METRICS, client_metrics))
-    if len(found) != 1:
+        resources.append(ConfigResource(ResourceKind.CLIENT_METRICS, client_metrics))
+    if len(resources) != 1:
         raise typer.BadParameter(
             "choose one of --topic NAME, --broker ID, --all-brokers, --group NAME, "
             "--client-metrics NAME"
         )
-    return found[0]
+    return resources[0]
 
 
 def _change(text: str) -> ConfigChange:

@@ -44,7 +44,7 @@ def export(
     from ottla.tools.apply.subjects import latest_schemas
     from ottla.tools.apply.writer import export_document, yaml_text
 
-    sections = {one.strip() for text in only or SECTIONS for one in text.split(",")}
+    sections = {section.strip() for text in only or SECTIONS for section in text.split(",")}
     if not sections.issubset(SECTIONS):
         raise typer.BadParameter(f"choose from {', '.join(SECTIONS)}", param_hint="--only")
     target = find_target(bootstrap)

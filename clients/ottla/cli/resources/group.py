@@ -92,45 +92,48 @@ def list_(
     """
     from ottla.client.inspection.group_progress import lags_of, positions_of_all, total_lag
 
-    wanted = _states(state or [])
+    states = _states(state or [])
     kinds = set(kind or ())
     with common.admin(bootstrap) as admin:
         groups = [
-            one
-            for one in admin.list_groups()
-            if (not wanted or one.state in wanted) and (not kinds or one.type.lower() in kinds)
+            listing
+            for listing in admin.list_groups()
+            if (not states or listing.state in states)
+            and (not kinds or listing.type.lower() in kinds)
         ]
         if topic is not None:
             admin.describe_topic(topic)
         no_lag = no_lag or names_only
         positions = [] if no_lag and topic is None else positions_of_all(admin, groups, topic)
         if topic is not None:
-            readers = {one.group.group_id for one in positions if one.rows}
-            groups = [one for one in groups if one.group_id in readers]
+            readers = {position.group.group_id for position in positions if position.rows}
+            groups = [listing for listing in groups if listing.group_id in readers]
         if names_only:
-            print_names((one.group_id for one in groups), json_output=json_output)
+            print_names((listing.group_id for listing in groups), json_output=json_output)
             return
         lags: dict[str, tuple[int | None, bool]] = defaultdict(lambda: (None, False))
         if not no_lag:
-            for one, rows in zip(positions, lags_of(admin, positions), strict=True):
-                lags[one.group.group_id] = total_lag(rows)
+            for position, rows in zip(positions, lags_of(admin, positions), strict=True):
+                lags[position.group.group_id] = total_lag(rows)
     if json_output:
         print_json(
             [
                 {
-                    "group": one.group_id,
-                    "type": one.type,
-                    "protocol_type": one.protocol_type,
-                    "state": one.state,
-                    "lag": lags[one.group_id][0],
-                    "is_lag_partial": lags[one.group_id][1],
+                    "group": listing.group_id,
+                    "type": listing.type,
+                    "protocol_type": listing.protocol_type,
+                    "state": listing.state,
+                    "lag": lags[listing.group_id][0],
+                    "is_lag_partial": lags[listing.group_id][1],
                 }
-                for one in groups
+                for listing in groups
             ]
         )
         return
     columns = ["Group", "Type", "Protocol type", "State"]
-    table = [[one.group_id, one.type, one.protocol_type, one.state] for one in groups]
+    table = [
+        [listing.group_id, listing.type, listing.protocol_type, listing.state] for listing in groups
+    ]
     if not no_lag:
         columns.append("#Lag")
         for row in table:
@@ -142,13 +145,13 @@ def list_(
 def _states(given: list[str]) -> set[str]:
     """Return the given states in Kafka's spelling. Letter case does not matter."""
     known = {state.lower(): state for state in STATES}
-    asked = [one.strip() for text in given for one in text.split(",")]
-    for one in asked:
-        if one.lower() not in known:
+    names = [name.strip() for text in given for name in text.split(",")]
+    for name in names:
+        if name.lower() not in known:
             raise typer.BadParameter(
-                f"'{one}' is not a group state; use one of {', '.join(STATES)}"
+                f"'{name}' is not a group state; use one of {', '.join(STATES)}"
             )
-    return {known[one.lower()] for one in asked}
+    return {known[name.lower()] for name in names}
 
 
 app.command()(describe)
@@ -176,23 +179,32 @@ def delete(
     rows = []
     with common.admin(bootstrap) as admin:
         for group_id in group_ids:
-            found = admin.describe_group(group_id)
-            if not execute and (reason := in_use(found)):
+            description = admin.describe_group(group_id)
+            if not execute and (reason := in_use(description)):
                 foresee_refusal(reason, dry_run=dry_run)
-            offsets = offsets_of(admin, group_id, is_share=found.type == "share")
-            rows.append((group_id, found.state, len(found.members), len(offsets)))
+            offsets = offsets_of(admin, group_id, is_share=description.type == "share")
+            rows.append((group_id, description.state, len(description.members), len(offsets)))
         if execute:
             admin.delete_groups(group_ids)
     if json_output:
         print_json(
             [
-                {"group": g, "state": state, "members": m, "offsets": o, "deleted": execute}
-                for g, state, m, o in rows
+                {
+                    "group": name,
+                    "state": state,
+                    "members": member_count,
+                    "offsets": offset_count,
+                    "deleted": execute,
+                }
+                for name, state, member_count, offset_count in rows
             ]
         )
         return
     print_table(
         ["Group", "State", "#Members", "#Offsets"],
-        [[g, state, str(m), str(o)] for g, state, m, o in rows],
+        [
+            [name, state, str(member_count), str(offset_count)]
+            for name, state, member_count, offset_count in rows
+        ],
     )
     say("Deleted." if execute else "Nothing is deleted yet: add --execute to do it.")

@@ -102,21 +102,25 @@ def reset_offsets(
     moment_ms = None if to_datetime is None else _moment_ms(to_datetime, execute=execute)
     with common.admin(bootstrap) as admin:
         admin.cluster.confirm(required=execute)
-        found = _described(admin, group_id)
+        group = _described(admin, group_id)
         # Before version 4, Kafka describes an unknown group as Dead.
-        is_new = found is None or found.state == "Dead"
-        is_share = share if found is None else found.type == "share"
+        is_new = group is None or group.state == "Dead"
+        is_share = share if group is None else group.type == "share"
         if share and not is_share:
             raise typer.BadParameter(f"group {group_id} exists, and is not a share group")
-        shared = admin.share_offsets(group_id) if found is not None and is_share else {}
-        if found is None or is_share:
-            committed = {p: o.start_offset for p, o in shared.items() if o.start_offset is not None}
+        share_offsets = admin.share_offsets(group_id) if group is not None and is_share else {}
+        if group is None or is_share:
+            committed = {
+                p: offset.start_offset
+                for p, offset in share_offsets.items()
+                if offset.start_offset is not None
+            }
         else:
             committed = admin.committed_offsets(group_id)
         if all_topics and not is_new:
             _refuse_hidden_topics(admin, group_id, is_share=is_share)
         partitions = (
-            existing(admin, sorted({*committed, *shared}))
+            existing(admin, sorted({*committed, *share_offsets}))
             if all_topics
             else _partitions(admin, topic or [])
         )
@@ -133,16 +137,19 @@ def reset_offsets(
             with units.usage_errors("--to-offset"):
                 check_offset(to_offset, end)
             note(f"warning: offset {to_offset} is beyond the log, so the group skips all records.")
-        to = ResetTarget(to_earliest, moment_ms, shift_by, to_offset)
-        plan = plan_reset(admin, logs, committed, to)
-        if found is not None and (reason := in_use(found)):
+        reset_target = ResetTarget(to_earliest, moment_ms, shift_by, to_offset)
+        plan = plan_reset(admin, logs, committed, reset_target)
+        if group is not None and (reason := in_use(group)):
             if execute:
                 raise typer.BadParameter(reason)
             foresee_refusal(reason, dry_run=dry_run)
         if execute and plan:
             (admin.set_share_offsets if is_share else admin.set_offsets)(group_id, plan)
     # A share group may have finished records above its start offset.
-    lags = {p: shared[p].lag if p in shared else logs.lag(p, committed.get(p)) for p in plan}
+    lags = {
+        p: share_offsets[p].lag if p in share_offsets else logs.lag(p, committed.get(p))
+        for p in plan
+    }
     if json_output:
         print_json(
             {
@@ -254,7 +261,7 @@ def offsets_of(
     A start offset is None before the first fetch.
     """
     if is_share:
-        return {p: one.start_offset for p, one in admin.share_offsets(group_id).items()}
+        return {p: offset.start_offset for p, offset in admin.share_offsets(group_id).items()}
     return admin.committed_offsets(group_id)
 
 
@@ -302,13 +309,13 @@ def _is_share_group(admin: Admin, group_id: str) -> bool:
     from ottla.core.errors import ErrorCode, ProtocolError
 
     try:
-        found = _described(admin, group_id)
+        group = _described(admin, group_id)
     except ProtocolError as error:
         if error.code is not ErrorCode.TOPIC_AUTHORIZATION_FAILED:
             raise
         # The members read a topic that the user may not see. The group's type is no secret.
         return any(g.group_id == group_id and g.type == "share" for g in admin.list_groups())
-    return found is not None and found.type == "share"
+    return group is not None and group.type == "share"
 
 
 def _described(admin: Admin, group_id: str) -> GroupDescription | None:
@@ -316,23 +323,23 @@ def _described(admin: Admin, group_id: str) -> GroupDescription | None:
     from ottla.core.errors import ErrorCode, ProtocolError
 
     try:
-        found = admin.describe_group(group_id)
+        group = admin.describe_group(group_id)
     except ProtocolError as error:
         if error.code is ErrorCode.GROUP_ID_NOT_FOUND:
             return None
         raise
-    return found
+    return group
 
 
 def _partitions(admin: Admin, topics: list[str]) -> list[TopicPartition]:
     """Return the partitions that arguments such as ``TOPIC`` or ``TOPIC:0,1`` name."""
-    found: list[TopicPartition] = []
+    partitions: list[TopicPartition] = []
     for text in topics:
         name, indexes = _topic_and_partitions(text)
         if indexes is None:
             indexes = [p.index for p in admin.describe_topic(name).partitions]
-        found += [(name, index) for index in indexes]
-    return sorted(set(found))
+        partitions += [(name, index) for index in indexes]
+    return sorted(set(partitions))
 
 
 def _topic_and_partitions(text: str) -> tuple[str, list[int] | None]:
@@ -360,15 +367,15 @@ def _committed_in(
         name, indexes = _topic_and_partitions(text)
         if indexes is None:
             indexes = [index for topic, index in committed if topic == name]
-        found = [(name, index) for index in indexes]
-        lacking = [str(index) for topic, index in found if (topic, index) not in committed]
-        if not found or lacking:
-            where = f"partitions {', '.join(lacking)} of topic" if lacking else "topic"
+        partitions = [(name, index) for index in indexes]
+        missing = [str(index) for topic, index in partitions if (topic, index) not in committed]
+        if not partitions or missing:
+            where = f"partitions {', '.join(missing)} of topic" if missing else "topic"
             raise OttlaError(
                 f"group '{group_id}' has committed nothing for {where} '{name}'; "
                 f"to see what it has, run: {next_steps.command('group', 'describe', group_id)}"
             )
-        chosen.update(found)
+        chosen.update(partitions)
     return sorted(chosen)
 
 
@@ -376,13 +383,13 @@ def _moment_ms(text: str, *, execute: bool) -> int:
     moment = units.moment(text, "--to-datetime")
     units.note_reading(text, moment)
     local = units.as_local_time(text)
-    if local is not None and (ahead := local.utcoffset()):
+    if local is not None and (utc_offset := local.utcoffset()):
         choice = (
             f"write {local.replace(tzinfo=None).isoformat()}Z for UTC, or {local.isoformat()} for "
             "the zone of this machine"
         )
         # Scripts for 0.2.0 mean local time. East of Greenwich, UTC would skip their records.
-        if execute and ahead.total_seconds() > 0:
+        if execute and utc_offset.total_seconds() > 0:
             raise typer.BadParameter(
                 f"'{text}' has no time zone, and as UTC it skips records after that local time; "
                 + choice,
@@ -401,8 +408,8 @@ def _unknown_group(admin: Admin, group_id: str) -> str:
 
     similar = []
     with contextlib.suppress(OttlaError):
-        names = {one.group_id.lower(): one.group_id for one in admin.list_groups()}
-        similar = [f"'{names[one]}'" for one in get_close_matches(group_id.lower(), names)]
+        names = {group.group_id.lower(): group.group_id for group in admin.list_groups()}
+        similar = [f"'{names[match]}'" for match in get_close_matches(group_id.lower(), names)]
     question = f" Did you mean {' or '.join(similar)}?" if similar else ""
     return visible(f"group '{group_id}' does not exist.{question}")
 
@@ -424,6 +431,7 @@ def _signed(value: int | None) -> str:
 
 
 def number(value: int | None) -> str:
+    """Format a number for a table. None becomes "-"."""
     return "-" if value is None else str(value)
 
 
@@ -432,4 +440,4 @@ def ends_of(admin: Admin, partitions: list[TopicPartition]) -> dict[TopicPartiti
     from ottla.client.model import OffsetSpec
 
     listed = admin.list_offsets(dict.fromkeys(partitions, OffsetSpec.LATEST))
-    return {partition: one.offset or 0 for partition, one in listed.items()}
+    return {partition: result.offset or 0 for partition, result in listed.items()}

@@ -52,30 +52,31 @@ def describe(
     from ottla.client.inspection.stalled_members import REMEDY, stalled_members
 
     with common.admin(bootstrap) as admin:
-        found = admin.describe_group(group_id)
-        is_share = found.type == "share"
-        progress = progress_of(admin, positions_of(admin, found))
-        stalled = stalled_members(admin.cluster, [(found, progress)])
-        unfetched = {key for one in stalled for key in one.partitions}
+        group = admin.describe_group(group_id)
+        is_share = group.type == "share"
+        progress = progress_of(admin, positions_of(admin, group))
+        stalled = stalled_members(admin.cluster, [(group, progress)])
+        unfetched = {key for stall in stalled for key in stall.partitions}
         progress = [
             replace(row, cause="not fetching") if row.key in unfetched else row for row in progress
         ]
-        rows = _share_rows(admin, found, progress) if is_share else _committed_rows(progress)
+        rows = _share_rows(admin, group, progress) if is_share else _committed_rows(progress)
     total, is_partial = total_lag(progress)
     if json_output:
         print_json(
             {
-                "group": found.group_id,
-                "type": found.type,
-                "state": found.state,
-                "protocol_type": found.protocol_type,
-                "protocol": found.protocol,
-                "coordinator": found.coordinator_id,
+                "group": group.group_id,
+                "type": group.type,
+                "state": group.state,
+                "protocol_type": group.protocol_type,
+                "protocol": group.protocol,
+                "coordinator": group.coordinator_id,
                 "lag": total,
                 "is_lag_partial": is_partial,
-                "members": [_member_json(member) for member in found.members],
+                "members": [_member_json(member) for member in group.members],
                 "stalled_members": [
-                    {"member": one.member.member_id, "silent_ms": one.silent_ms} for one in stalled
+                    {"member": stall.member.member_id, "silent_ms": stall.silent_ms}
+                    for stall in stalled
                 ],
                 "offsets": rows,
             }
@@ -85,19 +86,19 @@ def describe(
     no_offsets = "it has no start offsets" if is_share else "it has committed no offsets"
     summary = f"total lag {lag}" if progress else f"{no_offsets}, so its lag is unknown"
     say(
-        f"{_TITLES.get(found.type, 'Group')} {visible(found.group_id)} is {found.state}"
-        + (f", protocol {visible(found.protocol)}" if found.protocol else "")
-        + f"; broker {found.coordinator_id} is the coordinator; {summary}."
+        f"{_TITLES.get(group.type, 'Group')} {visible(group.group_id)} is {group.state}"
+        + (f", protocol {visible(group.protocol)}" if group.protocol else "")
+        + f"; broker {group.coordinator_id} is the coordinator; {summary}."
     )
-    if found.members:
-        _print_members(found)
+    if group.members:
+        _print_members(group)
     if is_share:
         _print_share_rows(rows)
     elif rows:
         _print_committed_rows(rows)
     _explain(progress)
-    for one in stalled:
-        note(visible(f"The {one}; {REMEDY}."))
+    for stall in stalled:
+        note(visible(f"The {stall}; {REMEDY}."))
 
 
 def lag_text(total: int | None, *, is_partial: bool) -> str:
@@ -133,7 +134,9 @@ def _print_rows(columns: list[str], cells: list[list[str]], rows: list[Row]) -> 
     now_ms = round(time.time() * 1000)
     ages = [row["oldest_timestamp"] for row in rows]
     more = {
-        "#Oldest": ["" if one is None else age_text(now_ms - one) for one in ages],
+        "#Oldest": [
+            "" if timestamp_ms is None else age_text(now_ms - timestamp_ms) for timestamp_ms in ages
+        ],
         "Cause": [row["cause"] or "" for row in rows],
     }
     more = {name: texts for name, texts in more.items() if any(texts)}
@@ -172,14 +175,14 @@ def _print_committed_rows(rows: list[Row]) -> None:
 # ---- share groups
 
 
-def _share_rows(admin: Admin, found: GroupDescription, progress: Sequence[Progress]) -> list[Row]:
+def _share_rows(admin: Admin, group: GroupDescription, progress: Sequence[Progress]) -> list[Row]:
     led = [row.key for row in progress if row.log_end is not None]
     try:
-        in_flight = admin.records_in_flight(found.group_id, led)
+        in_flight = admin.records_in_flight(group.group_id, led)
     except ProtocolError as error:
         if error.code is not ErrorCode.GROUP_AUTHORIZATION_FAILED:
             raise
-        name = visible(found.group_id)
+        name = visible(group.group_id)
         note(f"To see records in flight, you need describe-configs on group:{name}.")
         in_flight = {}
     return [
@@ -228,13 +231,13 @@ def _deliveries(counts: Mapping[int, int] | None) -> str:
 # ---- members
 
 
-def _print_members(found: GroupDescription) -> None:
-    last = ["Active tasks", "Standby", "Warm-up"] if found.type == "streams" else ["#Partitions"]
+def _print_members(group: GroupDescription) -> None:
+    last = ["Active tasks", "Standby", "Warm-up"] if group.type == "streams" else ["#Partitions"]
     print_table(
         ["Member", "Instance", "Client", "Host", *last],
         [
             [m.member_id, m.instance_id or "", m.client_id, m.client_host, *_assigned(m)]
-            for m in found.members
+            for m in group.members
         ],
     )
 
@@ -243,7 +246,9 @@ def _assigned(member: GroupMember) -> list[str]:
     tasks = member.tasks
     if tasks is None:
         return [str(len(member.partitions))]
-    return [" ".join(_task_names(some)) for some in (tasks.active, tasks.standby, tasks.warmup)]
+    return [
+        " ".join(_task_names(task_set)) for task_set in (tasks.active, tasks.standby, tasks.warmup)
+    ]
 
 
 def _task_names(tasks: Iterable[tuple[str, int]]) -> list[str]:
@@ -252,7 +257,7 @@ def _task_names(tasks: Iterable[tuple[str, int]]) -> list[str]:
 
 
 def _member_json(member: GroupMember) -> dict[str, Any]:
-    shown: dict[str, Any] = {
+    fields: dict[str, Any] = {
         "member": member.member_id,
         "instance": member.instance_id,
         "client": member.client_id,
@@ -260,10 +265,10 @@ def _member_json(member: GroupMember) -> dict[str, Any]:
         "partitions": [{"topic": t, "partition": p} for t, p in member.partitions],
     }
     if member.tasks is not None:
-        shown["process"] = member.tasks.process_id
-        shown["tasks"] = {
+        fields["process"] = member.tasks.process_id
+        fields["tasks"] = {
             "active": _task_names(member.tasks.active),
             "standby": _task_names(member.tasks.standby),
             "warmup": _task_names(member.tasks.warmup),
         }
-    return shown
+    return fields

@@ -95,11 +95,11 @@ NormalizeOption = Annotated[
 ]
 
 
-def _reached(subject: str, found: str) -> str:
+def _reached(subject: str, resolved: str) -> str:
     """Return the subject that the registry has used, and report if an alias led to it."""
-    if found != subject.removeprefix(":.:"):
-        note(visible(f"Subject {subject} is an alias of {found}."))
-    return found
+    if resolved != subject.removeprefix(":.:"):
+        note(visible(f"Subject {subject} is an alias of {resolved}."))
+    return resolved
 
 
 @app.command("list")
@@ -115,34 +115,44 @@ def list_schemas(
     """List the subjects with their latest version, or the versions of one subject."""
     client = registry_of(find_target(bootstrap), registry)
     if subject is None:
-        found = [*client.schemas(latestOnly=True, aliases=True)]
+        versions = [*client.schemas(latestOnly=True, aliases=True)]
     else:
         name = _reached(subject, client.version(subject).subject)
-        found = [one for one in client.schemas(subjectPrefix=name) if one.subject == name]
-    found.sort(key=lambda one: (one.subject, one.version))
+        versions = [entry for entry in client.schemas(subjectPrefix=name) if entry.subject == name]
+    versions.sort(key=lambda entry: (entry.subject, entry.version))
     if names_only:
         print_names(
-            (one.subject if subject is None else one.version for one in found),
+            (entry.subject if subject is None else entry.version for entry in versions),
             json_output=json_output,
         )
         return
     if json_output:
         print_json(
             [
-                {"subject": one.subject, "version": one.version, "id": one.id, "type": one.kind}
-                | ({"aliases": one.fields["aliases"]} if one.fields.get("aliases") else {})
-                for one in found
+                {
+                    "subject": entry.subject,
+                    "version": entry.version,
+                    "id": entry.id,
+                    "type": entry.kind,
+                }
+                | ({"aliases": entry.fields["aliases"]} if entry.fields.get("aliases") else {})
+                for entry in versions
             ]
         )
-    elif found:
+    elif versions:
         rows = [
-            (one.subject, str(one.version), str(one.id), KIND_NAMES.get(one.kind, one.kind))
-            for one in found
+            (
+                entry.subject,
+                str(entry.version),
+                str(entry.id),
+                KIND_NAMES.get(entry.kind, entry.kind),
+            )
+            for entry in versions
         ]
         print_table(["Subject", "#Version", "#Id", "Type"], rows)
-        for one in found:
-            for alias in one.fields.get("aliases") or ():
-                say(visible(f"Subject {alias} is an alias of {one.subject}."))
+        for entry in versions:
+            for alias in entry.fields.get("aliases") or ():
+                say(visible(f"Subject {alias} is an alias of {entry.subject}."))
     else:
         suggest("There are no subjects; 'ottla schema register SUBJECT FILE' adds one.")
 
@@ -175,20 +185,25 @@ def show(
         raise typer.BadParameter("name a subject, or a schema with --id")
     client = registry_of(find_target(bootstrap), registry)
     if schema_id:
-        found = client.by_id(int(schema_id) if schema_id.isdecimal() else schema_id)
-        place = f"Id {schema_id}"
+        fields = client.by_id(int(schema_id) if schema_id.isdecimal() else schema_id)
+        label = f"Id {schema_id}"
     else:
-        one = client.version(subject or "", version)
-        _reached(subject or "", one.subject)
-        found, place = {**one.fields}, f"Version {one.version} of {one.subject}, id {one.id}"
-    kind = found["schemaType"] = str(found.get("schemaType") or "AVRO")
+        entry = client.version(subject or "", version)
+        _reached(subject or "", entry.subject)
+        fields, label = (
+            {**entry.fields},
+            f"Version {entry.version} of {entry.subject}, id {entry.id}",
+        )
+    kind = fields["schemaType"] = str(fields.get("schemaType") or "AVRO")
     if json_output:
-        print_json(found)
+        print_json(fields)
         return
-    note(visible(f"{place}, {KIND_NAMES.get(kind, kind)}."))
-    for used in found.get("references") or ():
-        note(visible(f"Reference: {used['name']}={used['subject']}:{used['version']}"))
-    text = readable(kind, str(found.get("schema", "")))
+    note(visible(f"{label}, {KIND_NAMES.get(kind, kind)}."))
+    for reference in fields.get("references") or ():
+        note(
+            visible(f"Reference: {reference['name']}={reference['subject']}:{reference['version']}")
+        )
+    text = readable(kind, str(fields.get("schema", "")))
     if sys.stdout.isatty():
         say(text)
     else:
@@ -220,27 +235,29 @@ def register(
     from ottla.cli.resources.schema_files import read_schema
     from ottla.schemas.client import RegistryError
 
-    is_real = is_executed(dry_run, execute, by_default=True)
+    executed = is_executed(dry_run, execute, by_default=True)
     client = registry_of(find_target(bootstrap), registry)
     body = read_schema(client, file, kind and kind.name, reference or [], subject)
-    if not is_real:
+    if not executed:
         if not _check(client, subject, body, None, normalize=normalize, json_output=json_output):
             raise typer.Exit(1)
         note("Nothing was changed.")
         return
     path = ("subjects", subject, "versions")
     try:
-        found = client.object("POST", *path, body=body, normalize=normalize)
+        response = client.object("POST", *path, body=body, normalize=normalize)
     except RegistryError as error:
         raise RegistryError(_with_option(str(error)), error.status, error.code) from None
-    if not found.get("version"):  # older registries return only the id
-        found = client.object("POST", "subjects", subject, body=body, normalize=normalize)
-    subject = _reached(subject, str(found.get("subject") or subject.removeprefix(":.:")))
+    if not response.get("version"):  # older registries return only the id
+        response = client.object("POST", "subjects", subject, body=body, normalize=normalize)
+    subject = _reached(subject, str(response.get("subject") or subject.removeprefix(":.:")))
     if json_output:
-        print_json({"subject": subject, "version": found.get("version"), "id": found.get("id")})
+        print_json(
+            {"subject": subject, "version": response.get("version"), "id": response.get("id")}
+        )
     else:
-        place = f"version {found.get('version')} of {subject}"
-        say(visible(f"The schema is {place}, and has the id {found.get('id')}."))
+        label = f"version {response.get('version')} of {subject}"
+        say(visible(f"The schema is {label}, and has the id {response.get('id')}."))
 
 
 @app.command()
@@ -297,19 +314,22 @@ def _check(
         is_new = True
     path = ("compatibility", "subjects", subject, "versions", *([str(version)] if version else []))
     try:
-        found = client.object("POST", *path, body=body, verbose=True, normalize=normalize)
+        response = client.object("POST", *path, body=body, verbose=True, normalize=normalize)
     except RegistryError as error:
         if error.status != 422:
             raise
-        found = {"messages": [str(error)]}
-    is_compatible = found.get("is_compatible") is True
-    reasons = [_with_option(str(one)) for one in found.get("messages") or ()]
+        response = {"messages": [str(error)]}
+    is_compatible = response.get("is_compatible") is True
+    reasons = [_with_option(str(message)) for message in response.get("messages") or ()]
     if json_output:
         print_json(
             {"subject": subject, "compatible": is_compatible, "new": is_new, "reasons": reasons}
         )
     elif not is_compatible:
-        lines = [f"Subject {subject} would refuse the schema:", *(f"  {one}" for one in reasons)]
+        lines = [
+            f"Subject {subject} would refuse the schema:",
+            *(f"  {reason}" for reason in reasons),
+        ]
         say("\n".join(map(visible, lines)))
     elif is_new:
         say(visible(f"The schema is valid. There is no subject {subject} yet to compare it with."))
@@ -345,7 +365,7 @@ def delete(
     """Delete a subject or one version. Consumers still find its schemas by id."""
     from ottla.schemas.client import RegistryError
 
-    is_real = is_executed(dry_run, execute, by_default=True)
+    executed = is_executed(dry_run, execute, by_default=True)
     client = registry_of(find_target(bootstrap), registry)
     if target := client.alias_target(subject):  # other registries would delete the target
         raise RegistryError(
@@ -357,10 +377,10 @@ def delete(
     if version:
         client.call("GET", *path, deleted=permanent)
     versions = [version] if version else client.call("GET", *path, "versions", deleted=permanent)
-    what = f"version{'s' * (len(versions) > 1)} {', '.join(map(str, versions))} of {subject}"
-    if is_real:
+    label = f"version{'s' * (len(versions) > 1)} {', '.join(map(str, versions))} of {subject}"
+    if executed:
         if permanent and must_ask(yes):
-            confirm([f"Records that use {what} cannot be decoded afterwards."], "Delete")
+            confirm([f"Records that use {label} cannot be decoded afterwards."], "Delete")
         try:
             client.call("DELETE", *path)  # a registry demands this before a permanent deletion
         except RegistryError as error:
@@ -370,7 +390,11 @@ def delete(
             client.call("DELETE", *path, permanent=True)
     if json_output:
         print_json(
-            {"subject": subject, "versions": versions, "permanent": permanent, "executed": is_real}
+            {"subject": subject, "versions": versions, "permanent": permanent, "executed": executed}
         )
     else:
-        say(visible(f"{'Deleted' if is_real else 'Would delete'} {what}{' for good' * permanent}."))
+        say(
+            visible(
+                f"{'Deleted' if executed else 'Would delete'} {label}{' for good' * permanent}."
+            )
+        )

@@ -120,8 +120,8 @@ def create(
                 }
             )
             if not json_output:
-                done = f"Created topic {name}" if execute else f"Topic {name} could be created"
-                say(f"{done}{_numbers(created)}.")
+                summary = f"Created topic {name}" if execute else f"Topic {name} could be created"
+                say(f"{summary}{_numbers(created)}.")
     if json_output:
         print_json(results)
     if failure is not None:
@@ -157,25 +157,25 @@ def list_topics(
             listed = (
                 admin.list_deleted_topics() if deleted else admin.list_topics(internal=internal)
             )
-            print_names((one.name for one in listed), json_output=json_output)
+            print_names((topic.name for topic in listed), json_output=json_output)
             return
         if deleted:
             topic_deletion.list_deleted(admin, json_output=json_output)
             return
         topics = with_known_moves(admin, admin.list_topics(internal=internal))
     if json_output:
-        print_json([_topic_json(found) for found in topics])
+        print_json([_topic_json(topic) for topic in topics])
     elif topics:
         print_table(
             ["Topic", "#Partitions", "#Replicas", "Health"],
             [
                 [
-                    found.name,
-                    str(len(found.partitions)),
-                    str(found.replication_factor),
-                    _health(found),
+                    topic.name,
+                    str(len(topic.partitions)),
+                    str(topic.replication_factor),
+                    _health(topic),
                 ]
-                for found in topics
+                for topic in topics
             ],
         )
     else:
@@ -200,27 +200,31 @@ def describe(
 
     with common.admin(bootstrap) as admin:
         topics = with_known_moves(admin, admin.describe_topics(names))
-        details = [(found, _ends(admin, found), _own_configs(admin, found)) for found in topics]
-        mirrors = {one.name: of for one in topics if (of := admin.mirror_of(one.name))}
+        details = [(topic, _ends(admin, topic), _own_configs(admin, topic)) for topic in topics]
+        mirrors = {
+            topic.name: topic_mirror
+            for topic in topics
+            if (topic_mirror := admin.mirror_of(topic.name))
+        }
     if json_output:
         print_json(
             [
                 {
-                    **_topic_json(found),
+                    **_topic_json(topic),
                     "configs": {entry.name: entry.value for entry in configs},
-                    **({"mirror": asdict(mirrors[found.name])} if found.name in mirrors else {}),
+                    **({"mirror": asdict(mirrors[topic.name])} if topic.name in mirrors else {}),
                     "partitions": [
                         _partition_json(partition, ends.get(partition.index))
-                        for partition in found.partitions
+                        for partition in topic.partitions
                     ],
                 }
-                for found, ends, configs in details
+                for topic, ends, configs in details
             ]
         )
         return
-    for found, ends, configs in details:
-        say(f"Topic {found.name}: {_health(found)}")
-        if mirror := mirrors.get(found.name):
+    for topic, ends, configs in details:
+        say(f"Topic {topic.name}: {_health(topic)}")
+        if mirror := mirrors.get(topic.name):
             say(visible(f"  A read-only copy by the link '{mirror.link}': {mirror.state}"))
         for entry in configs:
             say(visible(f"  {entry.name}={entry.value}"))
@@ -234,7 +238,7 @@ def describe(
                     _ids(partition.isr),
                     *(str(end) for end in ends.get(partition.index, ("?", "?"))),
                 ]
-                for partition in found.partitions
+                for partition in topic.partitions
             ],
         )
 
@@ -277,10 +281,10 @@ def add_partitions(
     if (add is None) == (total is None):
         raise typer.BadParameter("give either --add N for N more partitions, or --total N")
     with common.admin(bootstrap) as admin:
-        found = admin.describe_topic(name)
-        before = len(found.partitions)
+        topic = admin.describe_topic(name)
+        before = len(topic.partitions)
         after = total or before + (add or 0)
-        if found.internal:
+        if topic.internal:
             raise OttlaError(
                 f"topic '{name}' is internal: with more partitions, the brokers would not find "
                 "what they have stored in it"
@@ -318,11 +322,13 @@ def _config(text: str) -> tuple[str, str]:
 
 
 def _exists_as(admin: Admin, new: NewTopic) -> bool:
-    found = admin.describe_topic(new.name)
-    settings = {one.name: one.value for one in _own_configs(admin, found)} if new.configs else {}
+    topic = admin.describe_topic(new.name)
+    settings = (
+        {entry.name: entry.value for entry in _own_configs(admin, topic)} if new.configs else {}
+    )
     return (
-        new.partitions in (-1, len(found.partitions))
-        and new.replication_factor in (-1, found.replication_factor)
+        new.partitions in (-1, len(topic.partitions))
+        and new.replication_factor in (-1, topic.replication_factor)
         and new.configs.items() <= settings.items()
     )
 
@@ -338,49 +344,49 @@ def _ids(brokers: tuple[int, ...]) -> str:
     return ", ".join(str(broker) for broker in brokers) or "none"
 
 
-def _health(found: TopicDescription) -> str:
-    leaderless = sum(partition.leader_id is None for partition in found.partitions)
-    behind = sum(partition.under_replicated for partition in found.partitions)
+def _health(topic: TopicDescription) -> str:
+    leaderless = sum(partition.leader_id is None for partition in topic.partitions)
+    behind = sum(partition.under_replicated for partition in topic.partitions)
     if leaderless:
-        return f"{leaderless} of {len(found.partitions)} without leader"
+        return f"{leaderless} of {len(topic.partitions)} without leader"
     if behind:
-        return f"{behind} of {len(found.partitions)} under-replicated"
+        return f"{behind} of {len(topic.partitions)} under-replicated"
     return "in sync"
 
 
-def _ends(admin: Admin, found: TopicDescription) -> dict[int, tuple[int | None, int | None]]:
+def _ends(admin: Admin, topic: TopicDescription) -> dict[int, tuple[int | None, int | None]]:
     """Return the first and the next offset of each partition that has a leader."""
     from ottla.client.model import OffsetSpec
 
-    led = [p.index for p in found.partitions if p.leader_id is not None]
+    led = [p.index for p in topic.partitions if p.leader_id is not None]
     if not led:
         return {}
-    first = admin.list_offsets({(found.name, index): OffsetSpec.EARLIEST for index in led})
-    last = admin.list_offsets({(found.name, index): OffsetSpec.LATEST for index in led})
+    first = admin.list_offsets({(topic.name, index): OffsetSpec.EARLIEST for index in led})
+    last = admin.list_offsets({(topic.name, index): OffsetSpec.LATEST for index in led})
     return {
-        index: (first[found.name, index].offset, last[found.name, index].offset) for index in led
+        index: (first[topic.name, index].offset, last[topic.name, index].offset) for index in led
     }
 
 
-def _own_configs(admin: Admin, found: TopicDescription) -> list[ConfigEntry]:
+def _own_configs(admin: Admin, topic: TopicDescription) -> list[ConfigEntry]:
     """Return the settings that are set for this topic itself."""
     from ottla.client.configs import ConfigResource, ResourceKind
 
-    entries = admin.describe_configs(ConfigResource(ResourceKind.TOPIC, found.name))
+    entries = admin.describe_configs(ConfigResource(ResourceKind.TOPIC, topic.name))
     return [entry for entry in entries if entry.source == "topic"]
 
 
-def _topic_json(found: TopicDescription) -> dict[str, Any]:
+def _topic_json(topic: TopicDescription) -> dict[str, Any]:
     from ottla.core.identifiers import uuid_text
 
     return {
-        "name": found.name,
-        "topic_id": uuid_text(found.topic_id),
-        "internal": found.internal,
-        "partition_count": len(found.partitions),
-        "replication_factor": found.replication_factor,
-        "leaderless_partitions": sum(p.leader_id is None for p in found.partitions),
-        "under_replicated_partitions": sum(p.under_replicated for p in found.partitions),
+        "name": topic.name,
+        "topic_id": uuid_text(topic.topic_id),
+        "internal": topic.internal,
+        "partition_count": len(topic.partitions),
+        "replication_factor": topic.replication_factor,
+        "leaderless_partitions": sum(p.leader_id is None for p in topic.partitions),
+        "under_replicated_partitions": sum(p.under_replicated for p in topic.partitions),
     }
 
 

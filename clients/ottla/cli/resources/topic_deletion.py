@@ -118,12 +118,16 @@ def delete(
                 continue
             results.append({"name": name, "deleted": execute})
             if not json_output:
-                done = "purged" if purge else "deleted"
+                action = "purged" if purge else "deleted"
                 say(
-                    f"{done.title()} topic {name}." if execute else f"Topic {name} would be {done}."
+                    f"{action.title()} topic {name}."
+                    if execute
+                    else f"Topic {name} would be {action}."
                 )
         if execute and not (purge or json_output):
-            _note_undeletable(bootstrap, {one["name"] for one in results if one["deleted"]})
+            _note_undeletable(
+                bootstrap, {result["name"] for result in results if result["deleted"]}
+            )
     if json_output:
         print_json(results)
     if failure is not None:
@@ -148,8 +152,10 @@ def _deleted_already(
     deleted = admin.list_deleted_topics()
     if topic_id is not None:
         return {names[0]: _chosen(deleted, names[0], topic_id)}
-    gone = {topic.name for topic in deleted} - {t.name for t in admin.list_topics(internal=True)}
-    return {name: _chosen(deleted, name, None) for name in names if name in gone}
+    only_deleted = {topic.name for topic in deleted} - {
+        t.name for t in admin.list_topics(internal=True)
+    }
+    return {name: _chosen(deleted, name, None) for name in names if name in only_deleted}
 
 
 def _topics_to_go(
@@ -164,8 +170,8 @@ def _topics_to_go(
             yield f"Topic {name}, deleted at {_time(deleted[name].deleted_timestamp_ms)}"
         elif name in existing:
             count, size = len(existing[name].partitions), "an unknown number of records"
-            with _looking(bootstrap) as quick:
-                size = f"up to {_counted(_record_count(quick, name, count), 'record')}"
+            with _looking(bootstrap) as optional_admin:
+                size = f"up to {_counted(_record_count(optional_admin, name, count), 'record')}"
             yield f"Topic {name}: {_counted(count, 'partition')}, {size}, and the groups' offsets"
 
 
@@ -180,7 +186,7 @@ def _note_stopped_copies(bootstrap: str | None, names: Sequence[str]) -> None:
 
 def _note_undeletable(bootstrap: str | None, names: set[str]) -> None:
     with _looking(bootstrap) as admin:
-        for name, topic in {one.name: one for one in admin.list_deleted_topics()}.items():
+        for name, topic in {topic.name: topic for topic in admin.list_deleted_topics()}.items():
             if name in names:
                 until = _time(topic.until_timestamp_ms)
                 note(
@@ -229,58 +235,62 @@ def delete_records(
     from ottla.client.model import OffsetSpec
 
     is_explicit, execute = execute, is_executed(dry_run, execute, by_default=True)
-    place = units.end_position(before, "--before")
-    whole = place.kind == "latest"
-    if place.kind == "offset" and not partition:
+    position = units.end_position(before, "--before")
+    deletes_all = position.kind == "latest"
+    if position.kind == "offset" and not partition:
         raise typer.BadParameter("an offset belongs to one partition: choose it with --partition")
-    if place.moment is not None:
-        units.note_reading(before, place.moment)
-        if units.is_future(place.moment):
+    if position.moment is not None:
+        units.note_reading(before, position.moment)
+        if units.is_future(position.moment):
             raise typer.BadParameter(f"'{before}' is in the future; 'end' deletes all records")
-    offset = OffsetSpec.LATEST if place.offset is None else place.offset
+    offset = OffsetSpec.LATEST if position.offset is None else position.offset
     with common.admin(bootstrap) as admin:
         admin.cluster.confirm([name], required=execute)
         indexes = partition or [p.index for p in admin.describe_topic(name).partitions]
-        wanted: dict[TopicPartition, int] = {(name, index): offset for index in indexes}
-        if place.moment is not None:
+        before_offsets: dict[TopicPartition, int] = {(name, index): offset for index in indexes}
+        if position.moment is not None:
             # The ends come first, so that a record that arrives after the search is kept.
-            ends = admin.deletable_ends(wanted)
-            found = admin.list_offsets(dict.fromkeys(wanted, place.moment.timestamp_ms))
-            wanted = {
-                key: ends[key] if one.offset is None else min(one.offset, ends[key])
-                for key, one in found.items()
+            ends = admin.deletable_ends(before_offsets)
+            listed = admin.list_offsets(dict.fromkeys(before_offsets, position.moment.timestamp_ms))
+            before_offsets = {
+                key: ends[key] if result.offset is None else min(result.offset, ends[key])
+                for key, result in listed.items()
             }
         if execute and not is_explicit and name not in _INTERNAL_TOPICS:  # brokers refuse those
             _refuse_internal(bootstrap, [name])
         if execute and must_ask(yes):
-            ranges = _ranges(admin, wanted)
+            ranges = _ranges(admin, before_offsets)
             lines = (
-                f"Partition {index} of {name}: offsets {one.start} to {one.stop - 1}"
-                for (_, index), one in sorted(ranges.items())
-                if one
+                f"Partition {index} of {name}: offsets {offsets.start} to {offsets.stop - 1}"
+                for (_, index), offsets in sorted(ranges.items())
+                if offsets
             )
             confirm(lines, "Delete these records for good")
-            if whole:  # records that arrive during the question were not shown
-                wanted = {key: one.stop for key, one in ranges.items()}
+            if deletes_all:  # records that arrive during the question were not shown
+                before_offsets = {key: offsets.stop for key, offsets in ranges.items()}
         if execute:
-            kept = admin.delete_records(wanted)
+            start_offsets = admin.delete_records(before_offsets)
         else:
-            kept = {key: one.stop for key, one in _ranges(admin, wanted).items()}
+            start_offsets = {
+                key: offsets.stop for key, offsets in _ranges(admin, before_offsets).items()
+            }
             _check_policy(bootstrap, name, only_records=True)
-            if beyond := [key[1] for key, end in kept.items() if wanted[key] > end]:
+            if beyond := [
+                key[1] for key, end in start_offsets.items() if before_offsets[key] > end
+            ]:
                 fail(f"offset {offset} is beyond the end of partition {beyond[0]} of {name}")
                 raise typer.Exit(1)
     if json_output:
         print_json(
             [
-                {"topic": name, "partition": index, "low_watermark": kept[name, index]}
+                {"topic": name, "partition": index, "low_watermark": start_offsets[name, index]}
                 for index in sorted(indexes)
             ]
         )
         return
     for index in sorted(indexes):
         begins = "begins" if execute else "would begin"
-        say(f"Partition {index} of {name} {begins} at offset {kept[name, index]}.")
+        say(f"Partition {index} of {name} {begins} at offset {start_offsets[name, index]}.")
 
 
 def _check_policy(bootstrap: str | None, name: str, *, only_records: bool) -> None:
@@ -297,7 +307,7 @@ def _check_policy(bootstrap: str | None, name: str, *, only_records: bool) -> No
     with _looking(bootstrap) as admin:
         keys = [DELETION_PROTECTION, "cleanup.policy", MIRROR_SETTING]
         entries = admin.describe_configs(ConfigResource(ResourceKind.TOPIC, name), keys)
-        values = {one.name: (one.value or "").strip().lower() for one in entries}
+        values = {entry.name: (entry.value or "").strip().lower() for entry in entries}
     reason = None
     if values is None:
         note(f"warning: the settings of {name} cannot be read, and may forbid the deletion.")
@@ -372,8 +382,8 @@ def undelete(
     if json_output:
         print_json({"name": name, "topic_id": uuid_text(topic.topic_id), "undeleted": execute})
     else:
-        done = f"Undeleted topic {name}" if execute else f"Topic {name} could be undeleted"
-        say(f"{done}: {_counted(topic.partition_count, 'partition')}.")
+        summary = f"Undeleted topic {name}" if execute else f"Topic {name} could be undeleted"
+        say(f"{summary}: {_counted(topic.partition_count, 'partition')}.")
     if fault is not None:
         fail(fault)
         raise typer.Exit(1)
@@ -381,12 +391,14 @@ def undelete(
 
 def _check_undeleted(admin: Admin, bootstrap: str | None, name: str, count: int) -> str | None:
     """Wait until the partitions can be read. Returns why some cannot, or None."""
-    with _looking(bootstrap, LEADERS_SECONDS) as patient:
-        _record_count(patient, name, count)
+    with _looking(bootstrap, LEADERS_SECONDS) as waiting_admin:
+        _record_count(waiting_admin, name, count)
         _note_open_transactions(bootstrap, name, count)
         return None
     leaderless = [
-        one.index for one in admin.describe_topic(name).partitions if one.leader_id is None
+        partition.index
+        for partition in admin.describe_topic(name).partitions
+        if partition.leader_id is None
     ]
     if not leaderless:
         return f"the leaders of {name} do not respond yet: see 'ottla topic describe {name}'"
@@ -440,9 +452,9 @@ def _chosen(
     from ottla.core.identifiers import uuid_text
 
     by_id = {uuid_text(topic.topic_id): topic for topic in deleted if topic.name == name}
-    found = [topic for text, topic in by_id.items() if topic_id in (None, text)]
-    if len(found) == 1:
-        return found[0]
+    matches = [topic for text, topic in by_id.items() if topic_id in (None, text)]
+    if len(matches) == 1:
+        return matches[0]
     if not by_id:
         raise ProtocolError(
             ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,

@@ -70,28 +70,33 @@ def list_(
     """
     duration_ms = round(longer_than * 1000) or -1
     with common.admin(bootstrap) as admin:
-        found = admin.list_transactions(state or [], duration_ms)
+        listings = admin.list_transactions(state or [], duration_ms)
     if names_only:
-        print_names((one.transactional_id for one in found), json_output=json_output)
+        print_names((listing.transactional_id for listing in listings), json_output=json_output)
         return
     if json_output:
         print_json(
             [
                 {
-                    "transactional_id": one.transactional_id,
-                    "coordinator": one.coordinator_id,
-                    "producer_id": one.producer_id,
-                    "state": one.state,
+                    "transactional_id": listing.transactional_id,
+                    "coordinator": listing.coordinator_id,
+                    "producer_id": listing.producer_id,
+                    "state": listing.state,
                 }
-                for one in found
+                for listing in listings
             ]
         )
         return
     print_table(
         ["Transactional id", "#Coordinator", "#Producer id", "State"],
         [
-            [one.transactional_id, str(one.coordinator_id), str(one.producer_id), one.state]
-            for one in found
+            [
+                listing.transactional_id,
+                str(listing.coordinator_id),
+                str(listing.producer_id),
+                listing.state,
+            ]
+            for listing in listings
         ],
     )
 
@@ -109,29 +114,35 @@ def describe(
       ottla txn describe transfers-1
     """
     with common.admin(bootstrap) as admin:
-        one = admin.describe_transaction(transactional_id)
+        transaction = admin.describe_transaction(transactional_id)
     if json_output:
         print_json(
             {
-                "transactional_id": one.transactional_id,
-                "coordinator": one.coordinator_id,
-                "producer_id": one.producer_id,
-                "producer_epoch": one.producer_epoch,
-                "state": one.state,
-                "timeout_ms": one.timeout_ms,
-                "start_timestamp_ms": one.start_timestamp_ms,
-                "partitions": [{"topic": t, "partition": p} for t, p in one.partitions],
+                "transactional_id": transaction.transactional_id,
+                "coordinator": transaction.coordinator_id,
+                "producer_id": transaction.producer_id,
+                "producer_epoch": transaction.producer_epoch,
+                "state": transaction.state,
+                "timeout_ms": transaction.timeout_ms,
+                "start_timestamp_ms": transaction.start_timestamp_ms,
+                "partitions": [{"topic": t, "partition": p} for t, p in transaction.partitions],
             }
         )
         return
-    since = "" if one.start_timestamp_ms is None else f" since {_time(one.start_timestamp_ms)}"
-    say(
-        f"{visible(transactional_id)} is {one.state}{since}; producer {one.producer_id}, epoch "
-        f"{one.producer_epoch}; time-out {one.timeout_ms} ms; broker {one.coordinator_id} "
-        "is the coordinator."
+    since = (
+        ""
+        if transaction.start_timestamp_ms is None
+        else f" since {_time(transaction.start_timestamp_ms)}"
     )
-    if one.partitions:
-        print_table(["Topic", "#Partition"], [[t, str(p)] for t, p in sorted(one.partitions)])
+    say(
+        f"{visible(transactional_id)} is {transaction.state}{since}; producer "
+        f"{transaction.producer_id}, epoch {transaction.producer_epoch}; time-out "
+        f"{transaction.timeout_ms} ms; broker {transaction.coordinator_id} is the coordinator."
+    )
+    if transaction.partitions:
+        print_table(
+            ["Topic", "#Partition"], [[t, str(p)] for t, p in sorted(transaction.partitions)]
+        )
 
 
 @app.command()
@@ -148,8 +159,8 @@ def producers(
       ottla txn producers --topic orders --partition 0
     """
     with common.admin(bootstrap) as admin:
-        found = _producers(admin, topic, partition)
-    _print_producers(found, json_output=json_output)
+        active = _producers(admin, topic, partition)
+    _print_producers(active, json_output=json_output)
 
 
 @app.command(name="find-hanging")
@@ -180,8 +191,8 @@ def find_hanging(
       ottla txn find-hanging --topic orders
     """
     with common.admin(bootstrap) as admin:
-        found = _producers(admin, topic, partition)
-        hanging = admin.find_hanging_transactions(found, round(older_than * 1000))
+        active = _producers(admin, topic, partition)
+        hanging = admin.find_hanging_transactions(active, round(older_than * 1000))
     _print_producers(hanging, json_output=json_output)
     if not json_output:
         suggest(
@@ -222,12 +233,12 @@ def abort(
     with common.admin(bootstrap) as admin:
         # To a replaced coordinator, a running transaction looks like a hanging one.
         admin.cluster.confirm(required=execute)
-        found = [
+        matches = [
             producer
             for producer in _producers(admin, topic, partition)
             if producer.transaction_start_offset == start_offset
         ]
-        if not found:
+        if not matches:
             raise ProtocolError(
                 ErrorCode.INVALID_TXN_STATE,
                 f"no open transaction of {topic}-{partition} begins at offset {start_offset}; "
@@ -238,21 +249,21 @@ def abort(
                 ErrorCode.INVALID_TXN_STATE,
                 f"the link '{mirror.link}' has copied this transaction; end it at the source",
             )
-        if not admin.find_hanging_transactions(found, 0):
+        if not admin.find_hanging_transactions(matches, 0):
             raise ProtocolError(
                 ErrorCode.INVALID_TXN_STATE,
-                f"producer {found[0].producer_id}'s coordinator knows this transaction and will "
+                f"producer {matches[0].producer_id}'s coordinator knows this transaction and will "
                 "end it; this command only aborts hanging ones",
             )
-        if has_hidden_owner(admin.cluster, found[0].producer_id):
+        if has_hidden_owner(admin.cluster, matches[0].producer_id):
             raise ProtocolError(
                 ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
-                f"producer {found[0].producer_id} may still commit this transaction; to check "
+                f"producer {matches[0].producer_id} may still commit this transaction; to check "
                 "that it hangs, you need the right to describe its transactional id",
             )
         if execute:
-            admin.abort_transaction(found[0])
-    _print_producers(found, json_output=json_output)
+            admin.abort_transaction(matches[0])
+    _print_producers(matches, json_output=json_output)
     if not json_output:
         say("Aborted." if execute else "Nothing is changed yet: add --execute to abort it.")
 
@@ -261,44 +272,46 @@ def _producers(admin: Admin, topic: str | None, partition: int | None) -> list[A
     if partition is not None and topic is None:
         raise typer.BadParameter("a partition belongs to a topic: name it with --topic")
     topics = admin.list_topics(internal=True) if topic is None else [admin.describe_topic(topic)]
-    wanted = [
-        (one.name, p.index)
-        for one in topics
-        for p in one.partitions
+    partitions = [
+        (description.name, p.index)
+        for description in topics
+        for p in description.partitions
         if partition is None or p.index == partition
     ]
-    return admin.describe_producers(wanted)
+    return admin.describe_producers(partitions)
 
 
-def _print_producers(found: list[ActiveProducer], *, json_output: bool) -> None:
+def _print_producers(active: list[ActiveProducer], *, json_output: bool) -> None:
     if json_output:
-        print_json([_json(one) for one in found])
+        print_json([_json(producer) for producer in active])
         return
     print_table(
         ["Topic", "#Partition", "#Producer id", "#Epoch", "#Open since offset", "Last record"],
         [
             [
-                one.topic,
-                str(one.partition),
-                str(one.producer_id),
-                str(one.producer_epoch),
-                "-" if one.transaction_start_offset is None else str(one.transaction_start_offset),
-                _time(one.last_timestamp_ms),
+                producer.topic,
+                str(producer.partition),
+                str(producer.producer_id),
+                str(producer.producer_epoch),
+                "-"
+                if producer.transaction_start_offset is None
+                else str(producer.transaction_start_offset),
+                _time(producer.last_timestamp_ms),
             ]
-            for one in found
+            for producer in active
         ],
     )
 
 
-def _json(one: ActiveProducer) -> dict[str, Any]:
+def _json(producer: ActiveProducer) -> dict[str, Any]:
     return {
-        "topic": one.topic,
-        "partition": one.partition,
-        "producer_id": one.producer_id,
-        "producer_epoch": one.producer_epoch,
-        "coordinator_epoch": one.coordinator_epoch,
-        "last_timestamp_ms": one.last_timestamp_ms,
-        "transaction_start_offset": one.transaction_start_offset,
+        "topic": producer.topic,
+        "partition": producer.partition,
+        "producer_id": producer.producer_id,
+        "producer_epoch": producer.producer_epoch,
+        "coordinator_epoch": producer.coordinator_epoch,
+        "last_timestamp_ms": producer.last_timestamp_ms,
+        "transaction_start_offset": producer.transaction_start_offset,
     }
 
 

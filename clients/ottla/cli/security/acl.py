@@ -164,31 +164,37 @@ def list_acls(
     from ottla.core.security.acls import AclFilter, PatternType
 
     try:
-        who = None if principal is None else parse_principal(principal)
-        of = None if resource is None else parse_resource(resource)
+        parsed_principal = None if principal is None else parse_principal(principal)
+        parsed_resource = None if resource is None else parse_resource(resource)
     except ValueError as error:
         raise typer.BadParameter(str(error)) from None
-    wanted = AclFilter(principal=who)
-    if of is not None:
-        wanted = AclFilter(of.type, PatternType.MATCH, of.name, who)
+    acl_filter = AclFilter(principal=parsed_principal)
+    if parsed_resource is not None:
+        acl_filter = AclFilter(
+            parsed_resource.type, PatternType.MATCH, parsed_resource.name, parsed_principal
+        )
     with common.admin(bootstrap) as admin:
-        entries = admin.describe_acls(replace(wanted, permission=_permission(allowing, denying)))
+        entries = admin.describe_acls(
+            replace(acl_filter, permission=_permission(allowing, denying))
+        )
     if json_output:
-        print_json([as_json(one) for one in entries])
+        print_json([as_json(entry) for entry in entries])
     elif entries:
-        entries.sort(key=lambda one: (one.principal, one.resource, one.name, one.operation))
+        entries.sort(
+            key=lambda entry: (entry.principal, entry.resource, entry.name, entry.operation)
+        )
         print_table(
             ["Principal", "Permission", "Operation", "Resource", "Pattern", "Host"],
             [
                 [
-                    one.principal,
-                    as_json(one)["permission"],
-                    as_json(one)["operation"],
-                    str(Resource(one.resource, one.name)),
-                    as_json(one)["pattern"],
-                    one.host,
+                    entry.principal,
+                    as_json(entry)["permission"],
+                    as_json(entry)["operation"],
+                    str(Resource(entry.resource, entry.name)),
+                    as_json(entry)["pattern"],
+                    entry.host,
                 ]
-                for one in entries
+                for entry in entries
             ],
         )
     else:
@@ -240,23 +246,29 @@ def remove(
     if not resources and (operations != ANY or principal == ANY or prefix):
         raise typer.BadParameter("name the resources, such as topic:orders")
     try:
-        chosen = [parse_resource(text) for text in resources or ()]
-        wanted = filters(principal, operations, chosen, host or [], prefix=prefix)
+        parsed_resources = [parse_resource(text) for text in resources or ()]
+        acl_filters = filters(principal, operations, parsed_resources, host or [], prefix=prefix)
     except ValueError as error:
         raise typer.BadParameter(str(error)) from None
     permission = _permission(allowing, denying)
-    wanted = [replace(selection, permission=permission) for selection in wanted]
+    acl_filters = [replace(selection, permission=permission) for selection in acl_filters]
     with common.admin(bootstrap) as admin:
         if execute:
-            found = admin.delete_acls(wanted)
+            matches = admin.delete_acls(acl_filters)
         else:
-            found = [one for one in admin.describe_acls() if any(f.matches(one) for f in wanted)]
-    if not found:
+            matches = [
+                entry
+                for entry in admin.describe_acls()
+                if any(f.matches(entry) for f in acl_filters)
+            ]
+    if not matches:
         raise ConfigError("no entry matches; 'ottla acl list' shows all")
     if json_output:
-        print_json({"removed" if execute else "would_remove": [as_json(one) for one in found]})
-    for one in () if json_output else found:
-        say(f"{'Removed' if execute else 'Would remove'}: {visible(command(one))}")
+        print_json(
+            {"removed" if execute else "would_remove": [as_json(entry) for entry in matches]}
+        )
+    for entry in () if json_output else matches:
+        say(f"{'Removed' if execute else 'Would remove'}: {visible(command(entry))}")
 
 
 @app.command(name="test")
@@ -300,37 +312,37 @@ def decide(
     from ottla.core.security.acls import GROUP_PREFIX, AclPermission
     from ottla.core.security.authorization import Decision, Rule
 
-    asked = each_operation(
+    requests = each_operation(
         _entries(AclPermission.ALLOW, principal, operations, resources, [host], prefix=False)
     )
     with common.admin(bootstrap) as admin:
         rules = _rules(admin)
-        kind, _, name = asked[0].principal.partition(":")
+        kind, _, name = requests[0].principal.partition(":")
         accounts = admin.describe_accounts([name]) if kind == "User" else []
-    groups = {one.removeprefix(GROUP_PREFIX) for one in token_groups or ()}
-    groups.update(*(one.groups for one in accounts))
-    if any(one.is_cut_off for one in accounts):
-        decisions = [(one, Decision(False, Rule.CUT_OFF)) for one in asked]
+    groups = {group.removeprefix(GROUP_PREFIX) for group in token_groups or ()}
+    groups.update(*(account.groups for account in accounts))
+    if any(account.is_cut_off for account in accounts):
+        decisions = [(request, Decision(False, Rule.CUT_OFF)) for request in requests]
     else:
-        decisions = [(one, _decide(rules, one, groups)) for one in asked]
+        decisions = [(request, _decide(rules, request, groups)) for request in requests]
     if json_output:
         print_json(
             [
                 {
-                    **as_json(one),
+                    **as_json(request),
                     "permission": "allow" if decision.is_allowed else "deny",
                     "rule": decision.rule.name.lower().replace("_", "-"),
                     "entry": None if decision.acl is None else as_json(decision.acl),
                     "group": decision.group,
                 }
-                for one, decision in decisions
+                for request, decision in decisions
             ]
         )
     else:
-        for one, decision in decisions:
+        for request, decision in decisions:
             result = "allowed" if decision.is_allowed else "denied"
             reason = decision.reason if decision.acl is None else command(decision.acl)
-            say(visible(f"{result}: {question(one)} ({reason})"))
+            say(visible(f"{result}: {question(request)} ({reason})"))
         if rules is not None and kind == "User":
             _note_other_groups(rules, decisions, groups)
     if not all(decision.is_allowed for _, decision in decisions):
@@ -353,15 +365,18 @@ def _note_other_groups(
     from ottla.core.security.authorization import Rule
 
     for verb, is_allowed in (("deny", True), ("allow", False)):
-        asked = [
-            one
-            for one, decision in decisions
+        requests = [
+            request
+            for request, decision in decisions
             if decision.is_allowed == is_allowed and decision.rule is not Rule.CUT_OFF
         ]
         others = [
             f"'{group}'"
             for group in sorted(rules.named_groups() - groups)
-            if any(_decide(rules, one, groups | {group}).is_allowed != is_allowed for one in asked)
+            if any(
+                _decide(rules, request, groups | {group}).is_allowed != is_allowed
+                for request in requests
+            )
         ]
         if others:
             names = ", ".join(others[:GROUPS_SHOWN_MAX])
@@ -394,24 +409,24 @@ def _rules(admin: Admin) -> AccessRules | None:
     settings = {entry.name: entry.value or "" for entry in entries}
     return AccessRules(
         acls,
-        super_users=[one.strip() for one in settings.get("super.users", "").split(";")],
+        super_users=[user.strip() for user in settings.get("super.users", "").split(";")],
         allow_if_no_acl=settings.get("allow.everyone.if.no.acl.found") == "true",
     )
 
 
-def _decide(rules: AccessRules | None, asked: Acl, groups: Collection[str]) -> Decision:
+def _decide(rules: AccessRules | None, request: Acl, groups: Collection[str]) -> Decision:
     from ottla.core.security.acls import CLUSTER_NAME, Operation, ResourceType
     from ottla.core.security.authorization import Decision, Rule
 
     if rules is None:
         return Decision(True, Rule.NO_AUTHORIZER)
-    client = rules.client(asked.principal, asked.host, groups)
-    if asked.operation is Operation.CREATE and asked.resource is ResourceType.TOPIC:
+    client = rules.client(request.principal, request.host, groups)
+    if request.operation is Operation.CREATE and request.resource is ResourceType.TOPIC:
         # A client that may create in the cluster may create every topic.
         decision = client.decide(Operation.CREATE, ResourceType.CLUSTER, CLUSTER_NAME)
         if decision.is_allowed:
             return decision
-    return client.decide(asked.operation, asked.resource, asked.name)
+    return client.decide(request.operation, request.resource, request.name)
 
 
 def _entries(
@@ -452,6 +467,6 @@ def _add(acls: list[Acl], execute: bool, bootstrap: str | None, json_output: boo
         with common.admin(bootstrap) as admin:
             admin.create_acls(acls)
     if json_output:
-        print_json({"added" if execute else "would_add": [as_json(one) for one in acls]})
-    for one in () if json_output else acls:
-        say(f"{'Added' if execute else 'Would add'}: {command(one)}")
+        print_json({"added" if execute else "would_add": [as_json(entry) for entry in acls]})
+    for entry in () if json_output else acls:
+        say(f"{'Added' if execute else 'Would add'}: {command(entry)}")

@@ -91,7 +91,7 @@ def create(
     execute = is_executed(dry_run, execute, by_default=True)
     nodes = [_parse(parse_node, text, "--node") for text in node or ()]
     clients = [_parse(parse_client, text, "--client") for text in client or ()]
-    if name := first_duplicate([*(one.names[0] for one in nodes), *clients]):
+    if name := first_duplicate([*(names.names[0] for names in nodes), *clients]):
         raise typer.BadParameter(f"the name {name} is given twice")
     folder = _folder(out)
     from ottla.core.certificates.issuing import create as create_certificates
@@ -112,7 +112,7 @@ def create(
         valid=timedelta(days=days),
         authority_valid=timedelta(days=authority_days),
     )
-    settings = {one.names[0]: node_settings(folder.path, one) for one in nodes}
+    settings = {names.names[0]: node_settings(folder.path, names) for names in nodes}
     properties = {name: client_properties(folder.path, name) for name in clients}
     if json_output:
         print_json({"created": created, "nodes": settings, "clients": properties})
@@ -223,20 +223,20 @@ def list_(
     folder = _folder(out)
     from ottla.core.certificates.issuing import certificates
 
-    found = certificates(folder)
+    entries = certificates(folder)
     if names_only:
-        print_names((one.name for one in found), json_output=json_output)
+        print_names((entry.name for entry in entries), json_output=json_output)
         return
     if json_output:
         print_json(
             [
                 {
-                    "name": one.name,
-                    "kind": one.kind,
-                    "expires": one.expires.isoformat(),
-                    "names": one.names,
+                    "name": entry.name,
+                    "kind": entry.kind,
+                    "expires": entry.expires.isoformat(),
+                    "names": entry.names,
                 }
-                for one in found
+                for entry in entries
             ]
         )
         return
@@ -245,13 +245,13 @@ def list_(
         ["Name", "Kind", "Valid until", "#Days left", "Valid for"],
         [
             [
-                one.name,
-                one.kind,
-                f"{one.expires:%Y-%m-%d}",
-                str(max(0, (one.expires - now).days)) if one.expires > now else "expired",
-                ", ".join(one.names),
+                entry.name,
+                entry.kind,
+                f"{entry.expires:%Y-%m-%d}",
+                str(max(0, (entry.expires - now).days)) if entry.expires > now else "expired",
+                ", ".join(entry.names),
             ]
-            for one in found
+            for entry in entries
         ],
     )
 

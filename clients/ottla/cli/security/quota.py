@@ -72,16 +72,21 @@ def describe(
     """
     entity = _entity(user, any_user, client, any_client, ip, any_ip)
     with common.admin(bootstrap) as admin:
-        found = admin.describe_quotas(entity)
+        quotas = admin.describe_quotas(entity)
     if json_output:
-        print_json([{"entity": dict(one.names), "quotas": values} for one, values in found])
-    elif found:
-        columns = _columns([one for one, _ in found])
+        print_json(
+            [
+                {"entity": dict(quota_entity.names), "quotas": values}
+                for quota_entity, values in quotas
+            ]
+        )
+    elif quotas:
+        columns = _columns([quota_entity for quota_entity, _ in quotas])
         print_table(
             [*columns.values(), "Quota", "#Limit"],
             [
-                [*(_name(one, kind) for kind in columns), key, f"{value:.15g}"]
-                for one, values in found
+                [*(_name(quota_entity, kind) for kind in columns), key, f"{value:.15g}"]
+                for quota_entity, values in quotas
                 for key, value in values.items()
             ],
         )
@@ -113,10 +118,10 @@ def set_(
 
       ottla quota set connection_creation_rate=20 --any-ip
     """
-    wanted = dict(_change(text) for text in changes)
+    limits = dict(_change(text) for text in changes)
     entity = _entity(user, any_user, client, any_client, ip, any_ip)
     execute = is_executed(dry_run, execute, by_default=True)
-    _alter(entity, wanted, execute, bootstrap, json_output)
+    _alter(entity, limits, execute, bootstrap, json_output)
 
 
 @app.command()
@@ -139,10 +144,10 @@ def unset(
 
       ottla quota unset producer_byte_rate --client reports
     """
-    wanted: dict[str, float | None] = dict.fromkeys(keys)
+    limits: dict[str, float | None] = dict.fromkeys(keys)
     entity = _entity(user, any_user, client, any_client, ip, any_ip)
     execute = is_executed(dry_run, execute, by_default=True)
-    _alter(entity, wanted, execute, bootstrap, json_output)
+    _alter(entity, limits, execute, bootstrap, json_output)
 
 
 def _alter(

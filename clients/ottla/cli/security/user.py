@@ -122,7 +122,7 @@ def add(
             f"warning: 'User:' is part of this name: the user logs in as {name}, and its rights "
             f"are those of User:{name}. You probably mean {name.removeprefix('User:')}."
         )
-    for old in (key for one in before for key in one.iterations if key not in mechanisms):
+    for old in (key for existing in before for key in existing.iterations if key not in mechanisms):
         note(f"{name} {'loses' if execute else 'would lose'} the password for {old.sasl_name}.")
     for account in accounts:
         if account.is_cut_off:
@@ -130,11 +130,16 @@ def add(
         if account.groups and not exists:
             note(f"{name} is in groups already: {', '.join(account.groups)}.")
     if json_output:
-        shown = {"password": password} if generate and execute else {}
-        names = [one.sasl_name for one in mechanisms]
+        password_field = {"password": password} if generate and execute else {}
+        names = [scram.sasl_name for scram in mechanisms]
         result = "changed" if exists else "added"
         print_json(
-            {"user": name, "result": result if execute else None, "mechanisms": names, **shown}
+            {
+                "user": name,
+                "result": result if execute else None,
+                "mechanisms": names,
+                **password_field,
+            }
         )
         return
     if not execute:
@@ -160,37 +165,41 @@ def list_users(
     from ottla.core.security.accounts import Account
 
     with common.admin(bootstrap) as admin:
-        passwords = {one.name: one.iterations for one in admin.describe_users()}
-        accounts = {one.name: one for one in admin.describe_accounts()}
-    accounts = {name: one for name, one in accounts.items() if one.groups or one.is_cut_off}
-    found = [
+        passwords = {user.name: user.iterations for user in admin.describe_users()}
+        accounts = {account.name: account for account in admin.describe_accounts()}
+    accounts = {
+        name: account for name, account in accounts.items() if account.groups or account.is_cut_off
+    }
+    users = [
         replace(accounts.get(name, Account(name)), iterations=passwords.get(name, {}))
         for name in sorted({*passwords, *accounts})
     ]
     if names_only:
-        print_names((one.name for one in found), json_output=json_output)
+        print_names((account.name for account in users), json_output=json_output)
         return
     if json_output:
         print_json(
             [
                 {
-                    "user": one.name,
-                    "mechanisms": {key.sasl_name: count for key, count in one.iterations.items()},
-                    "groups": list(one.groups),
-                    "cut_off": one.is_cut_off,
+                    "user": account.name,
+                    "mechanisms": {
+                        key.sasl_name: count for key, count in account.iterations.items()
+                    },
+                    "groups": list(account.groups),
+                    "cut_off": account.is_cut_off,
                 }
-                for one in found
+                for account in users
             ]
         )
-    elif found:
+    elif users:
         rows = [
             [
-                one.name,
-                ", ".join(key.sasl_name for key in one.iterations) or "-",
-                ", ".join(one.groups) or "-",
-                "cut off" if one.is_cut_off else "active",
+                account.name,
+                ", ".join(key.sasl_name for key in account.iterations) or "-",
+                ", ".join(account.groups) or "-",
+                "cut off" if account.is_cut_off else "active",
             ]
-            for one in found
+            for account in users
         ]
         columns = 4 if accounts else 2
         titles = ["User", "Mechanisms", "Groups", "State"]
@@ -223,13 +232,13 @@ def remove(
     target = find_target(bootstrap)
     with common.admin(target) as admin:
         names = [_user_name(admin, name) for name in names]
-        known = {one.name for one in admin.describe_users(names)}
+        known = {user.name for user in admin.describe_users(names)}
         if missing := [name for name in names if name not in known]:
             raise ConfigError(f"there is no user '{missing[0]}'; 'ottla user list' shows all")
-        for one in admin.describe_accounts(names):
-            if one.groups:
-                hint = _hint("leave", one.name, *one.groups)
-                note(f"{one.name} stays in its groups; {hint} takes it out.")
+        for account in admin.describe_accounts(names):
+            if account.groups:
+                hint = _hint("leave", account.name, *account.groups)
+                note(f"{account.name} stays in its groups; {hint} takes it out.")
         risks = _lockout(admin, removed=names)
         if target.security and target.security.user in names:
             risks.append(f"You are logged in as {target.security.user}, and lose your password.")
@@ -275,19 +284,19 @@ def change_password(
     name, current = (security.user, security.password) if security else (None, None)
     if not name or not current:
         raise ConfigError("log in with your current password: ottla --user NAME user password")
-    shown = {}
+    password_field = {}
     with common.admin(target) as admin:
         admin.describe_accounts([name])  # a wrong login fails before the question
         if execute:
             password = _new_password(name, new_password_file, generate=generate)
             _warn_if_unusual(password)
             admin.change_password(name, current, password)
-            shown = {"password": password} if generate else {}
+            password_field = {"password": password} if generate else {}
     if json_output:
-        print_json({"user": name, "result": "changed" if execute else None, **shown})
+        print_json({"user": name, "result": "changed" if execute else None, **password_field})
         return
     say(f"Changed the password of {name}." if execute else f"The password of {name} would change.")
-    if shown:
+    if password_field:
         say(f"Password: {password}")
     if execute:
         suggest("Put it into the files and programs that have the old one.")
@@ -346,22 +355,24 @@ def _alter_groups(
 ) -> None:
     from ottla.client.administration.accounts import alter_groups
 
-    named = {one.removeprefix("Group:") for one in groups}
+    group_names = {group.removeprefix("Group:") for group in groups}
     with common.admin(bootstrap) as admin:
         account = _account(admin, name)
         name = account.name
         _warn_if_unknown(admin, account)
         if not joins:
-            risks = _lockout(admin, leaver=name, left=named)
+            risks = _lockout(admin, leaver=name, left=group_names)
             _warn_or_ask(risks, f"Take {name} out", asks=execute and must_ask(yes))
-        if not joins and (unknown := sorted(named.difference(account.groups))):
+        if not joins and (unknown := sorted(group_names.difference(account.groups))):
             note(f"warning: {name} was not in {', '.join(unknown)}.")
-        if joins and (listed := sorted(one for one in named if "," in one)):
-            note(f"warning: '{listed[0]}' is one group; separate several groups with spaces.")
+        if joins and (with_comma := sorted(group for group in group_names if "," in group)):
+            note(f"warning: '{with_comma[0]}' is one group; separate several groups with spaces.")
         if execute:
-            added, removed = (named, ()) if joins else ((), named)
+            added, removed = (group_names, ()) if joins else ((), group_names)
             _check_confirmed(admin, alter_groups(admin.cluster, name, added, removed))
-    after = sorted(named.union(account.groups) if joins else set(account.groups) - named)
+    after = sorted(
+        group_names.union(account.groups) if joins else set(account.groups) - group_names
+    )
     if json_output:
         print_json({"user": name, "groups": after, "changed": execute})
     else:
@@ -439,7 +450,7 @@ def readmit(
     execute = is_executed(dry_run, execute, by_default=True)
     with common.admin(bootstrap) as admin:
         name = _user_name(admin, name)
-        was_cut_off = any(one.is_cut_off for one in admin.describe_accounts([name]))
+        was_cut_off = any(account.is_cut_off for account in admin.describe_accounts([name]))
         if execute:
             _check_confirmed(admin, set_cut_off(admin.cluster, name, is_cut_off=False))
     if json_output:
@@ -456,7 +467,7 @@ def _check_confirmed(admin: Admin, unconfirmed: list[int]) -> None:
         return
     brokers = ", ".join(map(str, unconfirmed))
     sentence = f"the change is stored, but these brokers have not confirmed it: {brokers}"
-    if any(one.broker_id in unconfirmed for one in admin.describe_cluster().brokers):
+    if any(broker.broker_id in unconfirmed for broker in admin.describe_cluster().brokers):
         raise OttlaError(f"{sentence}; run this command again")
     note(f"warning: {sentence}. They are stopped or fenced, and apply it when they return.")
 
@@ -467,7 +478,7 @@ def _user_name(admin: Admin, text: str) -> str:
     if short == text:
         return text
     if admin.describe_users([text]) or any(
-        one.groups or one.is_cut_off for one in admin.describe_accounts([text])
+        account.groups or account.is_cut_off for account in admin.describe_accounts([text])
     ):
         note(f"warning: this applies to the user with the name '{text}', not to '{short}'.")
         return text
@@ -475,10 +486,10 @@ def _user_name(admin: Admin, text: str) -> str:
 
 
 def _account(admin: Admin, text: str) -> Account:
-    found = admin.describe_accounts([_user_name(admin, text)])
-    if not found:
+    accounts = admin.describe_accounts([_user_name(admin, text)])
+    if not accounts:
         raise ConfigError("groups of users and cut-offs need Ottla 0.3 or later")
-    return found[0]
+    return accounts[0]
 
 
 def _warn_if_unknown(admin: Admin, account: Account) -> None:
@@ -530,17 +541,27 @@ def _lockout(
     admin: Admin, *, removed: Collection[str] = (), leaver: str = "", left: Collection[str] = ()
 ) -> list[str]:
     """Return a warning if the change leaves no super user who can log in with a password."""
-    supers = {one.strip() for one in _broker_settings(admin).get("super.users", "").split(";")}
-    if not any(supers):
+    super_users = {
+        principal.strip() for principal in _broker_settings(admin).get("super.users", "").split(";")
+    }
+    if not any(super_users):
         return []
-    accounts = {one.name: one for one in admin.describe_accounts()}
+    accounts = {account.name: account for account in admin.describe_accounts()}
 
     def is_super(name: str, without: Collection[str] = ()) -> bool:
         account = accounts.get(name)
-        groups = [f"Group:{one}" for one in account.groups if one not in without] if account else []
-        return not (account and account.is_cut_off) and bool(supers & {f"User:{name}", *groups})
+        groups = (
+            [f"Group:{group}" for group in account.groups if group not in without]
+            if account
+            else []
+        )
+        return not (account and account.is_cut_off) and bool(
+            super_users & {f"User:{name}", *groups}
+        )
 
-    before = [one.name for one in admin.describe_users() if is_super(one.name)]
+    before = [
+        description.name for description in admin.describe_users() if is_super(description.name)
+    ]
     if not before:
         return []
     for user in before:
@@ -560,8 +581,8 @@ def _warn_or_ask(risks: list[str], action: str, *, asks: bool) -> None:
 
 def _hint(verb: str, *names: str) -> str:
     """Return a command to suggest, in single quotes. Names in it therefore get double quotes."""
-    words = [one if shlex.quote(one) == one else f'"{one}"' for one in names]
-    if any(one.startswith("-") or not set(one).isdisjoint("'\"$`\\!\n") for one in names):
+    words = [name if shlex.quote(name) == name else f'"{name}"' for name in names]
+    if any(name.startswith("-") or not set(name).isdisjoint("'\"$`\\!\n") for name in names):
         words = ["USER", "GROUP"][: len(names)]
     return f"'ottla user {verb} {' '.join(words)}'"
 
@@ -569,10 +590,10 @@ def _hint(verb: str, *names: str) -> str:
 def _mechanism(text: str) -> ScramMechanism:
     from ottla.core.security.scram import ScramMechanism
 
-    for one in ScramMechanism:
-        if one.sasl_name == text.upper():
-            return one
-    known = " or ".join(one.sasl_name for one in ScramMechanism)
+    for mechanism in ScramMechanism:
+        if mechanism.sasl_name == text.upper():
+            return mechanism
+    known = " or ".join(mechanism.sasl_name for mechanism in ScramMechanism)
     raise typer.BadParameter(f"expected {known}, not '{text}'", param_hint="--mechanism")
 
 

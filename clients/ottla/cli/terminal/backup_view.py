@@ -31,6 +31,7 @@ def moment(timestamp_ms: int) -> str:
 
 
 def counted(count: int, noun: str) -> str:
+    """Return a number with its noun, such as "1 topic" or "1,000 topics"."""
     return f"{count:,} {noun}{'' if count == 1 else 's'}"
 
 
@@ -39,15 +40,15 @@ def print_status(status: BackupStatus, restores: Sequence[TopicProgress]) -> Non
     if (point := status.latest_point) is not None:
         age_ms = max(status.timestamp_ms - point.timestamp_ms, 0)
         latest = f"{moment(point.timestamp_ms)}, {_duration(age_ms)} ago"
-    kept = f"{status.point_count:,}"
+    points_text = f"{status.point_count:,}"
     if status.oldest_point is not None:
-        kept += f", since {moment(status.oldest_point.timestamp_ms)}"
+        points_text += f", since {moment(status.oldest_point.timestamp_ms)}"
     if status.retention_ms >= 0:
-        kept += f"; those without a name expire after {_duration(status.retention_ms)}"
+        points_text += f"; those without a name expire after {_duration(status.retention_ms)}"
     say(f"archive         {status.url}")
     say(f"cluster         {status.cluster_id}")
     say(f"latest point    {latest} (ottla.archive.lag.max.ms: {_duration(status.lag_ms_max)})")
-    say(f"restore points  {kept}")
+    say(f"restore points  {points_text}")
     if status.expired_points:
         say(f"expired points  {len(status.expired_points):,} can still be undeleted")
     say(f"topics          {status.topic_count:,} backed up, {status.tiered_topic_count:,} tiered")
@@ -59,7 +60,9 @@ def print_status(status: BackupStatus, restores: Sequence[TopicProgress]) -> Non
     for sentence in status.notes:
         say(sentence)
     if restores:
-        print_table(("restored topic", "state"), [(one.name, _state(one)) for one in restores])
+        print_table(
+            ("restored topic", "state"), [(restore.name, _state(restore)) for restore in restores]
+        )
         suggest("Their retention is suspended until you run 'ottla backup release'.")
     for problem in status.problems:
         say(f"problem: {problem}")
@@ -68,8 +71,8 @@ def print_status(status: BackupStatus, restores: Sequence[TopicProgress]) -> Non
 def _state(topic: TopicProgress) -> str:
     if topic.is_finished:
         return "serves"
-    done = f"{bytes_text(topic.downloaded_bytes)} of {bytes_text(topic.total_bytes)} downloaded"
-    return done if topic.error is None else f"{done}; {topic.error}"
+    progress = f"{bytes_text(topic.downloaded_bytes)} of {bytes_text(topic.total_bytes)} downloaded"
+    return progress if topic.error is None else f"{progress}; {topic.error}"
 
 
 def expiry_text(expired: Expired | None) -> str:
@@ -100,15 +103,15 @@ def print_points(points: Sequence[RestorePoint], *, shows_all: bool) -> None:
         return
     shown: list[RestorePoint] = []
     for _, group in groupby(points, lambda point: point.cluster_id):
-        own = list(group)
-        complete = [point for point in own if not point.lacks][-1:]
+        cluster_points = list(group)
+        complete = [point for point in cluster_points if not point.lacks][-1:]
         shown += [
             point
-            for number, point in enumerate(own)
+            for number, point in enumerate(cluster_points)
             if shows_all
             or point.name
             or point in complete
-            or not 0 < number < len(own) - NEWEST_SHOWN
+            or not 0 < number < len(cluster_points) - NEWEST_SHOWN
         ]
     columns = 5 if any(point.lacks for point in shown) else 4
     print_table(
@@ -129,13 +132,15 @@ def print_plan(plan: RestorePlan) -> None:
         ("topic", "#partitions", "#replicas", "#size", "records"),
         [
             (
-                one.name if one.name == one.source_name else f"{one.source_name} as {one.name}",
-                str(one.partition_count),
-                str(one.replication_factor),
-                bytes_text(one.records_bytes),
-                "downloaded" if one.is_download else "read from the archive",
+                topic.name
+                if topic.name == topic.source_name
+                else f"{topic.source_name} as {topic.name}",
+                str(topic.partition_count),
+                str(topic.replication_factor),
+                bytes_text(topic.records_bytes),
+                "downloaded" if topic.is_download else "read from the archive",
             )
-            for one in plan.topics
+            for topic in plan.topics
         ],
     )
     for sentence in plan.notes:

@@ -22,8 +22,10 @@ _NAMES_WIDTH_MAX = 30
 
 class Command(TyperCommand):
     def collect_usage_pieces(self, ctx: Any) -> list[str]:
-        arguments = [one for one in self.params if one.param_type_name == "argument"]
-        return ["[OPTIONS]", *(_argument(self, one) for one in arguments)]
+        arguments = [
+            parameter for parameter in self.params if parameter.param_type_name == "argument"
+        ]
+        return ["[OPTIONS]", *(_argument(self, argument) for argument in arguments)]
 
     def format_help(self, ctx: Any, formatter: Any) -> None:
         _print_help(self, ctx)
@@ -92,14 +94,16 @@ def _print_help(command: Any, context: Any) -> None:
             lines += ["", textwrap.fill(" ".join(paragraph.split()), width, break_on_hyphens=False)]
     sections = _sections(command, context)
     lengths = [len(name) for rows in sections.values() for name, _ in rows]
-    indent = " " * (max((one for one in lengths if one <= _NAMES_WIDTH_MAX), default=0) + 4)
+    indent = " " * (
+        max((length for length in lengths if length <= _NAMES_WIDTH_MAX), default=0) + 4
+    )
     for title, rows in sections.items():
         lines += ["", f"{title}:"]
         for name, text in rows:
             wrapped = textwrap.wrap(text, width - len(indent), break_on_hyphens=False)
             if wrapped and len(name) <= _NAMES_WIDTH_MAX:
                 name = name.ljust(len(indent) - 2) + wrapped.pop(0)
-            lines += [f"  {name}", *(indent + one for one in wrapped)]
+            lines += [f"  {name}", *(indent + line for line in wrapped)]
     say("\n".join(lines))
 
 
@@ -110,20 +114,26 @@ def _sections(command: Any, context: Any) -> dict[str, list[tuple[str, str]]]:
     """
     sections: dict[str, list[tuple[str, str]]] = defaultdict(list)
     for name in command.list_commands(context) if isinstance(command, TyperGroup) else []:
-        inner = command.get_command(context, name)
-        if not inner.hidden:
-            title = _panel(inner, "Further commands" if context.parent is None else "Commands")
-            summary = (inner.help or "").strip().partition("\n\n")[0]
+        subcommand = command.get_command(context, name)
+        if not subcommand.hidden:
+            title = _panel(subcommand, "Further commands" if context.parent is None else "Commands")
+            summary = (subcommand.help or "").strip().partition("\n\n")[0]
             sections[title].append((name, " ".join(summary.split())))
-    visible = [one for one in command.get_params(context) if not getattr(one, "hidden", False)]
-    for one in visible:
-        if one.param_type_name == "argument":
-            sections["Arguments"].append((_argument(command, one), meaning(one)))
-    for one in sorted(visible, key=lambda one: _panel(one, "") != ""):
-        if one.param_type_name == "option":
-            names = ", ".join([*one.opts, *one.secondary_opts])
-            value = "" if one.is_flag else f" {value_name(command, one)}"
-            sections[_panel(one, "Options")].append((names + value, meaning(one).replace("`", "")))
+    visible = [
+        parameter
+        for parameter in command.get_params(context)
+        if not getattr(parameter, "hidden", False)
+    ]
+    for parameter in visible:
+        if parameter.param_type_name == "argument":
+            sections["Arguments"].append((_argument(command, parameter), meaning(parameter)))
+    for parameter in sorted(visible, key=lambda parameter: _panel(parameter, "") != ""):
+        if parameter.param_type_name == "option":
+            names = ", ".join([*parameter.opts, *parameter.secondary_opts])
+            value = "" if parameter.is_flag else f" {value_name(command, parameter)}"
+            sections[_panel(parameter, "Options")].append(
+                (names + value, meaning(parameter).replace("`", ""))
+            )
     return sections
 
 

@@ -1,4 +1,4 @@
-"""The commands that Ottla suggests lead to the cluster that the user is working with.
+"""Adds the options that select the user's cluster to the commands that Ottla suggests.
 
 After ``ottla topic delete orders --cluster staging``, the hint is ``ottla topic undelete orders
 --cluster staging``. Without the option, it would change another cluster, or find none.
@@ -46,7 +46,7 @@ def command(*words: str) -> str:
 
 def with_cluster(text: str) -> str:
     """Add the options that chose the cluster to each 'ottla …' in a sentence."""
-    return _HINT.sub(lambda found: _with_cluster(found[0]), text)
+    return _HINT.sub(lambda match: _with_cluster(match[0]), text)
 
 
 def shell_setup(data: Path) -> list[str]:

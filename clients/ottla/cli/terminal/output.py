@@ -39,8 +39,14 @@ def visible(text: str, keep: str = "") -> str:
     """
 
     def escaped(found: re.Match[str]) -> str:
-        one = found[0]
-        return one if one in keep else ascii(one)[1:-1] if one < " " else f"\\u{ord(one):04x}"
+        character = found[0]
+        return (
+            character
+            if character in keep
+            else ascii(character)[1:-1]
+            if character < " "
+            else f"\\u{ord(character):04x}"
+        )
 
     return _CONTROL.sub(escaped, text)
 
@@ -86,8 +92,7 @@ def print_json(value: Any) -> None:
 
 
 def print_table(columns: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
-    """Print a table. Columns whose name begins with '#' have numbers and are aligned to the
-    right."""
+    """Print a table. A column whose name begins with '#' is numeric, and is right-aligned."""
     from rich import box
     from rich.cells import cell_len
     from rich.console import Console
@@ -96,19 +101,19 @@ def print_table(columns: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
 
     table = Table(box=box.SIMPLE_HEAD, pad_edge=False)
     rows = [[visible(cell) for cell in row] for row in rows]
-    least = 0
+    min_width = 0
     for index, name in enumerate(columns):
-        right = name.startswith("#")
+        is_numeric = name.startswith("#")
         cells = [name.lstrip("#"), *(row[index] for row in rows)]
-        words = cells if right else " ".join(cells).split()
+        words = cells if is_numeric else " ".join(cells).split()
         longest = max(map(cell_len, words), default=0)
         table.add_column(
             name.lstrip("#"),
-            justify="right" if right else "left",
-            no_wrap=right,
+            justify="right" if is_numeric else "left",
+            no_wrap=is_numeric,
             min_width=longest,
         )
-        least += longest + _COLUMN_EDGE
+        min_width += longest + _COLUMN_EDGE
     for row in rows:
         # Cells are data: brackets in them are not markup.
         table.add_row(*(Text(cell) for cell in row))
@@ -116,7 +121,7 @@ def print_table(columns: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
     if console.is_terminal:
         # Sentences are wrapped. Words that do not fit make longer lines, which the terminal folds:
         # no id, address or port is cut off.
-        console = Console(width=max(console.width, least))
+        console = Console(width=max(console.width, min_width))
     else:
         # A pipe has no width: cutting cells to 80 columns would lose what a script looks for.
         console = Console(width=Console(width=_WIDTH_MAX).measure(table).maximum)

@@ -17,6 +17,7 @@ _BAR: Final = 30
 
 
 def bar(share: float) -> str:
+    """Return a progress bar for a share from 0 to 1."""
     filled = round(share * _BAR)
     return f"[{'#' * filled}{'.' * (_BAR - filled)}] {share:4.0%}"
 

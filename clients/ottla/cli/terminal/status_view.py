@@ -106,7 +106,7 @@ class _Column(NamedTuple):
     """The order in which columns are left out of a narrow table. A column with 0 always stays."""
 
 
-def _brokers_table(seen: ClusterStatus) -> _Fitting:
+def _brokers_table(status: ClusterStatus) -> _Fitting:
     columns = (
         _Column("id", right=True),
         _Column("broker", folds=True),
@@ -117,7 +117,7 @@ def _brokers_table(seen: ClusterStatus) -> _Fitting:
         _Column("behind", right=True, left_out=4),
     )
     rows = []
-    for row in seen.brokers:
+    for row in status.brokers:
         colour = "green" if row.state == "up" else "red"
         rows.append(
             (
@@ -135,7 +135,7 @@ def _brokers_table(seen: ClusterStatus) -> _Fitting:
     return _Fitting(columns, rows)
 
 
-def _topics_table(seen: ClusterStatus, rates: Mapping[str, float]) -> _Fitting:
+def _topics_table(status: ClusterStatus, rates: Mapping[str, float]) -> _Fitting:
     columns = (
         _Column("topic", folds=True),
         _Column("partitions", right=True, left_out=2),
@@ -146,7 +146,7 @@ def _topics_table(seen: ClusterStatus, rates: Mapping[str, float]) -> _Fitting:
         *([_Column("records/s", right=True)] if rates else []),
     )
     rows: list[Sequence[str]] = []
-    for topic in seen.topics[:_TOPICS_SHOWN]:
+    for topic in status.topics[:_TOPICS_SHOWN]:
         replicas = sum(len(partition.replicas) for partition in topic.partitions)
         in_sync = sum(len(partition.isr) for partition in topic.partitions)
         copies = f"{in_sync}/{replicas}"
@@ -168,20 +168,20 @@ def _topics_table(seen: ClusterStatus, rates: Mapping[str, float]) -> _Fitting:
                 str(len(topic.partitions)),
                 shown + (" …" if len(leaders) > _LEADERS_SHOWN else ""),
                 copies,
-                f"{seen.records.get(topic.name, 0):,}",
+                f"{status.records.get(topic.name, 0):,}",
                 *shown_rate,
             )
         )
-    if len(seen.topics) > _TOPICS_SHOWN:
-        rows.append((f"… and {len(seen.topics) - _TOPICS_SHOWN} more ('ottla topic list')",))
+    if len(status.topics) > _TOPICS_SHOWN:
+        rows.append((f"… and {len(status.topics) - _TOPICS_SHOWN} more ('ottla topic list')",))
     return _Fitting(columns, rows)
 
 
-def _partitions_view(seen: ClusterStatus) -> list[RenderableType]:
+def _partitions_view(status: ClusterStatus) -> list[RenderableType]:
     """Return the table of all partitions, or of the unhealthy ones if there are too many."""
     from rich.text import Text
 
-    listed = [(topic.name, partition) for topic in seen.topics for partition in topic.partitions]
+    listed = [(topic.name, partition) for topic in status.topics for partition in topic.partitions]
     is_large = len(listed) > _PARTITIONS_SHOWN
     if is_large:
         offline = [entry for entry in listed if entry[1].leader_id is None]
@@ -300,14 +300,14 @@ def print_findings(out: Console, findings: Sequence[Finding]) -> None:
 
 def all_is_well(facts: ClusterFacts, *, has_risks: bool = False) -> str:
     """Return the message of `ottla doctor` for a cluster without problems."""
-    brokers = len({broker for known in facts.addresses for broker in known.brokers_seen})
+    brokers = len({broker for address in facts.addresses for broker in address.brokers_seen})
     brokers_text = "1 broker answers" if brokers == 1 else f"all {brokers} brokers answer"
     verdict = "The cluster runs, but is not safe for production" if has_risks else "All is well"
     if not facts.partitions:
         return f"{verdict}: {brokers_text}; there are no topics yet."
     count = len(facts.partitions)
-    each = "the one partition has" if count == 1 else f"each of {count} partitions has"
-    text = f"{verdict}: {brokers_text}; {each} a leader and all its replicas in sync"
+    subject = "the one partition has" if count == 1 else f"each of {count} partitions has"
+    text = f"{verdict}: {brokers_text}; {subject} a leader and all its replicas in sync"
     if facts.targets:
         moving = named("partition", [f"{topic}-{index}" for topic, index in facts.targets])
         text += f", apart from those that a move is adding to {escape(moving)}"
@@ -327,20 +327,21 @@ def escape(text: str) -> str:
 def console() -> Console:
     from rich.console import Console
 
-    found = Console(highlight=False, emoji=False)
+    default = Console(highlight=False, emoji=False)
     # A pipe has no width: a program that reads the output needs whole lines.
-    return found if found.is_terminal else Console(highlight=False, emoji=False, width=_WIDTH_MAX)
+    return (
+        default if default.is_terminal else Console(highlight=False, emoji=False, width=_WIDTH_MAX)
+    )
 
 
 @contextlib.contextmanager
 def spinner(text: str, *, quiet: bool) -> Iterator[Callable[[str], None]]:
-    """Show a spinner on a terminal, and nothing elsewhere. Yield a function that changes its
-    text."""
+    """Show a spinner if standard error is a terminal. Yield a function that changes its text."""
     from rich.console import Console
 
     console = Console(stderr=True)
     if quiet or not console.is_terminal:
         yield lambda _: None
         return
-    with console.status(text) as shown:
-        yield shown.update
+    with console.status(text) as status:
+        yield status.update
