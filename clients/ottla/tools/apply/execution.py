@@ -1,4 +1,4 @@
-"""Plans for a real cluster, lets the cluster validate the plan, and executes it."""
+"""Plans the changes that a file declares, lets the cluster validate them, and executes them."""
 
 from __future__ import annotations
 
@@ -72,7 +72,7 @@ class Applier:
 
     def validate(self, plan: Plan) -> None:
         """Raise the cluster's refusal of a topic, a replication factor, a setting or a quota."""
-        for batch in _batches([one for one in plan.steps if isinstance(one, _VALIDATED)]):
+        for batch in _batches([step for step in plan.steps if isinstance(step, _VALIDATED)]):
             self._send(batch, {}, validate_only=True)
 
     def execute(self, plan: Plan, consents: Collection[Consent] = ()) -> None:
@@ -99,7 +99,7 @@ class Applier:
         admin = self._admin
         match step := batch[0]:
             case steps.CreateTopic():
-                topics = [_new_topic(one) for one in batch if isinstance(one, steps.CreateTopic)]
+                topics = [_new_topic(item) for item in batch if isinstance(item, steps.CreateTopic)]
                 admin.create_topics(topics, validate_only=validate_only)
             case steps.ChangeSettings():
                 admin.alter_configs(step.resource, _changes(step), validate_only=validate_only)
@@ -109,26 +109,26 @@ class Applier:
             case steps.AddPartitions():
                 admin.create_partitions(step.name, step.after)
             case steps.ChangeFactor():
-                goals = [one.goal for one in batch if isinstance(one, steps.ChangeFactor)]
+                goals = [item.goal for item in batch if isinstance(item, steps.ChangeFactor)]
                 admin.set_goals(goals, rate=self._rate, validate_only=validate_only)
             case steps.DeleteTopic():
                 admin.delete_topics(
-                    [one.name for one in batch if isinstance(one, steps.DeleteTopic)]
+                    [item.name for item in batch if isinstance(item, steps.DeleteTopic)]
                 )
             case steps.AddRight():
-                admin.create_acls([one.acl for one in batch if isinstance(one, steps.AddRight)])
+                admin.create_acls([item.acl for item in batch if isinstance(item, steps.AddRight)])
             case steps.RemoveRight():
                 admin.delete_acls(
-                    [_filter(one.acl) for one in batch if isinstance(one, steps.RemoveRight)]
+                    [_filter(item.acl) for item in batch if isinstance(item, steps.RemoveRight)]
                 )
             case steps.SetPassword():
-                old = [
+                iteration_counts = [
                     count
-                    for one in admin.describe_users([step.name])
-                    for count in one.iterations.values()
+                    for user in admin.describe_users([step.name])
+                    for count in user.iterations.values()
                 ]
                 admin.set_password(
-                    step.name, step.password, iterations=max(old, default=ITERATIONS)
+                    step.name, step.password, iterations=max(iteration_counts, default=ITERATIONS)
                 )
             case steps.DeleteUser():
                 admin.delete_user(step.name)

@@ -1,4 +1,4 @@
-"""Decides whether a change of settings can cost records. Pure.
+"""Decides whether a change of settings can lose records. Pure.
 
 It compares the values in effect, so it does not matter whether the topic, a broker or the cluster
 sets them.
@@ -24,6 +24,8 @@ _SWITCHES: Final = (
 
 
 class Layers(NamedTuple):
+    """The two levels of settings that a file can change: a topic's, and the cluster's defaults."""
+
     topic: Settings
     cluster: Settings
 

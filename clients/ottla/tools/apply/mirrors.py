@@ -15,32 +15,32 @@ from ottla.tools.apply.model import Declaration, State, Topic
 
 def without_mirrored(wanted: Declaration, state: State, *, prunes: bool) -> Declaration:
     """Return the part of `wanted` that no link owns. Adds a warning for each difference left."""
-    left = replace(wanted, topics=dict(wanted.topics), warnings=[*wanted.warnings])
+    remaining = replace(wanted, topics=dict(wanted.topics), warnings=[*wanted.warnings])
     for status in state.mirrors:
-        copies = {one.name for one in status.topics if one.state != PROMOTED}
+        copies = {topic.name for topic in status.topics if topic.state != PROMOTED}
         if status.topics and not copies:
             continue
         mirror = f"the mirror '{status.link.name}'"
-        for name, topic in [*left.topics.items()]:
+        for name, topic in [*remaining.topics.items()]:
             if name in copies and name in state.topics:
-                left.topics[name], differing = _as_copied(topic, state.topics[name])
+                remaining.topics[name], differing = _as_copied(topic, state.topics[name])
                 if differing:
-                    left.warnings.append(
+                    remaining.warnings.append(
                         f"topic '{name}' follows {mirror}: change {differing} at the source"
                     )
             elif name not in state.topic_names and _selects(status.link, name):
-                del left.topics[name]
-                left.warnings.append(
+                del remaining.topics[name]
+                remaining.warnings.append(
                     f"topic '{name}' is not created, because {mirror} could then not copy it: "
                     f"create it at the source, or use {_excluding(status.link, name)}"
                 )
-        if left.schemas and copies & state.internal_topics:
-            left.schemas = {}
-            left.warnings.append(f"the schemas follow {mirror}: change them at the source")
-        if prunes and status.link.syncs_rights and "rights" in left.sections:
-            left.sections = left.sections - {"rights"}
-            left.warnings.append(f"no right is pruned while {mirror} copies rights")
-    return left
+        if remaining.schemas and copies & state.internal_topics:
+            remaining.schemas = {}
+            remaining.warnings.append(f"the schemas follow {mirror}: change them at the source")
+        if prunes and status.link.syncs_rights and "rights" in remaining.sections:
+            remaining.sections = remaining.sections - {"rights"}
+            remaining.warnings.append(f"no right is pruned while {mirror} copies rights")
+    return remaining
 
 
 def _as_copied(wanted: Topic, copy: Topic) -> tuple[Topic, str]:
@@ -64,4 +64,4 @@ def _excluding(link: Link, name: str) -> str:
 
 def _selects(link: Link, name: str) -> bool:
     is_included = any(fnmatchcase(name, pattern) for pattern in link.topics or ("*",))
-    return is_included and not any(fnmatchcase(name, one) for one in link.excluded_topics)
+    return is_included and not any(fnmatchcase(name, pattern) for pattern in link.excluded_topics)

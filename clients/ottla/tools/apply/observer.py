@@ -52,7 +52,7 @@ _NAMES_PER_REQUEST: Final = 1_000
 def observe(admin: Admin, sections: Collection[str], wanted: Declaration | None = None) -> State:
     """Read what a plan for `wanted` needs, or else everything in `sections`. Reads no schemas."""
     cluster, security = admin.describe_cluster(include_fenced=True), admin.cluster.options.security
-    live = [one.broker_id for one in cluster.brokers if not one.fenced]
+    live = [broker.broker_id for broker in cluster.brokers if not broker.fenced]
     if not live:
         raise NoClusterError("no broker is in the cluster at the moment")
     state = State(cluster.cluster_id, broker_count=len(cluster.brokers))
@@ -73,10 +73,10 @@ def observe(admin: Admin, sections: Collection[str], wanted: Declaration | None 
         state.sections.add("topics")
     if wanted and "settings" in sections:
         with _if_allowed():
-            state.undeletable_topics = {one.name for one in admin.list_deleted_topics()}
+            state.undeletable_topics = {topic.name for topic in admin.list_deleted_topics()}
     if wanted:
         with _if_allowed(), contextlib.suppress(UnsupportedApiError):
-            state.mirrors = [admin.mirror_status(one.name) for one in admin.list_mirrors()]
+            state.mirrors = [admin.mirror_status(link.name) for link in admin.list_mirrors()]
     if "consumer-groups" in sections:
         with _section(state, "consumer-groups"):
             _read_groups(admin, state, wanted)
@@ -126,42 +126,48 @@ def _managed(settings: dict[str, str], known: Collection[str]) -> dict[str, str]
 def _read_settings(admin: Admin, state: State, live: list[int]) -> None:
     def values(broker: str) -> dict[str, str]:
         entries = admin.describe_configs(ConfigResource(ResourceKind.BROKER, broker))
-        return {one.name: one.value or "" for one in entries}
+        return {entry.name: entry.value or "" for entry in entries}
 
     state.settings = _managed(values(""), RUN_TIME_BROKER_CONFIGS)
-    own = values(str(live[0]))
-    state.super_users = frozenset(map(str.strip, own.get("super.users", "").split(";")))
-    state.allow_if_no_acl = own.get("allow.everyone.if.no.acl.found") == "true"
-    state.internal_topics |= {own.get("audit.log.topic", ""), own.get("http.schemas.topic", "")}
+    broker_settings = values(str(live[0]))
+    state.super_users = frozenset(map(str.strip, broker_settings.get("super.users", "").split(";")))
+    state.allow_if_no_acl = broker_settings.get("allow.everyone.if.no.acl.found") == "true"
+    state.internal_topics |= {
+        broker_settings.get("audit.log.topic", ""),
+        broker_settings.get("http.schemas.topic", ""),
+    }
 
 
 def _read_topics(admin: Admin, state: State, named: set[str], needs_all: bool) -> None:
     # A moving partition has its old and its new replicas. A move may begin or end in between.
     targets = _move_targets(admin)
-    topics = {one.name: one for one in admin.list_topics(internal=True)}
+    topics = {topic.name: topic for topic in admin.list_topics(internal=True)}
     targets |= _move_targets(admin)
     state.topic_names = set(topics)
-    state.internal_topics |= {name for name, one in topics.items() if one.internal}
+    state.internal_topics |= {name for name, topic in topics.items() if topic.internal}
     state.forbidden_topics = _forbidden(admin, sorted(named - topics.keys()))
     needed = [name for name in topics if needs_all or name in named]
-    for name, own in describe_own_configs(admin.cluster, ResourceKind.TOPIC, needed).items():
-        if own is None:
+    for name, overrides in describe_own_configs(admin.cluster, ResourceKind.TOPIC, needed).items():
+        if overrides is None:
             state.forbidden_topics.add(name)
             continue
         sizes = [
-            targets.get((name, one.index), len(one.replicas)) for one in topics[name].partitions
+            targets.get((name, partition.index), len(partition.replicas))
+            for partition in topics[name].partitions
         ]
-        state.topics[name] = Topic(len(sizes), min(sizes), _managed(own, TOPIC_CONFIGS))
+        state.topics[name] = Topic(len(sizes), min(sizes), _managed(overrides, TOPIC_CONFIGS))
         state.factors[name] = frozenset(sizes)
     with _if_allowed():
         if named & topics.keys() and admin.has_goals():
-            active = [one.goal for one in admin.move_status().goals if one.state == "active"]
+            active = [
+                status.goal for status in admin.move_status().goals if status.state == "active"
+            ]
             state.topics_with_goals = {goal.topic for goal in active if goal.topic}
 
 
 def _move_targets(admin: Admin) -> dict[tuple[str, int], int]:
     with _if_allowed():
-        return {(one.topic, one.index): len(one.target) for one in admin.list_reassignments()}
+        return {(move.topic, move.index): len(move.target) for move in admin.list_reassignments()}
     return {}
 
 
@@ -185,7 +191,7 @@ def _read_defaults(admin: Admin, state: State, live: list[int]) -> None:
     topic = next(iter(state.topics), None)
     if topic is None and "settings" not in state.sections:
         return
-    found = []
+    distinct = []
     for broker_id in live:
         resource = ConfigResource(ResourceKind.BROKER, str(broker_id))
         if topic is not None:
@@ -200,9 +206,9 @@ def _read_defaults(admin: Admin, state: State, live: list[int]) -> None:
         defaults = BrokerDefaults(
             topic_defaults(layers["broker (dynamic)"]), topic_defaults(layers["broker"])
         )
-        if defaults not in found:
-            found.append(defaults)
-    state.defaults = found
+        if defaults not in distinct:
+            distinct.append(defaults)
+    state.defaults = distinct
 
 
 def _sees_all_topics(admin: Admin, state: State) -> bool:
@@ -219,43 +225,47 @@ def _sees_all_topics(admin: Admin, state: State) -> bool:
     ):
         return False
     hides_some = any(
-        (one.permission, one.resource) == (AclPermission.DENY, ResourceType.TOPIC)
-        and one.operation in (Operation.ALL, Operation.DESCRIBE)
-        for one in state.rights
+        (acl.permission, acl.resource) == (AclPermission.DENY, ResourceType.TOPIC)
+        and acl.operation in (Operation.ALL, Operation.DESCRIBE)
+        for acl in state.rights
     )
     # Only a right on all topics covers a random name.
     return not hides_some and not _forbidden(admin, [f"-{secrets.token_hex(8)}"])
 
 
 def _read_groups(admin: Admin, state: State, wanted: Declaration | None) -> None:
-    def listed() -> list[str]:
+    def list_groups() -> list[str]:
         request = ListConfigResourcesRequest([ResourceKind.GROUP])
-        found = admin.cluster.ask(
+        response = admin.cluster.ask(
             ApiKey.LIST_CONFIG_RESOURCES, request, ListConfigResourcesResponse
         )
-        check_code(found.error_code, "the groups with settings", None)
-        return [one.resource_name for one in found.config_resources]
+        check_code(response.error_code, "the groups with settings", None)
+        return [resource.resource_name for resource in response.config_resources]
 
     names = set(wanted.groups if wanted else ())
     with _if_allowed() if wanted else contextlib.nullcontext():
-        names.update(admin.cluster.retry("listing the groups", listed))
-    for name, own in describe_own_configs(admin.cluster, ResourceKind.GROUP, sorted(names)).items():
-        if own is None and (wanted is None or name in wanted.groups):
+        names.update(admin.cluster.retry("listing the groups", list_groups))
+    for name, overrides in describe_own_configs(
+        admin.cluster, ResourceKind.GROUP, sorted(names)
+    ).items():
+        if overrides is None and (wanted is None or name in wanted.groups):
             raise ProtocolError(ErrorCode.GROUP_AUTHORIZATION_FAILED, name)
-        if own:
-            state.groups[name] = _managed(own, GROUP_CONFIGS)
+        if overrides:
+            state.groups[name] = _managed(overrides, GROUP_CONFIGS)
 
 
 def _read_users(admin: Admin, state: State, wanted: Declaration) -> None:
     accounts = admin.describe_accounts()
-    cut_off = {one.name for one in accounts if one.is_cut_off}
+    cut_off = {account.name for account in accounts if account.is_cut_off}
     for user in admin.describe_users():
         state.users[user.name] = User()
         state.password_matches[user.name] = None
         password = wanted.users.get(user.name, User()).password
         if password is not None and user.name not in cut_off:
             state.password_matches[user.name] = _is_password(admin, user, password)
-    state.users |= {one.name: User(frozenset(one.groups)) for one in accounts if one.groups}
+    state.users |= {
+        account.name: User(frozenset(account.groups)) for account in accounts if account.groups
+    }
 
 
 def _is_password(admin: Admin, user: UserDescription, password: str) -> bool | None:
@@ -274,7 +284,7 @@ def _is_password(admin: Admin, user: UserDescription, password: str) -> bool | N
             lambda: Connection.open(cluster.control().address, options).close(),
         )
 
-    mechanisms = [one.sasl_name for one in user.iterations]
+    mechanisms = [scram.sasl_name for scram in user.iterations]
     if cluster.options.security and cluster.options.security.mechanism == "PLAIN":
         mechanisms.append("PLAIN")
     matches = None

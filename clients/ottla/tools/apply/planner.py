@@ -45,13 +45,13 @@ def make_plan(wanted: Declaration, state: State, options: Options) -> Plan:
     if refusal := file_refusal(wanted, state.cluster_id, options):
         return Plan(state.cluster_id, refusals=[refusal])
     planner = _Planner(without_mirrored(wanted, state, prunes=options.prune), state, options)
-    planner.schemas()  # first, because the registry cannot validate all of them in advance
-    planner.settings()
-    planner.topics()
-    planner.groups()
-    planner.deletions()
-    planner.quotas()
-    planner.access()  # last, because the steps above need the caller's rights
+    planner.plan_schemas()  # first, because the registry cannot validate all of them in advance
+    planner.plan_settings()
+    planner.plan_topics()
+    planner.plan_groups()
+    planner.plan_deletions()
+    planner.plan_quotas()
+    planner.plan_users_and_acls()  # last, because the steps above need the caller's rights
     return planner.plan
 
 
@@ -73,23 +73,25 @@ class _Planner:
         self._options = options
         self.plan = Plan(state.cluster_id, warnings=[*wanted.warnings])
 
-    def schemas(self) -> None:
+    def plan_schemas(self) -> None:
         for name, subject in self._wanted.schemas.items():
-            found = self._state.subjects.get(name, SubjectState())
-            self.plan.versions[name] = found.version
-            if found.refusal:
-                self.plan.refusals.append(f"subject '{name}': {found.refusal}")
-            if subject.compatibility and subject.compatibility != found.compatibility:
-                self._add(steps.SetCompatibility(name, found.compatibility, subject.compatibility))
-            if found.version is None:
+            registered = self._state.subjects.get(name, SubjectState())
+            self.plan.versions[name] = registered.version
+            if registered.refusal:
+                self.plan.refusals.append(f"subject '{name}': {registered.refusal}")
+            if subject.compatibility and subject.compatibility != registered.compatibility:
+                self._add(
+                    steps.SetCompatibility(name, registered.compatibility, subject.compatibility)
+                )
+            if registered.version is None:
                 self._add(steps.RegisterSchema(name, subject))
-            elif found.version != found.latest_version:
+            elif registered.version != registered.latest_version:
                 self.plan.warnings.append(
-                    f"subject '{name}': the file has version {found.version}, and version "
-                    f"{found.latest_version} stays the latest"
+                    f"subject '{name}': the file has version {registered.version}, and version "
+                    f"{registered.latest_version} stays the latest"
                 )
 
-    def settings(self) -> None:
+    def plan_settings(self) -> None:
         """Plan the settings of the cluster and of its topics.
 
         Each topic changes before or after the cluster's defaults, whichever order keeps its
@@ -102,14 +104,16 @@ class _Planner:
             del new[key]
         later = []
         for name, topic in state.topics.items():
-            own = wanted.topics.get(name, topic).settings
-            start, end = Layers(topic.settings, old), Layers(own, new)
+            overrides = wanted.topics.get(name, topic).settings
+            start, end = Layers(topic.settings, old), Layers(overrides, new)
             if reason := loss(start, end, state.defaults):
                 self._risk(Consent.DATA_LOSS, f"topic '{name}': {reason}")
-            if own == topic.settings:
+            if overrides == topic.settings:
                 continue
-            step = steps.ChangeSettings(ConfigResource(ResourceKind.TOPIC, name), start.topic, own)
-            if self._is_safe(Layers(own, old), end, start):
+            step = steps.ChangeSettings(
+                ConfigResource(ResourceKind.TOPIC, name), start.topic, overrides
+            )
+            if self._is_safe(Layers(overrides, old), end, start):
                 self._add(step)
             elif self._is_safe(Layers(topic.settings, new), end, start):
                 later.append(step)
@@ -121,10 +125,10 @@ class _Planner:
         unknown = [f"topic '{name}', if undeleted" for name in sorted(state.undeletable_topics)]
         if not state.sees_all_topics:
             unknown.append("topics that you may not see")
-        for own in _HIDDEN_TOPICS:
-            if reason := loss(Layers(own, old), Layers(own, new), state.defaults):
-                for what in unknown:
-                    self._risk(Consent.DATA_LOSS, f"{what}: {reason}")
+        for overrides in _HIDDEN_TOPICS:
+            if reason := loss(Layers(overrides, old), Layers(overrides, new), state.defaults):
+                for subject in unknown:
+                    self._risk(Consent.DATA_LOSS, f"{subject}: {reason}")
                 break
         if new != old:
             self._add(steps.ChangeSettings(ConfigResource(ResourceKind.BROKER, ""), old, new))
@@ -133,7 +137,7 @@ class _Planner:
     def _is_safe(self, between: Layers, *ends: Layers) -> bool:
         return any(loss(end, between, self._state.defaults) is None for end in ends)
 
-    def topics(self) -> None:
+    def plan_topics(self) -> None:
         state = self._state
         named = self._wanted.topics.keys() | self._wanted.deleted_topics
         self._keep("topics", state.topic_names - named - state.internal_topics)
@@ -188,7 +192,7 @@ class _Planner:
             reason = "most keys get another partition, so their records can be read out of order"
             self._risk(Consent.REPARTITION, f"topic '{name}': {reason}")
 
-    def deletions(self) -> None:
+    def plan_deletions(self) -> None:
         for name in sorted(self._wanted.deleted_topics & self._state.topics.keys()):
             if self._state.topics[name].settings.get(DELETION_PROTECTION) == "true":
                 self.plan.refusals.append(
@@ -197,7 +201,7 @@ class _Planner:
             self._add(steps.DeleteTopic(name))
             self._risk(Consent.DATA_LOSS, f"topic '{name}': all its records are removed")
 
-    def groups(self) -> None:
+    def plan_groups(self) -> None:
         old, new = self._state.groups, dict(self._wanted.groups)
         new |= {name: {} for name in self._pruned("consumer-groups", old.keys() - new.keys())}
         for name, settings in new.items():
@@ -205,45 +209,47 @@ class _Planner:
                 resource = ConfigResource(ResourceKind.GROUP, name)
                 self._add(steps.ChangeSettings(resource, old.get(name, {}), settings))
 
-    def quotas(self) -> None:
+    def plan_quotas(self) -> None:
         old, new = self._state.quotas, dict(self._wanted.quotas)
         others = old.keys() - new.keys()
-        for entity in self._pruned("quotas", others, lambda one: str(QuotaEntity(dict(one)))):
+        for entity in self._pruned("quotas", others, lambda item: str(QuotaEntity(dict(item)))):
             new[entity] = {}
         for entity, limits in new.items():
             if limits != old.get(entity, {}):
                 self._add(steps.ChangeQuotas(entity, old.get(entity, {}), limits))
 
-    def access(self) -> None:
+    def plan_users_and_acls(self) -> None:
         """Plan the users and rights.
 
         Additions precede removals, so a client whose right is replaced keeps working.
         """
         state = self._state
         others = state.users.keys() - self._wanted.users.keys()
-        kept = {name for name in others if name == state.own_user or is_super_user(state, name)}
-        pruned = self._pruned("users", others - kept)
+        protected = {
+            name for name in others if name == state.own_user or is_super_user(state, name)
+        }
+        pruned = self._pruned("users", others - protected)
         users = state.users | self._wanted.users | dict.fromkeys(pruned, User())
         added = self._added_rights()
         removed = self._pruned("rights", state.rights - self._wanted.rights, command)
 
         self._add(*(steps.DeleteUser(name) for name in pruned if name in state.password_matches))
-        self._add(*(steps.AddRight(one) for one in added if _restricts(one)))
+        self._add(*(steps.AddRight(acl) for acl in added if _restricts(acl)))
         for name, user in users.items():
             if joined := user.groups - state.users.get(name, User()).groups:
                 self._add(steps.ChangeGroups(name, join=joined))
-        self._add(*(steps.AddRight(one) for one in added if not _restricts(one)))
+        self._add(*(steps.AddRight(acl) for acl in added if not _restricts(acl)))
         for name, user in state.users.items():
-            if left := user.groups - users[name].groups:
-                self._add(steps.ChangeGroups(name, leave=left))
+            if left_groups := user.groups - users[name].groups:
+                self._add(steps.ChangeGroups(name, leave=left_groups))
         self._add(*map(steps.RemoveRight, sorted(removed, key=_restricts)))
         for name in sorted(self._wanted.users, key=lambda name: name == state.own_user):
             self._password(name, users[name])
 
         rights = state.rights.union(added).difference(removed)
-        if state.has_authorizer and (who := locked_out(state, rights, users)):
+        if state.has_authorizer and (principal := locked_out(state, rights, users)):
             you = "you" if state.own_user else "possibly you"
-            self._risk(Consent.LOCKOUT, f"{who} ({you}) cannot manage rights afterwards")
+            self._risk(Consent.LOCKOUT, f"{principal} ({you}) cannot manage rights afterwards")
 
     def _added_rights(self) -> list[Acl]:
         added = self._wanted.rights - self._state.rights
@@ -252,7 +258,7 @@ class _Planner:
             texts.append("the rights have no effect, because the cluster has no authorizer")
             return []
         # One request must have all entries for the cluster, since the first may exclude the caller.
-        return sorted(added, key=lambda one: (one.resource != ResourceType.CLUSTER, command(one)))
+        return sorted(added, key=lambda acl: (acl.resource != ResourceType.CLUSTER, command(acl)))
 
     def _password(self, name: str, user: User) -> None:
         state, options = self._state, self._options

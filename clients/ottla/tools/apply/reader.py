@@ -52,7 +52,7 @@ _QUOTAS: Final = (
 )
 _LEVELS: Final = (
     "NONE",
-    *(one + end for one in ("BACKWARD", "FORWARD", "FULL") for end in ("", "_TRANSITIVE")),
+    *(level + end for level in ("BACKWARD", "FORWARD", "FULL") for end in ("", "_TRANSITIVE")),
 )
 _ACL_KEYS: Final = (
     "resource_type",
@@ -81,26 +81,26 @@ def parse_declaration(text: str, path: Path, *, needs_passwords: bool = True) ->
     sections: set[str] = {key for key in SECTIONS if key in keys and keys[key].value is not None}
     if not sections:
         raise ConfigError(f"{path} declares nothing; 'ottla export' writes a file to begin with")
-    found = Declaration(sections=sections, has_end_marker=has_end_marker)
+    declaration = Declaration(sections=sections, has_end_marker=has_end_marker)
     if "cluster-id" in keys:
-        found.cluster_id = keys["cluster-id"].text()
+        declaration.cluster_id = keys["cluster-id"].text()
     keys = dict.fromkeys(SECTIONS, replace(root, value=None)) | keys
-    found.settings = _settings(found, keys["settings"], RUN_TIME_BROKER_CONFIGS)
+    declaration.settings = _settings(declaration, keys["settings"], RUN_TIME_BROKER_CONFIGS)
     for name, node in keys["topics"].mapping().items():
-        _add_topic(found, name, node)
+        _add_topic(declaration, name, node)
     for name, node in keys["consumer-groups"].mapping().items():
         settings = node.mapping(["settings"]).get("settings")
-        found.groups[name] = _settings(found, settings, GROUP_CONFIGS)
+        declaration.groups[name] = _settings(declaration, settings, GROUP_CONFIGS)
     for name, node in keys["users"].mapping().items():
-        _add_user(found, name, node, path.parent, needs_passwords)
+        _add_user(declaration, name, node, path.parent, needs_passwords)
     for node in keys["rights"].sequence():
-        _add_right(found, node)
+        _add_right(declaration, node)
     for node in keys["quotas"].sequence():
-        _add_quota(found, node)
-    found.schemas = _schemas(keys["schemas"].mapping(), path.parent)
+        _add_quota(declaration, node)
+    declaration.schemas = _schemas(keys["schemas"].mapping(), path.parent)
     for section in ("consumer-groups", "users", "rights", "quotas"):
-        found.warnings += dict.fromkeys(_invisible_characters(keys[section]))
-    return found
+        declaration.warnings += dict.fromkeys(_invisible_characters(keys[section]))
+    return declaration
 
 
 def _invisible_characters(node: Node, key: str = "") -> Iterator[str]:
@@ -126,14 +126,14 @@ def _at(node: Node) -> Iterator[str]:
 
 
 def _settings(
-    found: Declaration, parent: Node | None, specs: Mapping[str, ConfigSpec]
+    declaration: Declaration, parent: Node | None, specs: Mapping[str, ConfigSpec]
 ) -> dict[str, str]:
     values = {}
     for name, node in parent.mapping(specs).items() if parent else ():
         if name in STATE_SETTINGS:
             raise node.error(f"{name} is the state of an operation; use 'ottla config set' for it")
         if isinstance(node.value, list):
-            node = replace(node, value=",".join(one.text() for one in node.value))
+            node = replace(node, value=",".join(item.text() for item in node.value))
         short = name.removeprefix("log.")
         with _at(node) as text:
             values[name] = specs[name].canonical(setting_value(short, text))
@@ -141,11 +141,13 @@ def _settings(
             raise node.error(fault)
         if short.startswith("retention.") and re.fullmatch("[1-9][0-9]{0,2}", text):
             unit = name.rpartition(".")[2]
-            found.warnings.append(node.located(f"{name} is only {text} {unit}; is a unit missing?"))
+            declaration.warnings.append(
+                node.located(f"{name} is only {text} {unit}; is a unit missing?")
+            )
     return values
 
 
-def _add_topic(found: Declaration, name: str, node: Node) -> None:
+def _add_topic(declaration: Declaration, name: str, node: Node) -> None:
     if fault := topic_name_fault(name):
         raise node.error(f"this is not a legal topic name: {fault}")
     if name in _TOPIC_KEYS and isinstance(node.value, str):
@@ -157,16 +159,16 @@ def _add_topic(found: Declaration, name: str, node: Node) -> None:
     topic = Topic(
         keys["partitions"].count(INT_MAX) if "partitions" in keys else None,
         keys["replication-factor"].count(2**15 - 1) if "replication-factor" in keys else None,
-        _settings(found, keys.get("settings"), TOPIC_CONFIGS),
+        _settings(declaration, keys.get("settings"), TOPIC_CONFIGS),
     )
     if "delete" in keys and keys["delete"].is_true():
-        found.deleted_topics.add(name)
+        declaration.deleted_topics.add(name)
     else:
-        found.topics[name] = topic
+        declaration.topics[name] = topic
 
 
 def _add_user(
-    found: Declaration, name: str, node: Node, folder: Path, needs_password: bool
+    declaration: Declaration, name: str, node: Node, folder: Path, needs_password: bool
 ) -> None:
     if written := node.mapping().get("password"):
         raise written.error("keep passwords out of this file: use password-env or password-file")
@@ -174,17 +176,17 @@ def _add_user(
     if "password-env" in keys and "password-file" in keys:
         raise node.error("password-env and password-file exclude each other")
     if name.startswith("User:"):
-        found.warnings.append(node.located("'User:' becomes part of this user's name"))
+        declaration.warnings.append(node.located("'User:' becomes part of this user's name"))
     password = None
     try:
         password = _password(keys, folder)
     except ConfigError as error:
         if needs_password:
             raise
-        found.warnings.append(f"{error}, so the password of {name} is ignored")
+        declaration.warnings.append(f"{error}, so the password of {name} is ignored")
     groups = keys["groups"].sequence() if "groups" in keys else []
-    found.users[name] = User(
-        frozenset(one.text().removeprefix("Group:") for one in groups), password
+    declaration.users[name] = User(
+        frozenset(group.text().removeprefix("Group:") for group in groups), password
     )
 
 
@@ -202,7 +204,7 @@ def _password(keys: Mapping[str, Node], folder: Path) -> str | None:
     return None
 
 
-def _add_right(found: Declaration, node: Node) -> None:
+def _add_right(declaration: Declaration, node: Node) -> None:
     if isinstance(node.value, dict):
         keys = node.value
         if keys.keys() != set(_ACL_KEYS):
@@ -224,16 +226,18 @@ def _add_right(found: Declaration, node: Node) -> None:
     else:
         with _at(node) as line:
             entries = parse_right(line)
-    found.rights.update(entries)
-    found.warnings += map(node.located, dict.fromkeys(filter(None, map(never_matches, entries))))
+    declaration.rights.update(entries)
+    declaration.warnings += map(
+        node.located, dict.fromkeys(filter(None, map(never_matches, entries)))
+    )
 
 
 def _member(node: Node, kind: type[_Member]) -> _Member:
-    words = {one.name.lower().replace("_", "-"): one for one in kind}
+    words = {member.name.lower().replace("_", "-"): member for member in kind}
     return words[node.choice([word for word in words if word not in ("any", "match")])]
 
 
-def _add_quota(found: Declaration, node: Node) -> None:
+def _add_quota(declaration: Declaration, node: Node) -> None:
     selectors = [start + key for key in ENTITY_KEYS.values() for start in ("", "any-")]
     keys = node.mapping((*selectors, *_QUOTAS))
     names: dict[str, str | None] = {}
@@ -245,13 +249,15 @@ def _add_quota(found: Declaration, node: Node) -> None:
         elif key in keys:
             names[kind] = keys[key].text()
             if names[kind] == "*":
-                found.warnings.append(node.located(f"* is no wildcard; use 'any-{key}: true'"))
+                declaration.warnings.append(
+                    node.located(f"* is no wildcard; use 'any-{key}: true'")
+                )
     entity = tuple(names.items())
     if not entity:
         raise node.error(f"a quota needs one of {', '.join(selectors)}")
-    if entity in found.quotas:
+    if entity in declaration.quotas:
         raise node.error("an earlier quota is for the same clients; merge the two")
-    found.quotas[entity] = {key: _limit(key, keys[key]) for key in _QUOTAS if key in keys}
+    declaration.quotas[entity] = {key: _limit(key, keys[key]) for key in _QUOTAS if key in keys}
 
 
 def _limit(key: str, node: Node) -> float:
@@ -266,13 +272,13 @@ def _schemas(nodes: Mapping[str, Node], folder: Path) -> dict[str, Subject]:
     graph = {}
     for name, subject in subjects.items():
         used = {path: path for path in imports_of(subject.kind, subject.text)}
-        used |= {one.name: one.subject for one in subject.references}
-        graph[name] = {full_name(one, name) for one in used.values()}
+        used |= {reference.name: reference.subject for reference in subject.references}
+        graph[name] = {full_name(target_name, name) for target_name in used.values()}
     numbered = {
-        (full_name(one.subject, name), name)
+        (full_name(reference.subject, name), name)
         for name, subject in subjects.items()
-        for one in subject.references
-        if one.version
+        for reference in subject.references
+        if reference.version
     }
     while True:
         try:

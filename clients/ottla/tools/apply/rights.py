@@ -54,7 +54,7 @@ def parse_right(line: str) -> list[Acl]:
 
 def is_super_user(state: State, name: str) -> bool:
     groups = state.users.get(name, User()).groups
-    return bool(state.super_users & {f"User:{name}", *(f"Group:{one}" for one in groups)})
+    return bool(state.super_users & {f"User:{name}", *(f"Group:{group}" for group in groups)})
 
 
 def locked_out(state: State, rights: Set[Acl], users: Mapping[str, User]) -> str | None:
@@ -63,26 +63,26 @@ def locked_out(state: State, rights: Set[Acl], users: Mapping[str, User]) -> str
     A client does not know the address that brokers see, so every address in an entry is tried.
     """
     old, new = (
-        {one for one in entries if one.resource is ResourceType.CLUSTER}
+        {acl for acl in entries if acl.resource is ResourceType.CLUSTER}
         for entries in (state.rights, rights)
     )
     before, after = (
-        AccessRules(one, super_users=state.super_users, allow_if_no_acl=state.allow_if_no_acl)
-        for one in (old, new)
+        AccessRules(acls, super_users=state.super_users, allow_if_no_acl=state.allow_if_no_acl)
+        for acls in (old, new)
     )
     principals = {f"User:{state.own_user}"}
     if state.own_user is None:
-        principals = {EVERYONE, *(one.principal for one in old | new)}
+        principals = {EVERYONE, *(acl.principal for acl in old | new)}
         principals.update(f"User:{name}" for name in (*state.users, *users))
-    hosts = {WILDCARD, *(one.host.partition("/")[0] for one in old | new)}
+    hosts = {WILDCARD, *(acl.host.partition("/")[0] for acl in old | new)}
     for principal, host, operation in itertools.product(
         sorted(principals), hosts, (Operation.ALTER, Operation.DESCRIBE)
     ):
         name = principal.removeprefix("User:")
-        asked = (principal, host, operation, ResourceType.CLUSTER, CLUSTER_NAME)
+        request = (principal, host, operation, ResourceType.CLUSTER, CLUSTER_NAME)
         if (
-            before.decide(*asked, state.users.get(name, User()).groups).is_allowed
-            and not after.decide(*asked, users.get(name, User()).groups).is_allowed
+            before.decide(*request, state.users.get(name, User()).groups).is_allowed
+            and not after.decide(*request, users.get(name, User()).groups).is_allowed
         ):
             return principal
     return None

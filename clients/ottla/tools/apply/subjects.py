@@ -18,31 +18,33 @@ def latest_schemas(registry: RegistryClient) -> dict[str, Subject]:
 
     A reference to a latest version gets no number, because it would differ in another cluster.
     """
-    latest = {one.subject: one for one in registry.schemas(latestOnly=True, subjectPrefix=":*:")}
-    found = {}
+    latest = {
+        schema.subject: schema for schema in registry.schemas(latestOnly=True, subjectPrefix=":*:")
+    }
+    subjects = {}
     for name, schema in latest.items():
         references = []
-        for used, subject, version in schema.references:
+        for reference_name, subject, version in schema.references:
             target = latest.get(full_name(subject, name))
             is_implied = target and target.version == version and not re.search(r":\d+$", subject)
-            references.append(Reference(used, subject, None if is_implied else version))
+            references.append(Reference(reference_name, subject, None if is_implied else version))
         text = readable(schema.kind, schema.text)
-        found[name] = Subject(schema.kind, text, tuple(references), _level(registry, name))
-    return found
+        subjects[name] = Subject(schema.kind, text, tuple(references), _level(registry, name))
+    return subjects
 
 
 def compare(registry: RegistryClient, wanted: Mapping[str, Subject]) -> dict[str, SubjectState]:
-    found = {}
+    states = {}
     versions: dict[str, int | None] = dict.fromkeys(wanted)
     for name, subject in wanted.items():
         try:
-            found[name] = _compare(registry, name, subject, versions)
+            states[name] = _compare(registry, name, subject, versions)
         except RegistryError as error:
             if error.status not in (403, 404, 422):
                 raise
-            found[name] = SubjectState(refusal=str(error))
-        versions[name] = found[name].version
-    return found
+            states[name] = SubjectState(refusal=str(error))
+        versions[name] = states[name].version
+    return states
 
 
 def register(
@@ -50,10 +52,10 @@ def register(
 ) -> int:
     """Register a schema, and return its version."""
     body = _body(subject, _references(registry, name, subject, versions))
-    found = registry.object("POST", "subjects", name, "versions", body=body)
-    if not found.get("version"):  # older registries return only the id
-        found = registry.object("POST", "subjects", name, body=body)
-    return int(found["version"])
+    response = registry.object("POST", "subjects", name, "versions", body=body)
+    if not response.get("version"):  # older registries return only the id
+        response = registry.object("POST", "subjects", name, body=body)
+    return int(response["version"])
 
 
 def _compare(
@@ -67,10 +69,10 @@ def _compare(
         declared = references[: len(subject.references)]
         if set(latest.references) == set(declared):
             return SubjectState(latest.version, latest.version, level)
-    for one in references:
-        target = full_name(one.subject, name)
+    for reference in references:
+        target = full_name(reference.subject, name)
         is_pending = target in versions and versions[target] is None
-        if is_pending and not (one.version and _version(registry, target, one.version)):
+        if is_pending and not (reference.version and _version(registry, target, reference.version)):
             return SubjectState(compatibility=level)
     body = _body(subject, references)
     if latest and (same := _optional(registry, "POST", "subjects", name, body=body)):
@@ -90,25 +92,30 @@ def _references(
 
     A reference has no version if its schema is in the file and not yet registered.
     """
-    found = []
-    imports = imports_of(subject.kind, subject.text) - {one.name for one in subject.references}
-    for one in (*subject.references, *(Reference(path, path, None) for path in sorted(imports))):
-        target = full_name(one.subject, name)
+    references = []
+    imports = imports_of(subject.kind, subject.text) - {
+        reference.name for reference in subject.references
+    }
+    for reference in (
+        *subject.references,
+        *(Reference(path, path, None) for path in sorted(imports)),
+    ):
+        target = full_name(reference.subject, name)
         try:
-            if one.version is None:
+            if reference.version is None:
                 version = (
                     versions[target] if target in versions else registry.version(target).version
                 )
-                one = one._replace(version=version)
-            found.append(one)
+                reference = reference._replace(version=version)
+            references.append(reference)
         except RegistryError as error:
-            if one.name not in imports or error.status not in (403, 404):
+            if reference.name not in imports or error.status not in (403, 404):
                 raise
-    return found
+    return references
 
 
 def _body(subject: Subject, references: list[Reference]) -> dict[str, Any]:
-    listed = [one._asdict() for one in references]
+    listed = [reference._asdict() for reference in references]
     return {"schema": subject.text, "schemaType": subject.kind, "references": listed}
 
 

@@ -46,15 +46,19 @@ def export_document(state: State, sections: Collection[str] = SECTIONS) -> dict[
             if name not in state.internal_topics
         },
         "consumer-groups": {
-            name: {"settings": _settings(own)} for name, own in sorted(state.groups.items()) if own
+            name: {"settings": _settings(overrides)}
+            for name, overrides in sorted(state.groups.items())
+            if overrides
         },
         "users": {
             name: _without_empty({"groups": sorted(user.groups)})
             for name, user in sorted(state.users.items())
         },
-        "rights": [_right(one) for one in sorted(state.rights, key=command)],
-        "quotas": [_quota(one, state.quotas[one]) for one in sorted(state.quotas, key=str)],
-        "schemas": {name: _subject(one) for name, one in sorted(state.schemas.items())},
+        "rights": [_right(acl) for acl in sorted(state.rights, key=command)],
+        "quotas": [
+            _quota(entity, state.quotas[entity]) for entity in sorted(state.quotas, key=str)
+        ],
+        "schemas": {name: _subject(subject) for name, subject in sorted(state.schemas.items())},
     }
     document = _without_empty({"cluster-id": state.cluster_id})
     return document | {
@@ -76,8 +80,8 @@ def yaml_text(document: dict[str, object]) -> str:
     return re.sub(r"[^\n -~]", _escape_unprintable, text)
 
 
-def _escape_unprintable(found: re.Match[str]) -> str:
-    return found[0] if found[0].isprintable() else ascii(found[0])[1:-1]
+def _escape_unprintable(match: re.Match[str]) -> str:
+    return match[0] if match[0].isprintable() else ascii(match[0])[1:-1]
 
 
 def _without_empty(values: Mapping[str, object]) -> dict[str, object]:
@@ -106,12 +110,12 @@ def _right(acl: Acl) -> object:
 
 
 def _quota(entity: Entity, limits: Mapping[str, float]) -> dict[str, object]:
-    found: dict[str, object] = {}
+    selectors: dict[str, object] = {}
     for kind, name in entity:
         key = ENTITY_KEYS[kind]
-        found |= {f"any-{key}": True} if name is None else {key: name}
-    return found | {
-        key: int(one) if one.is_integer() else one for key, one in sorted(limits.items())
+        selectors |= {f"any-{key}": True} if name is None else {key: name}
+    return selectors | {
+        key: int(limit) if limit.is_integer() else limit for key, limit in sorted(limits.items())
     }
 
 
@@ -121,8 +125,10 @@ def _subject(subject: Subject) -> dict[str, object]:
             "type": subject.kind.lower(),
             "compatibility": subject.compatibility,
             "references": {
-                one.name: f"{one.subject}:{one.version}" if one.version else one.subject
-                for one in subject.references
+                reference.name: f"{reference.subject}:{reference.version}"
+                if reference.version
+                else reference.subject
+                for reference in subject.references
             },
             "schema": subject.text,
         }

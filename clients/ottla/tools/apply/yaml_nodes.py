@@ -46,6 +46,7 @@ class Node:
     line: int
 
     def located(self, text: str) -> str:
+        """Return `text` with the file and the line of this node in front."""
         return f"{self.file}, line {self.line}: {text}"
 
     def error(self, text: str) -> ConfigError:
@@ -81,9 +82,9 @@ class Node:
 
     def choice(self, choices: Collection[str]) -> str:
         """Return the choice that equals the text, ignoring case."""
-        for one in choices:
-            if one.lower() == self.text().lower():
-                return one
+        for choice in choices:
+            if choice.lower() == self.text().lower():
+                return choice
         raise self.error(f"expected one of {', '.join(choices)}, not '{shown(self.text())}'")
 
     def is_true(self) -> bool:
@@ -170,7 +171,7 @@ class _Composer:
             if event.style or event.value not in _NULLS:
                 node = replace(node, value=event.value)
         elif isinstance(event, yaml.SequenceStartEvent):
-            node = replace(node, value=[self.node(one, depth + 1) for one in self._children()])
+            node = replace(node, value=[self.node(child, depth + 1) for child in self._children()])
         else:
             node = replace(node, value=self._mapping(depth))
         self._anchors[getattr(event, "anchor", None)] = node, self._value_count - count_before
@@ -182,24 +183,28 @@ class _Composer:
             raise place.error(f"the file has more than {VALUES_MAX:,} values; {_SPLIT}")
 
     def _mapping(self, depth: int) -> dict[str, Node]:
-        own: dict[str, Node] = {}
+        explicit: dict[str, Node] = {}
         merged: dict[str, Node] = {}
         for key in self._children():
-            place = self._at(key)
+            location = self._at(key)
             if not isinstance(key, yaml.ScalarEvent) or not key.value:
-                raise place.error("expected a name before the colon")
+                raise location.error("expected a name before the colon")
             if not key.style and key.value.startswith(PASTED_CHARACTERS):
-                raise place.error(f"replace U+{ord(key.value[0]):04X} with a plain space or quote")
-            node = replace(self.node(next(self._events), depth + 1), line=place.line)
+                raise location.error(
+                    f"replace U+{ord(key.value[0]):04X} with a plain space or quote"
+                )
+            node = replace(self.node(next(self._events), depth + 1), line=location.line)
             if key.value == "<<" and not key.style:
                 for source in node.value if isinstance(node.value, list) else [node]:
                     for name, value in source.mapping().items():
                         merged.setdefault(name, value)
-            elif key.value in own:
-                raise place.error(f"'{shown(key.value)}' is in line {own[key.value].line} already")
+            elif key.value in explicit:
+                raise location.error(
+                    f"'{shown(key.value)}' is in line {explicit[key.value].line} already"
+                )
             else:
-                own[key.value] = node
-        return merged | own
+                explicit[key.value] = node
+        return merged | explicit
 
     def _children(self) -> Iterator[yaml.Event]:
         while not isinstance(event := next(self._events), yaml.CollectionEndEvent):

@@ -7,7 +7,7 @@
     authority/               a folder of `ottla certs`; the certificate of node 1 is node-1.pem
     clients/admin.password, clients/metrics.token
 
-Every command writes the others anew, so running it again completes a command that was interrupted:
+Every command rewrites the other files, so running it again completes an interrupted command:
 
     machines/HOST/           see machine_folder.py
     client.toml, clients/    as in a local cluster (local/secure_files.py)
@@ -117,7 +117,7 @@ class ClusterFolder:
         with CertificateFolder(self.path).locked():
             try:
                 fields = read_json(self.path / PLAN)
-                fields["machines"] = tuple(Machine(**one) for one in fields["machines"])
+                fields["machines"] = tuple(Machine(**entry) for entry in fields["machines"])
                 for machine in fields["machines"]:
                     check_broker_count(machine.brokers, self.path / PLAN)
                 fields["removed_ids"] = tuple(fields["removed_ids"])
@@ -147,13 +147,13 @@ class ClusterFolder:
                 for name, data in files.items():
                     replace_file(self.path / name, data)
                 self.write(plan)
-                largest = max(plan.machines, key=lambda one: one.brokers)
+                largest = max(plan.machines, key=lambda machine: machine.brokers)
                 written = MachineFolder.read(self.folder_of(largest))
                 if server_is_installed() and (reason := written.why_refused()):
                     raise ConfigError(reason)
             except BaseException:
-                for one in [self.path] if is_new else [*self.path.iterdir()]:
-                    shutil.rmtree(one) if one.is_dir() else one.unlink()
+                for path in [self.path] if is_new else [*self.path.iterdir()]:
+                    shutil.rmtree(path) if path.is_dir() else path.unlink()
                 raise
 
     def has(self, chosen: Settings, environment: Path | None) -> bool:
@@ -186,13 +186,13 @@ class ClusterFolder:
             issuing.revoke(self._authority, [identity(revoked.node_id)], self._now)
         replace_file(self.path / PLAN, to_json(plan))
         self._issue_missing(plan, *plan.machines)
-        shared |= {one: (self._authority.path / one).read_bytes() for one in ("ca.pem", REVOKED)}
+        shared |= {name: (self._authority.path / name).read_bytes() for name in ("ca.pem", REVOKED)}
         history = self._record_change()
         for machine in plan.machines:
             self._certify_brokers(plan, machine)
             first_user = {PASSWORD: f"{password}\n".encode()} if machine.is_controller else {}
             self._write_machine(plan, machine, settings[machine], shared | first_user, history)
-        current = {self.folder_of(one) for one in plan.machines}
+        current = {self.folder_of(machine) for machine in plan.machines}
         for manifest in [*self.path.glob(f"machines/*/{MANIFEST}")]:
             if manifest.parent not in current:
                 shutil.rmtree(manifest.parent)
@@ -200,18 +200,16 @@ class ClusterFolder:
         replace_file(self.path / _TARGETS_FILE, targets, 0o644)
 
     def check_retention(self, plan: Plan) -> None:
-        """Raise ConfigError if `write` can lose records that the machines' present
-        settings keep.
-        """
+        """Raise ConfigError if `write` can lose records that the current settings keep."""
         written = {}
         for file in self.path.glob(f"machines/*/{NODE_SETTINGS}"):
             with contextlib.suppress(ConfigError, ValueError):  # `install` refuses such a folder
                 settings = parse_toml(read_text_file(file))
                 written[settings.get("node.id")] = defaults_of(settings)
         for machine, wanted in self.node_settings(plan).items():
-            own = written.get(machine.node_id)
-            earlier = written.values() if own is None else [own]
-            reasons = [loss_by_defaults(one, defaults_of(wanted)) for one in earlier]
+            current = written.get(machine.node_id)
+            earlier = written.values() if current is None else [current]
+            reasons = [loss_by_defaults(defaults, defaults_of(wanted)) for defaults in earlier]
             if reasons and all(reasons):  # a new node may keep as little as any other
                 raise ConfigError(
                     f"nothing was changed: with {self.path / SETTINGS}, {reasons[0]} on node "
@@ -232,22 +230,24 @@ class ClusterFolder:
         )
 
     def node_settings(self, plan: Plan) -> dict[Machine, Settings]:
-        shared, own = self._read_settings()
-        known = [*(one.node_id for one in plan.machines), *plan.removed_ids]
-        if unknown := sorted(own.keys() - map(str, known)):
+        shared, per_machine = self._read_settings()
+        known = [*(machine.node_id for machine in plan.machines), *plan.removed_ids]
+        if unknown := sorted(per_machine.keys() - map(str, known)):
             raise ConfigError(
                 f"{self.path / SETTINGS}: [machine.{unknown[0]}] names no node.id; "
                 f"{self.path / PLAN} lists them"
             )
-        for settings in (shared, *own.values()):
+        for settings in (shared, *per_machine.values()):
             try:
                 defaults_of(settings)  # the next `check_retention` must be able to read them
             except ConfigError as error:
                 raise ConfigError(f"{self.path / SETTINGS}: {error}") from None
         shared = {"http.metrics.token": self._secret(_TOKEN_FILE), **shared}
         by_machine: dict[Machine, Settings] = {
-            one: plan.node_settings(one, {**shared, **own.get(str(one.node_id), {})})
-            for one in plan.machines
+            machine: plan.node_settings(
+                machine, {**shared, **per_machine.get(str(machine.node_id), {})}
+            )
+            for machine in plan.machines
         }
         check_racks(by_machine)
         return by_machine
@@ -259,10 +259,14 @@ class ClusterFolder:
             table = parse_toml(read_text_file(file))
         except ValueError as error:
             raise ConfigError(f"{file} is not valid TOML: {error}") from None
-        own = table.pop("machine", {})
-        if not isinstance(own, dict) or not all(isinstance(one, dict) for one in own.values()):
+        per_machine = table.pop("machine", {})
+        if not isinstance(per_machine, dict) or not all(
+            isinstance(section, dict) for section in per_machine.values()
+        ):
             raise ConfigError(f"{file}: name a machine by its node.id, as in [machine.2]")
-        return _flat(table, file), {name: _flat(one, file) for name, one in own.items()}
+        return _flat(table, file), {
+            name: _flat(section, file) for name, section in per_machine.items()
+        }
 
     def _secret(self, name: str) -> str:
         file = self.path / name
@@ -270,9 +274,9 @@ class ClusterFolder:
 
     def _issue_missing(self, plan: Plan, *machines: Machine) -> None:
         missing = [
-            NodeNames(one.node_id, (*map(identity, one.broker_ids), one.host))
-            for one in machines
-            if self._authority.certificate(identity(one.node_id)) is None
+            NodeNames(machine.node_id, (*map(identity, machine.broker_ids), machine.host))
+            for machine in machines
+            if self._authority.certificate(identity(machine.node_id)) is None
         ]
         if missing:
             valid = timedelta(days=plan.certificate_days)
@@ -286,13 +290,20 @@ class ClusterFolder:
             )
 
     def _certify_brokers(self, plan: Plan, machine: Machine) -> None:
-        """Add the names of new brokers to a certificate. No name is removed: a broker that the
-        plan omits still runs, and reads the certificate, until its machine restarts."""
+        """Add the names of new brokers to a machine's certificate.
+
+        No name is removed, because a broker that the plan omits still runs and reads the
+        certificate until its machine restarts.
+        """
         name = identity(machine.node_id)
         certificate = self._authority.certificate(name)
         assert certificate is not None
         names = names_of(certificate)
-        if missing := [one for one in map(identity, machine.broker_ids) if one not in names]:
+        if missing := [
+            broker_name
+            for broker_name in map(identity, machine.broker_ids)
+            if broker_name not in names
+        ]:
             authority = self._authority.authority(NODE_AUTHORITY)
             assert authority is not None
             key = self._authority.key_or_new(name).public_key()
@@ -304,7 +315,7 @@ class ClusterFolder:
         file = self.path / _HISTORY
         earlier = read_text_file(file).split() if file.exists() else []
         history = [*earlier, secrets.token_hex(8)][-_CHANGES_MAX:]
-        replace_file(file, "".join(f"{one}\n" for one in history).encode())
+        replace_file(file, "".join(f"{change_id}\n" for change_id in history).encode())
         return history
 
     def _write_machine(
@@ -336,7 +347,7 @@ class ClusterFolder:
         MachineFolder(manifest, files).write(self.folder_of(machine))
 
     def _write_clients(self, plan: Plan, password: str, authority: bytes) -> None:
-        hosts = [one.host for one in plan.machines]
+        hosts = [machine.host for machine in plan.machines]
         bootstrap = ",".join(str(plan.address(host)) for host in hosts)
         urls = ",".join(f"https://{plan.address(host, HTTP_PORT_DISTANCE)}" for host in hosts)
         folder = self.path.absolute() / CLIENTS
@@ -354,11 +365,11 @@ class ClusterFolder:
 
 def _prometheus_targets(settings: Mapping[Machine, Settings]) -> bytes:
     groups = []
-    for machine, own in settings.items():
+    for machine, machine_settings in settings.items():
         targets = [
             str(Address(machine.host, address.port))
             for number in range(machine.brokers)
-            for address in listener_addresses(own, "http.listener", number)
+            for address in listener_addresses(machine_settings, "http.listener", number)
         ]
         groups.append({"targets": targets, "labels": {"machine": machine.host}})
     return json.dumps(groups, indent=2).encode() + b"\n"
@@ -390,8 +401,8 @@ def _flat(table: Mapping[str, Any], file: Path, prefix: str = "") -> dict[str, A
     flat: dict[str, Any] = {}
     for key, value in table.items():
         name = prefix + key
-        found = _flat(value, file, f"{name}.") if isinstance(value, dict) else {name: value}
-        if twice := flat.keys() & found.keys():
-            raise ConfigError(f"{file} sets {min(twice)} twice; remove one line")
-        flat |= found
+        entries = _flat(value, file, f"{name}.") if isinstance(value, dict) else {name: value}
+        if duplicates := flat.keys() & entries.keys():
+            raise ConfigError(f"{file} sets {min(duplicates)} twice; remove one line")
+        flat |= entries
     return flat

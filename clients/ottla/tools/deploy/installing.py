@@ -80,9 +80,9 @@ def install(
         if brokers > cores:
             report(f"warning: {brokers} brokers need a core each, and this machine has {cores}.")
         drop_in = drop_in_text(preflight.SERVER_COMMAND, preflight.program_folders(), brokers)
-        wanted = _start_checksum(folder, drop_in)
+        start_checksum = _start_checksum(folder, drop_in)
         is_running = service.invocation() is not None
-        keeps_running = is_running and _STARTED.exists() and _STARTED.read_bytes() == wanted
+        keeps_running = is_running and _STARTED.exists() and _STARTED.read_bytes() == start_checksum
         if is_running and not keeps_running and Check.OK_TO_STOP not in ignored:
             _wait_until_ok_to_stop(folder, installed, wait_seconds, report)
         user = _service_user()
@@ -99,7 +99,7 @@ def install(
         else:
             report(f"Installed. {'Restarting' if is_running else 'Starting'} {UNIT}.")
             service.restart()
-            replace_file(_STARTED, wanted)
+            replace_file(_STARTED, start_checksum)
         _read_back(folder, drop_in, max(wait_seconds, _START_SECONDS), report)
     _wait_until_ready(folder, wait_seconds, report)
 
@@ -147,8 +147,8 @@ def _installed() -> Manifest | None:
 
 def _places(names: Collection[str]) -> dict[str, Path]:
     """Return the path at which each file of a machine's folder is installed."""
-    kept = (name for name in names if name != PASSWORD)
-    return {name: _UNIT_FILE if name == UNIT else CONFIG_FOLDER / name for name in kept}
+    installed_names = (name for name in names if name != PASSWORD)
+    return {name: _UNIT_FILE if name == UNIT else CONFIG_FOLDER / name for name in installed_names}
 
 
 def _check(folder: MachineFolder, installed: Manifest | None, ignored: Collection[Check]) -> None:
@@ -211,7 +211,7 @@ def _start_checksum(folder: MachineFolder, drop_in: str) -> bytes:
 
     It omits the certificates, which a node reads again while it runs.
     """
-    settings = [one for one in folder.settings.items() if one[0] not in CONTROLLER_ADDRESSES]
+    settings = [item for item in folder.settings.items() if item[0] not in CONTROLLER_ADDRESSES]
     files = [
         (name, value)
         for name, value in folder.manifest.checksums.items()
@@ -285,8 +285,8 @@ def _prepare_data(folder: MachineFolder, user: pwd.struct_passwd) -> None:
     auto-join, the controllers create a cluster only if all of them are empty.
     """
     data = data_folders(folder.settings, folder.manifest.brokers)
-    for one in data:
-        _make_folder(one)
+    for directory in data:
+        _make_folder(directory)
     metadata = Path(folder.settings["metadata.log.dir"])
     if PASSWORD in folder.files and not (metadata / "voter.mark").exists():
         os.chown(metadata, user.pw_uid, user.pw_gid)
@@ -298,12 +298,12 @@ def _prepare_data(folder: MachineFolder, user: pwd.struct_passwd) -> None:
             "--password-file=/dev/stdin",
             stdin=folder.files[PASSWORD],
         )
-    for one in data:
-        owned = filter(Path.exists, (one, one / "voter.mark"))
+    for directory in data:
+        owned = filter(Path.exists, (directory, directory / "voter.mark"))
         if any(path.stat().st_uid != user.pw_uid for path in owned):
-            service.run("chown", "-R", f"{user.pw_uid}:{user.pw_gid}", str(one.resolve()))
-            one.chmod(0o700)
-    replace_file(_FOLDERS, "".join(f"{one}\n" for one in data).encode())
+            service.run("chown", "-R", f"{user.pw_uid}:{user.pw_gid}", str(directory.resolve()))
+            directory.chmod(0o700)
+    replace_file(_FOLDERS, "".join(f"{directory}\n" for directory in data).encode())
 
 
 def _make_folder(folder: Path) -> None:

@@ -58,7 +58,7 @@ class Manifest:
             manifest = cls(**read_json(folder / MANIFEST))
             check_broker_count(manifest.brokers, folder / MANIFEST)
             if not manifest.history or any(
-                Path(one).is_absolute() or ".." in Path(one).parts for one in manifest.checksums
+                Path(name).is_absolute() or ".." in Path(name).parts for name in manifest.checksums
             ):
                 raise TypeError
         except TypeError:
@@ -125,8 +125,10 @@ class MachineFolder:
 
 
 def files_below(folder: Path) -> dict[str, Path]:
-    found = (one for one in sorted(folder.rglob("*")) if one.is_file() and one.name != IGNORE_FILE)
-    return {str(one.relative_to(folder)): one for one in found}
+    paths = (
+        path for path in sorted(folder.rglob("*")) if path.is_file() and path.name != IGNORE_FILE
+    )
+    return {str(path.relative_to(folder)): path for path in paths}
 
 
 def checksum(data: bytes) -> str:
@@ -135,7 +137,7 @@ def checksum(data: bytes) -> str:
 
 def to_json(value: Any) -> bytes:
     fields = asdict(value, dict_factory=lambda pairs: dict(p for p in pairs if p != ("brokers", 1)))
-    has_brokers = any("brokers" in one for one in (fields, *fields.get("machines", ())))
+    has_brokers = any("brokers" in entry for entry in (fields, *fields.get("machines", ())))
     version = VERSION if has_brokers else 1
     return json.dumps({"version": version, **fields}, indent=2).encode() + b"\n"
 
@@ -158,4 +160,5 @@ def check_broker_count(brokers: object, file: Path) -> None:
 
 
 def damaged(file: Path) -> ConfigError:
+    """Return the error for a file that cannot be parsed."""
     return ConfigError(f"{file} is damaged; restore it from a copy")

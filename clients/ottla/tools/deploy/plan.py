@@ -69,9 +69,7 @@ class Machine:
 
     @property
     def folder_name(self) -> str:
-        """The host without the colons of IPv6, which scp and rsync read as the end of a
-        host name.
-        """
+        """The host name without the colons of IPv6, at which scp and rsync would split it."""
         return self.host.replace(":", "_")
 
 
@@ -100,18 +98,18 @@ class Plan:
 
     @property
     def controllers(self) -> list[Machine]:
-        return [one for one in self.machines if one.is_controller]
+        return [machine for machine in self.machines if machine.is_controller]
 
     def address(self, host: str, port_distance: int = 0) -> Address:
         return Address(host, self.port + port_distance)
 
     def find(self, host: str) -> Machine | None:
-        return next((one for one in self.machines if one.host == host), None)
+        return next((machine for machine in self.machines if machine.host == host), None)
 
     def machine(self, host: str) -> Machine:
-        if found := self.find(host):
-            return found
-        known = ", ".join(one.host for one in self.machines)
+        if match := self.find(host):
+            return match
+        known = ", ".join(machine.host for machine in self.machines)
         raise ConfigError(f"{host} is not a machine of this cluster, which has {known}")
 
     def with_added(
@@ -126,9 +124,9 @@ class Plan:
         A known host stays as it is. `brokers` has a number for each host. If it is empty, a new
         host runs as many brokers as the others.
         """
-        if twice := first_duplicate(hosts):
-            raise ConfigError(f"{twice} is named twice; --brokers runs several brokers on it")
-        if len(racks) != len(hosts) and (racks or any(one.rack for one in self.machines)):
+        if duplicate := first_duplicate(hosts):
+            raise ConfigError(f"{duplicate} is named twice; --brokers runs several brokers on it")
+        if len(racks) != len(hosts) and (racks or any(machine.rack for machine in self.machines)):
             raise ConfigError("give --rack once for each host, in the order of the hosts")
         machines = list(self.machines)
         reserved = [*self.removed_ids, *(_id_in_name(host) or 0 for host in hosts)]
@@ -140,7 +138,7 @@ class Plan:
                         "changes its number of brokers"
                     )
                 continue
-            taken = [one.node_id for one in machines]
+            taken = [machine.node_id for machine in machines]
             node_id = _id_in_name(host)
             if node_id is None or node_id in taken:
                 node_id = max(*taken, *reserved, 0) + 1
@@ -151,16 +149,19 @@ class Plan:
         return replace(self, machines=tuple(machines))
 
     def _common_brokers(self) -> int:
-        counts = {one.brokers for one in self.machines}
+        counts = {machine.brokers for machine in self.machines}
         if len(counts) > 1:
             raise ConfigError("the machines differ in their brokers; add --brokers or --cores")
         return max(counts, default=1)
 
     def with_resized(self, hosts: Sequence[str], brokers: Sequence[int]) -> Plan:
-        if twice := first_duplicate(hosts):
-            raise ConfigError(f"{twice} is named twice; name each host once")
+        if duplicate := first_duplicate(hosts):
+            raise ConfigError(f"{duplicate} is named twice; name each host once")
         counts = dict(zip(map(self.machine, hosts), brokers, strict=True))
-        machines = (replace(one, brokers=counts.get(one, one.brokers)) for one in self.machines)
+        machines = (
+            replace(machine, brokers=counts.get(machine, machine.brokers))
+            for machine in self.machines
+        )
         return replace(self, machines=tuple(machines))
 
     def with_replaced(self, old: Machine, host: str, rack: str | None) -> Plan:
@@ -168,7 +169,9 @@ class Plan:
             raise ConfigError(f"{host} is a machine of this cluster already; name an empty one")
         _check_name(host, old.node_id)
         new = replace(old, host=host, rack=rack or old.rack, replaces=old.host)
-        return replace(self, machines=tuple(new if one == old else one for one in self.machines))
+        return replace(
+            self, machines=tuple(new if machine == old else machine for machine in self.machines)
+        )
 
     def without(self, old: Machine) -> Plan:
         if old.is_controller:
@@ -176,7 +179,7 @@ class Plan:
                 f"{old.host} is a controller, which the quorum needs; 'ottla deploy replace' moves "
                 "its node to another machine"
             )
-        machines = tuple(one for one in self.machines if one != old)
+        machines = tuple(machine for machine in self.machines if machine != old)
         return replace(self, machines=machines, removed_ids=(*self.removed_ids, old.node_id))
 
     def node_settings(self, machine: Machine, chosen: Settings) -> dict[str, Any]:
@@ -191,11 +194,12 @@ class Plan:
             "process.roles": ["broker", "controller"] if machine.is_controller else ["broker"],
             "controller.quorum.auto.join.enable": True,
             "controller.quorum.voters": [
-                f"{one.node_id}@{self.address(one.host, RAFT_PORT_DISTANCE)}"
-                for one in self.controllers
+                f"{controller.node_id}@{self.address(controller.host, RAFT_PORT_DISTANCE)}"
+                for controller in self.controllers
             ],
             "controller.quorum.bootstrap.servers": [
-                str(self.address(one.host, INTERNAL_PORT_DISTANCE)) for one in self.controllers
+                str(self.address(controller.host, INTERNAL_PORT_DISTANCE))
+                for controller in self.controllers
             ],
             "advertised.internal.listener": str(self.address(machine.host, INTERNAL_PORT_DISTANCE)),
             "internal.ssl.certificate.location": certificate,
@@ -248,8 +252,8 @@ def check_racks(settings: Mapping[Machine, Settings]) -> None:
     """
     if all(machine.brokers == 1 for machine in settings):
         return
-    racks = {own["broker.rack"] or one.node_id for one, own in settings.items()}
-    factors = (str(own.get("default.replication.factor")) for own in settings.values())
+    racks = {values["broker.rack"] or machine.node_id for machine, values in settings.items()}
+    factors = (str(values.get("default.replication.factor")) for values in settings.values())
     needed = max([_RACKS_MIN, *map(int, filter(str.isdecimal, factors))])
     if len(racks) < needed:
         raise ConfigError(
@@ -311,13 +315,13 @@ def log_folders(settings: Settings) -> list[Path]:
 
 def listener_addresses(settings: Settings, name: str, number: int = 0) -> list[Address]:
     """Return the addresses that the setting `name` gives to broker `number` (0 is the first)."""
-    found = []
+    addresses = []
     for item in filter(None, _items(settings[name])):
         host, _, port = item.rpartition("://")[2].rpartition(":")
         if not port.isdecimal():
             raise ConfigError(f"{name} must end with a port; correct '{item}'")
-        found.append(Address(host.strip("[]"), int(port) + number))
-    return found
+        addresses.append(Address(host.strip("[]"), int(port) + number))
+    return addresses
 
 
 def archive_folder(settings: Settings) -> Path | None:
@@ -332,12 +336,12 @@ def written_folders(settings: Settings) -> list[Path]:
 
 def _items(value: object) -> list[str]:
     items = value if isinstance(value, list) else str(value).split(",")
-    return [str(one).strip() for one in items]
+    return [str(item).strip() for item in items]
 
 
 def _id_in_name(host: str) -> int | None:
-    found = re.fullmatch(r"node-(0|[1-9]\d{0,8})", host)
-    return int(found[1]) if found else None
+    match = re.fullmatch(r"node-(0|[1-9]\d{0,8})", host)
+    return int(match[1]) if match else None
 
 
 def _check_name(host: str, node_id: int) -> None:

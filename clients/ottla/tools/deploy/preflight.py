@@ -38,16 +38,16 @@ _REPLICA_FOLDER: Final = re.compile(r".+-[0-9]{1,10}")
 def host_fault(host: str) -> str | None:
     """Check that `host` names this machine, by binding one of its addresses."""
     try:
-        found = socket.getaddrinfo(host, 0, type=socket.SOCK_STREAM)
+        addresses = socket.getaddrinfo(host, 0, type=socket.SOCK_STREAM)
     except OSError:
         return f"the name {host} does not resolve here; add it to DNS, or to each /etc/hosts"
-    for family, kind, _, _, address in found:
+    for family, kind, _, _, address in addresses:
         with contextlib.suppress(OSError), socket.socket(family, kind) as probe:
             probe.bind(address)
             return None
     return (
-        f"this folder is for {host}, but this machine does not have the address {found[0][4][0]}; "
-        "install each folder on its own machine"
+        f"this folder is for {host}, but this machine does not have the address "
+        f"{addresses[0][4][0]}; install each folder on its own machine"
     )
 
 
@@ -86,11 +86,11 @@ def disk_fault(used: Iterable[Path], wanted: Iterable[Path]) -> str | None:
 
     A node that starts without its data takes the place of its real disk in the cluster.
     """
-    kept = {one.resolve() for one in wanted}
+    configured = {path.resolve() for path in wanted}
     used = [*used]
     for folder in used:
         has_data = any((folder / name).is_file() for name in _MARKS)
-        if folder.resolve() not in kept:
+        if folder.resolve() not in configured:
             if has_data and _further_broker(folder, used) is None:  # see `replicas_fault`
                 return (
                     f"{folder} has data of this node, and the new settings leave it out; name it "
@@ -105,8 +105,9 @@ def disk_fault(used: Iterable[Path], wanted: Iterable[Path]) -> str | None:
 
 
 def replicas_fault(logs: Iterable[Path], manifest: Manifest) -> str | None:
-    """Check that no broker that the folder omits still has a replica, which may be the
-    only copy.
+    """Check that the brokers which the new folder omits have no replicas left.
+
+    Such a replica may be the only copy.
     """
     running = broker_ids(manifest.node_id, manifest.brokers)
     for log in logs:
@@ -181,8 +182,8 @@ def archive_fault(archive: Path, data: Iterable[Path]) -> str | None:
         return f"the archive {archive} is not a folder; {remedy}"
     with contextlib.suppress(OSError):  # an NFS server may deny this to root
         is_empty(archive)  # an automounter mounts when the folder is read
-    existing = (next(filter(Path.exists, (one, *one.parents))) for one in data)
-    if archive.stat().st_dev in {one.stat().st_dev for one in (Path("/"), *existing)}:
+    existing = (next(filter(Path.exists, (path, *path.parents))) for path in data)
+    if archive.stat().st_dev in {path.stat().st_dev for path in (Path("/"), *existing)}:
         return f"the archive {archive} is on this machine's own disk; {remedy}"
     return None
 
@@ -208,31 +209,31 @@ def program_folders() -> list[Path]:
         if not link.is_symlink():
             break
         link = Path(os.path.normpath(link.parent / link.readlink()))
-    present = [one for one in named if one.is_absolute() and one.is_dir()]
-    folders = {*present, *(one.resolve() for one in present)}
-    return sorted(one for one in folders if folders.isdisjoint(one.parents))
+    present = [path for path in named if path.is_absolute() and path.is_dir()]
+    folders = {*present, *(path.resolve() for path in present)}
+    return sorted(path for path in folders if folders.isdisjoint(path.parents))
 
 
 def program_fault(folders: Iterable[Path]) -> str | None:
     for folder in folders:
-        for one in [folder] if is_hidden(folder) else [folder, *folder.parents]:
-            if not one.stat().st_mode & stat.S_IXOTH:
+        for path in [folder] if is_hidden(folder) else [folder, *folder.parents]:
+            if not path.stat().st_mode & stat.S_IXOTH:
                 return (
-                    f"the user {USER} cannot run Ottla, because {one} is private; run "
-                    f"'chmod {'-R o+rX' if one == folder else 'o+x'} {one}', or install Ottla in "
+                    f"the user {USER} cannot run Ottla, because {path} is private; run "
+                    f"'chmod {'-R o+rX' if path == folder else 'o+x'} {path}', or install Ottla in "
                     "/opt with umask 022"
                 )
     return None
 
 
 def is_empty(folder: Path, but: Sequence[Path] = ()) -> bool:
-    return all(one.name == "lost+found" or one in but for one in folder.iterdir())
+    return all(entry.name == "lost+found" or entry in but for entry in folder.iterdir())
 
 
 def _further_broker(folder: Path, folders: Sequence[Path]) -> int | None:
     """Return the broker id of a folder node.ID inside one of `folders`, or None for any other."""
-    found = _BROKER_FOLDER.fullmatch(folder.name)
-    return int(found[1]) if found and folder.parent in folders else None
+    match = _BROKER_FOLDER.fullmatch(folder.name)
+    return int(match[1]) if match and folder.parent in folders else None
 
 
 def _is_in_use(address: Address) -> bool:

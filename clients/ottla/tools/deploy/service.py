@@ -1,4 +1,4 @@
-"""The node as systemd and its health routes show it."""
+"""Controls a node's systemd service, and polls its health routes."""
 
 from __future__ import annotations
 
@@ -35,27 +35,27 @@ def run(*command: str, stdin: bytes = b"") -> str:
     # After `su`, PATH may lack the sbin folders.
     environment["PATH"] = f"{environment.get('PATH', '/usr/bin')}:/usr/sbin:/sbin"
     try:
-        done = subprocess.run(
+        result = subprocess.run(
             command, input=stdin, capture_output=True, env=environment, timeout=COMMAND_SECONDS_MAX
         )
     except subprocess.TimeoutExpired as error:
         raise OttlaError(str(error)) from None
-    if done.returncode:
-        reason = done.stderr.decode(errors="replace").strip()
+    if result.returncode:
+        reason = result.stderr.decode(errors="replace").strip()
         raise OttlaError(f"'{' '.join(command)}' failed: {reason}")
-    return done.stdout.decode(errors="replace")
+    return result.stdout.decode(errors="replace")
 
 
 def invocation() -> str | None:
     """Return systemd's id of the node's present run, or None if the node does not run."""
-    shown = run("systemctl", "show", "--property=MainPID,InvocationID", UNIT)
-    state = dict(line.split("=", 1) for line in shown.splitlines())
+    output = run("systemctl", "show", "--property=MainPID,InvocationID", UNIT)
+    state = dict(line.split("=", 1) for line in output.splitlines())
     return None if state["MainPID"] == "0" else state["InvocationID"]
 
 
 def is_enabled() -> bool:
-    shown = run("systemctl", "show", "--property=UnitFileState", UNIT)
-    return shown.strip() == "UnitFileState=enabled"
+    output = run("systemctl", "show", "--property=UnitFileState", UNIT)
+    return output.strip() == "UnitFileState=enabled"
 
 
 def restart() -> None:
@@ -75,9 +75,11 @@ def accepts_connections(address: Address) -> bool:
 
 def absent_controllers(settings: Settings) -> list[Address]:
     """Return the other controllers to which this machine cannot connect."""
-    voters = dict(one.split("@") for one in settings["controller.quorum.voters"])
+    voters = dict(voter.split("@") for voter in settings["controller.quorum.voters"])
     voters.pop(str(settings["node.id"]), None)
-    return [one for one in map(_address, voters.values()) if not accepts_connections(one)]
+    return [
+        address for address in map(_address, voters.values()) if not accepts_connections(address)
+    ]
 
 
 def wait_for(
@@ -92,9 +94,9 @@ def wait_for(
     All brokers with these `numbers` must return 200 in the same round. The first broker is 0.
     Raises OttlaError if the node ends meanwhile.
     """
-    deadline, first, is_reported = time.monotonic() + seconds, invocation(), False
+    deadline, first_invocation, is_reported = time.monotonic() + seconds, invocation(), False
     while reasons := _first_reasons(route, settings, numbers):
-        if first is None or invocation() != first:
+        if first_invocation is None or invocation() != first_invocation:
             raise _ended()
         if time.monotonic() >= deadline:
             break
@@ -128,7 +130,9 @@ def _reasons(route: str, host: str, port: int) -> str:
         if response.status == http.client.OK:
             return ""
         body = json.loads(response.read(_BODY_BYTES_MAX))
-        problems = [f"{one['cause']}: {one['remedy']}" for one in body.get("problems", ())]
+        problems = [
+            f"{problem['cause']}: {problem['remedy']}" for problem in body.get("problems", ())
+        ]
         return "; ".join([*problems, *body["reasons"]][:3]) or f"status {response.status}"
     except (OSError, http.client.HTTPException, ValueError, KeyError):
         return f"it does not respond at {Address(host, port)}"
@@ -150,7 +154,7 @@ def _ended() -> OttlaError:
     if _BROKER_ENDED.search(log):  # the lines of the other brokers have displaced the cause
         last_run = "".join(_BROKER_ENDED.split(_log(_LOG_LINES_MAX))[-2:])
         causes = re.findall(r"^error: .*\n", last_run, re.MULTILINE)
-        log = "".join(one for one in causes if one not in log) + log
+        log = "".join(cause for cause in causes if cause not in log) + log
     state = "has ended"
     if re.search(r"^error: .* has the same node\.id", log, re.MULTILINE):
         # The node would retry until the other node restarts, and then replace it with an empty

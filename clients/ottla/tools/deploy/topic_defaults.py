@@ -1,4 +1,4 @@
-"""Decides whether new settings of nodes can cost records. The Helm chart uses it too. Pure."""
+"""Decides whether new settings of nodes can lose records. The Helm chart uses it too. Pure."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ from ottla.tools.apply.model import BrokerDefaults
 
 def defaults_of(settings: Mapping[str, object]) -> dict[str, str]:
     """Return the topic defaults in a node's settings. Raises ConfigError for an invalid value."""
-    found = {}
+    values = {}
     for name, value in settings.items():
         if spec := TOPIC_DEFAULTS.get(name):
             text = ",".join(map(str, value)) if isinstance(value, list) else str(value)
-            found[name] = spec.canonical(setting_value(name, text))
-            if fault := spec.fault(found[name]):
+            values[name] = spec.canonical(setting_value(name, text))
+            if fault := spec.fault(values[name]):
                 raise ConfigError(fault)
-    return topic_defaults(found)
+    return topic_defaults(values)
 
 
 def loss_by_defaults(before: Mapping[str, str], after: Mapping[str, str]) -> str | None:
@@ -29,8 +29,8 @@ def loss_by_defaults(before: Mapping[str, str], after: Mapping[str, str]) -> str
 
     Some defaults affect only topics with settings of their own.
     """
-    for own in ({}, {"cleanup.policy": "compact,delete"}, {"retention.ms": "86400000"}):
-        old, new = Layers({**before, **own}, {}), Layers({**after, **own}, {})
+    for overrides in ({}, {"cleanup.policy": "compact,delete"}, {"retention.ms": "86400000"}):
+        old, new = Layers({**before, **overrides}, {}), Layers({**after, **overrides}, {})
         if reason := loss(old, new, [BrokerDefaults({}, {})]):
             return reason
     return None

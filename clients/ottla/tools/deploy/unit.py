@@ -33,7 +33,7 @@ def unit_text(settings: Settings, brokers: int = 1) -> str:
         for folder in written_folders(settings)
         if any(map(folder.is_relative_to, (*_HIDDEN, *_READ_ONLY)))
     )
-    options = "".join(f" {one}" for one in server_options(brokers))
+    options = "".join(f" {option}" for option in server_options(brokers))
     memory = f"MemoryMax={MEMORY_PERCENT}%\n" if brokers > 1 else ""
     return f"""\
 {_HEADER}
@@ -87,7 +87,9 @@ def drop_in_text(command: Sequence[str], program_folders: Iterable[Path], broker
     words = [*command, "--config", f"{CONFIG_FOLDER}/node.toml", *server_options(brokers)]
     start = " ".join(map(_quoted, words))
     lines = [_HEADER, "[Service]", "ExecStart=", f"ExecStart={start}"]
-    lines += [f"BindReadOnlyPaths=-{_quoted(one)}" for one in program_folders if is_hidden(one)]
+    lines += [
+        f"BindReadOnlyPaths=-{_quoted(folder)}" for folder in program_folders if is_hidden(folder)
+    ]
     return "\n".join(lines) + "\n"
 
 
@@ -97,7 +99,7 @@ def server_options(brokers: int) -> list[str]:
 
 
 def is_hidden(path: Path) -> bool:
-    """Whether the service sees this path only if the unit names it."""
+    """Return whether the service sees this path only if the unit names it."""
     return any(map(path.is_relative_to, _HIDDEN))
 
 

@@ -33,10 +33,10 @@ def parse_variables(text: str, file_name: str) -> dict[str, str]:
     for number, line in enumerate(map(str.strip, text.split("\n")), 1):
         if not line or line.startswith("#"):
             continue
-        found = _LINE.fullmatch(line)
-        if found is None:
+        match = _LINE.fullmatch(line)
+        if match is None:
             raise ConfigError(f"{file_name}, line {number}: expected NAME=VALUE on one line")
-        name, escaped, quoted, plain = found.groups("")
+        name, escaped, quoted, plain = match.groups("")
         if name.startswith("OTTLA_"):
             raise ConfigError(
                 f"{file_name}, line {number}: remove {name}; settings belong in settings.toml"

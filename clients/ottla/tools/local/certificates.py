@@ -30,7 +30,7 @@ def write_certificates(folder: Path, node_ids: Sequence[int]) -> None:
         _write(folder, node_ids)
         return
     try:
-        done = subprocess.run(
+        result = subprocess.run(
             [python, "-I", "-m", __name__, folder, *map(str, node_ids)],
             stdin=subprocess.DEVNULL,
             capture_output=True,
@@ -39,8 +39,8 @@ def write_certificates(folder: Path, node_ids: Sequence[int]) -> None:
         )
     except (OSError, subprocess.TimeoutExpired) as error:
         raise ConfigError(f"cannot write the certificates in {folder}: {error}") from None
-    if done.returncode:
-        reason = done.stderr.decode(errors="replace").strip().rpartition("\n")[2]
+    if result.returncode:
+        reason = result.stderr.decode(errors="replace").strip().rpartition("\n")[2]
         raise ConfigError(reason or f"cannot write the certificates in {folder}")
 
 

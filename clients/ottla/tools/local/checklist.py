@@ -60,7 +60,7 @@ def _change(text: str, node_ids: Iterable[int]) -> Step:
 
 
 def _set_for_topics(changes: Mapping[str, str]) -> list[Step]:
-    """Return the commands for the first topics. The next verdict names those that are left."""
+    """Return the steps that change the first topics. The next diagnosis names the others."""
     return [
         command_step("run {}", "config", "set", changes[topic], "--topic", topic)
         for topic in in_order(changes)[:NAMES_MAX]
@@ -89,7 +89,9 @@ def _topics(names: Collection[str]) -> str:
 
 def _machines(facts: ClusterFacts) -> Iterator[Finding]:
     count = len({machine_of(place.host) for place in facts.places.values()})
-    stopped = {replica for one in facts.partitions for replica in one.replicas} - {*facts.places}
+    stopped = {replica for partition in facts.partitions for replica in partition.replicas} - {
+        *facts.places
+    }
     if count + len(stopped) < _COPIES:
         where = "one machine" if count == 1 else f"{count} machines"
         add = manual_step(Action.ADD_BROKER, "run brokers on three or more")
@@ -126,7 +128,9 @@ def _replicas(facts: ClusterFacts) -> Iterator[Finding]:
         (1, "one replica, so the loss of one disk loses records"),
         (2, "two replicas, so one failure blocks writes or leaves one copy"),
     ):
-        if names := {one.topic for one in facts.partitions if len(one.replicas) == count}:
+        if names := {
+            partition.topic for partition in facts.partitions if len(partition.replicas) == count
+        }:
             # Without --topic, the plan would also lower the factor of topics with more replicas.
             options = [word for name in in_order(names)[:NAMES_MAX] for word in ("--topic", name)]
             yield Finding.with_steps(
@@ -140,7 +144,11 @@ def _replicas(facts: ClusterFacts) -> Iterator[Finding]:
 
 def _min_isr(facts: ClusterFacts) -> Iterator[Finding]:
     known = [partition for partition in facts.partitions if partition.topic in facts.topic_settings]
-    if names := {one.topic for one in known if one.min_insync_replicas == 1 < len(one.replicas)}:
+    if names := {
+        partition.topic
+        for partition in known
+        if partition.min_insync_replicas == 1 < len(partition.replicas)
+    }:
         # With fewer replicas in sync, the higher minimum would block writes at the next restart.
         weak = {partition.topic for partition in known if len(partition.isr) < _COPIES}
         problem = "min.insync.replicas=1, so an acknowledged record may be on only one disk"
@@ -165,7 +173,9 @@ def _min_isr(facts: ClusterFacts) -> Iterator[Finding]:
 def _elections(facts: ClusterFacts) -> Iterator[Finding]:
     effect = "a replica that lacks records can become the leader"
     yield from _setting(facts, UNCLEAN, _is("true"), effect, "set it to false", value="false")
-    if names := [name for name, own in facts.topic_settings.items() if own.get(UNCLEAN) == "true"]:
+    if names := [
+        name for name, settings in facts.topic_settings.items() if settings.get(UNCLEAN) == "true"
+    ]:
         yield Finding.with_steps(
             FindingKind.UNCLEAN_TOPICS,
             f"{_topics(names)} with {UNCLEAN}=true, so {effect}",
@@ -240,9 +250,11 @@ def _metrics(facts: ClusterFacts) -> Iterator[Finding]:
 
 def _undelete(facts: ClusterFacts) -> Iterator[Finding]:
     """Check ottla.topic.undelete.ms on the controllers, since only they apply it."""
-    own = {i: s for i, s in facts.settings.items() if "controller" in s.get("process.roles", "")}
+    controllers = {
+        i: s for i, s in facts.settings.items() if "controller" in s.get("process.roles", "")
+    }
     yield from _setting(
-        replace(facts, settings=own),
+        replace(facts, settings=controllers),
         "ottla.topic.undelete.ms",
         _is("0"),
         "a deleted topic is removed at once",
@@ -258,8 +270,10 @@ def _auto_create(facts: ClusterFacts) -> Iterator[Finding]:
 def _limits(facts: ClusterFacts) -> Iterator[Finding]:
     ids = [
         broker_id
-        for broker_id, own in facts.settings.items()
-        if int(own.get("max.connections.per.ip") or 0) >= int(own.get("max.connections") or 0) > 0
+        for broker_id, settings in facts.settings.items()
+        if int(settings.get("max.connections.per.ip") or 0)
+        >= int(settings.get("max.connections") or 0)
+        > 0
     ]
     if ids and facts.has_quotas is False:
         problem = f"one client may use all connections and all capacity of {_brokers(ids)}"
@@ -269,7 +283,11 @@ def _limits(facts: ClusterFacts) -> Iterator[Finding]:
 
 def _verified_email(facts: ClusterFacts) -> Iterator[Finding]:
     claims = ("http.oidc.user.claim", "sasl.oauthbearer.sub.claim.name")
-    if any(own.get(one, "").endswith("email") for own in facts.settings.values() for one in claims):
+    if any(
+        settings.get(claim, "").endswith("email")
+        for settings in facts.settings.values()
+        for claim in claims
+    ):
         effect, remedy = "an address names a user without proof", "set it to true"
         yield from _setting(facts, "ottla.verified.email.required", _is("false"), effect, remedy)
 
@@ -277,16 +295,16 @@ def _verified_email(facts: ClusterFacts) -> Iterator[Finding]:
 def _same_settings(facts: ClusterFacts) -> Iterator[Finding]:
     brokers: dict[str, dict[str, list[int]]] = {}
     for broker_id, settings in sorted(facts.settings.items()):
-        own = dict(settings)
+        effective = dict(settings)
         # A controller failover can put these values into effect.
         if (host := facts.hosts.get(broker_id)) is not None:
-            own["min.insync.replicas"] = str(host.min_insync_replicas)
-            own[UNCLEAN] = str(host.unclean_election).lower()
-        for name, value in own.items():
+            effective["min.insync.replicas"] = str(host.min_insync_replicas)
+            effective[UNCLEAN] = str(host.unclean_election).lower()
+        for name, value in effective.items():
             brokers.setdefault(name, {}).setdefault(value, []).append(broker_id)
     for name, by_value in sorted(brokers.items()):
         if len(by_value) > 1 and not _OWN_SETTINGS.fullmatch(name):
-            values = [f"{one or 'not set'} on {_brokers(ids)}" for one, ids in by_value.items()]
+            values = [f"{value or 'not set'} on {_brokers(ids)}" for value, ids in by_value.items()]
             yield Finding.with_steps(
                 FindingKind.SETTINGS_DIFFER,
                 f"{name} differs: {' but '.join(values[:NAMES_MAX])}",
@@ -332,8 +350,8 @@ def with_checklist(diagnosis: Diagnosis, facts: ClusterFacts, *, is_production: 
     required = findings if is_production else hints
     checks = CHECKS if is_production else _fitting_checks(facts)
     for check in checks:
-        found = (replace(finding, check=check.name) for finding in check.find(facts))
-        (required if check.is_required else hints).extend(found)
+        unmet = (replace(finding, check=check.name) for finding in check.find(facts))
+        (required if check.is_required else hints).extend(unmet)
     if facts.unread and checks == CHECKS:
         problem = f"the checklist is not checked for {', '.join(facts.unread)}"
         step = manual_step(
@@ -358,7 +376,7 @@ def _fitting_checks(facts: ClusterFacts) -> tuple[Check, ...]:
 
     A cluster of `ottla up`, or on loopback, is for development. Most checks do not apply to it.
     """
-    if not facts.nodes and not all(is_loopback(one.host) for one in facts.places.values()):
+    if not facts.nodes and not all(is_loopback(place.host) for place in facts.places.values()):
         return CHECKS
     names = {"backup", "same-settings"}
     if not facts.nodes and len(facts.places) >= _COPIES:

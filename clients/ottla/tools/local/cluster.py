@@ -8,7 +8,7 @@ Layout of the folder (mode 0700, files 0600)::
     prometheus.yml      lets a Prometheus scrape the nodes (prometheus.py)
     .gitignore          keeps all of this out of a repository
     certs/, clients/    of a secure cluster, as client.toml (secure_files.py)
-    node-1/node.toml    settings of node 1, written anew from the plan at every start
+    node-1/node.toml    settings of node 1, rewritten from the plan at every start
     node-1/log/         its record logs
     node-1/metadata/    its Raft log (voters)
     node-1/server.log   its log, rotated by the node
@@ -91,11 +91,11 @@ class LocalCluster:
         """Create a cluster in a folder that has none."""
         if cls.exists_in(directory):
             raise ConfigError(f"{directory} already holds a cluster")
-        if found := sorted(directory.glob("node-*/node.toml")):
+        if config_files := sorted(directory.glob("node-*/node.toml")):
             raise ConfigError(
                 f"{directory} has the folders of nodes, but {STATE_FILE} is missing; restore it "
-                f"from a copy, or start each node with 'ottla-server --config {found[0]}'. For a "
-                "new cluster, choose another folder with --data"
+                f"from a copy, or start each node with 'ottla-server --config {config_files[0]}'. "
+                "For a new cluster, choose another folder with --data"
             )
         try:
             directory.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -130,8 +130,8 @@ class LocalCluster:
         try:
             cluster = cls(directory, ClusterPlan.from_json(state))
             cluster._initialised = set(state.get("initialised", ()))
-            own = state.get("folder", cluster._inode()) == cluster._inode()
-            for node_id, pid, started in state.get("processes", ()) if own else ():
+            is_same_folder = state.get("folder", cluster._inode()) == cluster._inode()
+            for node_id, pid, started in state.get("processes", ()) if is_same_folder else ():
                 process = NodeProcess(node_id, ProcessIdentity(pid, started))
                 if process.is_alive():
                     cluster._processes[node_id] = process
@@ -144,16 +144,16 @@ class LocalCluster:
 
     @staticmethod
     def exists_in(directory: Path) -> bool:
-        """Whether the folder holds a cluster."""
+        """Return whether the folder contains a cluster."""
         return (directory / STATE_FILE).exists()
 
     def reload(self) -> None:
         """Read what other commands have changed. Keeps the handles of this process's children."""
-        found = LocalCluster.load(self.directory)
-        if found is None:
+        stored = LocalCluster.load(self.directory)
+        if stored is None:
             raise ConfigError(f"the cluster in {self.directory} was deleted")
-        self.plan, self._initialised = found.plan, found._initialised
-        for node_id, process in found._processes.items():
+        self.plan, self._initialised = stored.plan, stored._initialised
+        for node_id, process in stored._processes.items():
             known = self._processes.get(node_id)
             if known is None or known.identity != process.identity:
                 self._processes[node_id] = process
@@ -205,7 +205,7 @@ class LocalCluster:
         return [node.node_id for node in self.plan.nodes if self.process(node.node_id)]
 
     def has_majority(self) -> bool:
-        """Whether enough controllers run to elect an active one."""
+        """Return whether enough controllers run to elect an active one."""
         running = [voter for voter in self.plan.voters if self.process(voter.node_id)]
         return 2 * len(running) > len(self.plan.voters)
 
@@ -225,22 +225,22 @@ class LocalCluster:
     def log_directories(self, node_id: int) -> list[Path]:
         """Return a node's log directories. They are in its folder unless a setting moves them."""
         folder = self.folder(node_id).absolute()
-        named = self.plan.node_settings(self.plan.node(node_id), folder)["log.dirs"]
-        names = named.split(",") if isinstance(named, str) else named
+        configured = self.plan.node_settings(self.plan.node(node_id), folder)["log.dirs"]
+        names = configured.split(",") if isinstance(configured, str) else configured
         return [folder / name.strip() for name in names]
 
     def log_directories_elsewhere(self) -> list[Path]:
         """Return the log directories outside the cluster's folder, which `delete` leaves."""
-        own = self.directory.absolute()
+        root = self.directory.absolute()
         return [
             path
             for node in self.plan.nodes
             for path in self.log_directories(node.node_id)
-            if not path.is_relative_to(own) and path.exists()
+            if not path.is_relative_to(root) and path.exists()
         ]
 
     def holds_partitions(self) -> bool:
-        """Whether any log of a topic exists, which may hold records that were acknowledged."""
+        """Return whether any partition log exists, which may have acknowledged records."""
         return any(
             path.is_dir()
             for node in self.plan.nodes
@@ -255,7 +255,7 @@ class LocalCluster:
                 self._check_node_ports(node)
 
     def has_taken_port(self) -> bool:
-        """Whether another program uses a port of a node that is stopped."""
+        """Return whether another program uses a port of a node that is stopped."""
         stopped = [node for node in self.plan.nodes if self.process(node.node_id) is None]
         return not all(port_is_free(port) for node in stopped for port in node.ports)
 
@@ -417,8 +417,10 @@ class LocalCluster:
             file.write(f"\n{_KILLED_LINE}\n")
 
     def stop(self, node_id: int, timeout_seconds: float = STOP_SECONDS_MAX) -> bool:
-        """Stop a node with SIGTERM, or with SIGKILL after the time-out. Return True if it stopped
-        cleanly."""
+        """Stop a node with SIGTERM, or with SIGKILL after the time-out.
+
+        Returns True if it stopped cleanly.
+        """
         return self._end({node_id: self.process(node_id)}, timeout_seconds)
 
     def stop_all(self, timeout_seconds: float = STOP_SECONDS_MAX) -> bool:
@@ -536,6 +538,6 @@ def why_refused(plan: ClusterPlan, directory: Path) -> str | None:
     with tempfile.TemporaryDirectory() as folder:
         file = Path(folder) / "node.toml"
         file.write_text(to_toml(settings), "utf-8")
-        said = check_settings(file)
+        reason = check_settings(file)
     # Remove the line number, which refers to a file that the user never sees.
-    return None if said is None else re.sub(r"^\S+, line \d+: ", "", said)
+    return None if reason is None else re.sub(r"^\S+, line \d+: ", "", reason)

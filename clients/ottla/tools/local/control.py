@@ -170,10 +170,11 @@ class Control:
         return self._exchange(self.awake(), {"command": command, "arguments": arguments})
 
     def keep(self, command: str, /, **arguments: Any) -> None:
-        """Keep a command in force in all nodes, in place of its earlier arguments.
+        """Send a command that stays in force in all nodes, and replace its earlier arguments.
 
-        Nodes that are awake have applied it when this returns. The others apply it when they
-        start or resume. They skip earlier arguments, so these must describe a state, not a step.
+        Nodes that run and are not paused have applied it when this returns. The others apply it
+        when they start or resume. They skip earlier arguments, so the arguments must describe a
+        state, not a step.
         """
         before, awake = self._kept, self.awake()
         self._write_kept({**before, command: arguments})

@@ -1,4 +1,4 @@
-"""The verdict on a cluster's health. Each finding is one sentence with its remedy. Pure.
+"""Diagnoses a cluster's health. Each finding is one sentence with its remedy. Pure.
 
 `diagnose` serves `ottla doctor`, `ottla status` and the console. The commands collect its facts in
 health.py, and the console in broker/http/site/health.py. What an observer could not see is among
@@ -96,7 +96,7 @@ def diagnose(facts: ClusterFacts, pause: Callable[[], None] = lambda: None) -> D
     if any(address.error is None for address in facts.addresses):
         findings += [*differing_views(facts), *fenced_brokers(facts), *silent_voters(facts)]
         findings += faulty_partitions(facts, pause)
-        # One move mends both.
+        # One move fixes both.
         findings += [*shared_machines(facts, pause)] or [*shared_racks(facts, pause)]
     findings += [*_archives(facts), *_disk(facts), *_unseen(facts)]
     return Diagnosis(
@@ -105,7 +105,9 @@ def diagnose(facts: ClusterFacts, pause: Callable[[], None] = lambda: None) -> D
 
 
 def _archives(facts: ClusterFacts) -> Iterator[Finding]:
-    lacking = sorted(broker_id for broker_id, has in facts.has_archive.items() if not has)
+    lacking = sorted(
+        broker_id for broker_id, has_archive in facts.has_archive.items() if not has_archive
+    )
     if lacking and any(facts.has_archive.values()):
         text = "set the same ottla.archive.url on all brokers"
         yield Finding.with_steps(

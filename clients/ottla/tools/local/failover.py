@@ -27,7 +27,7 @@ class Leaders:
     """Whether a partition has no leader yet, although one of its in-sync replicas runs."""
 
     def are_settled_without(self, node_id: int) -> bool:
-        """Whether the node leads nothing, and each election that is possible has ended."""
+        """Return whether the node leads nothing, and each election that is possible has ended."""
         return (
             self.controller_id not in (None, node_id)
             and node_id not in self.partitions.values()

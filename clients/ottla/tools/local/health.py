@@ -1,5 +1,4 @@
-"""The health of a cluster, as clients see it: the observations of `ottla status` and `ottla
-doctor`."""
+"""Collects what `ottla status` and `ottla doctor` show about a cluster, as a client sees it."""
 
 from __future__ import annotations
 
@@ -108,10 +107,10 @@ def _quorum_at(address: str, security: Security | None) -> _Quorum:
                 return _Quorum(admin.describe_cluster().controller_id, unseen=reason)
     except OttlaError:
         return _Quorum()
-    listeners = ([*quorum.listeners.get(one.node_id, {}).values()] for one in quorum.voters)
+    listeners = ([*quorum.listeners.get(voter.node_id, {}).values()] for voter in quorum.voters)
     return _Quorum(
         quorum.leader_id if quorum.leader_id >= 0 else None,
-        [one.node_id for one in voter_states(quorum) if is_voter_absent(one.silent_ms)],
+        [voter.node_id for voter in voter_states(quorum) if is_voter_absent(voter.silent_ms)],
         [addresses[0].rpartition(":")[0].strip("[]") for addresses in listeners if addresses],
         voters={
             voter.node_id: uuid_text(voter.directory_id) if voter.directory_id else ""
@@ -146,8 +145,11 @@ class BrokerRow:
 
 @dataclass(frozen=True, slots=True)
 class ClusterStatus:
-    """A cluster at one moment. `records` has the number of offsets by topic, which includes
-    transaction markers and compacted records."""
+    """A snapshot of a cluster, for `ottla status`.
+
+    `records` has the number of offsets by topic, which includes transaction markers and compacted
+    records.
+    """
 
     cluster_id: str
     bootstrap: str
@@ -185,14 +187,16 @@ def observe(
     """Request everything that the status shows. Raises OttlaError if no broker responds."""
     cluster = _describe_with_fenced(admin)
     controller_id = active_controller(bootstrap, security)
-    everything = with_known_moves(admin, admin.list_topics(internal=True))
-    topics = [topic for topic in everything if internal or not topic.internal]
-    addresses = {one.broker_id: str(Address(one.host, one.port)) for one in cluster.brokers}
+    all_topics = with_known_moves(admin, admin.list_topics(internal=True))
+    topics = [topic for topic in all_topics if internal or not topic.internal]
+    addresses = {
+        broker.broker_id: str(Address(broker.host, broker.port)) for broker in cluster.brokers
+    }
     if local is not None:
         for node in local.plan.nodes:
             addresses.setdefault(node.node_id, local.plan.address(node.node_id))
     members = {broker.broker_id for broker in cluster.brokers if not broker.fenced}
-    partitions = [partition for topic in everything for partition in topic.partitions]
+    partitions = [partition for topic in all_topics for partition in topic.partitions]
     if local is None:
         http = {b: http_address_of(admin, b, addresses[b]) for b in members}
     else:
@@ -270,13 +274,16 @@ def http_address_of(admin: Admin, broker_id: int, address: str) -> str | None:
 
 
 def _published_address(url: str, broker_address: str) -> str | None:
-    """Return the ``host:port`` of an advertised URL on the broker's own host, such as a published
-    port of a container. Returns None for other URLs: a proxy may serve all brokers there."""
-    found = re.fullmatch(r"http://(([^/]+):[0-9]+)/?", url.strip())
-    if found is None:
+    """Return the ``host:port`` of an advertised URL on the broker's own host.
+
+    That may be a published port of a container. Returns None for other URLs, since a proxy may
+    serve all brokers there.
+    """
+    match = re.fullmatch(r"http://(([^/]+):[0-9]+)/?", url.strip())
+    if match is None:
         return None
-    hosts = (found[2], broker_address.rpartition(":")[0])
-    return found[1] if len({machine_of(host.strip("[]")) for host in hosts}) == 1 else None
+    hosts = (match[2], broker_address.rpartition(":")[0])
+    return match[1] if len({machine_of(host.strip("[]")) for host in hosts}) == 1 else None
 
 
 def _offsets(
@@ -309,18 +316,18 @@ def observe_for_doctor(
     groups, which are only hints.
     """
     facts = _dial_all(bootstrap, local, security)
-    responding = [one.address for one in facts.addresses if one.error is None]
+    responding = [probe.address for probe in facts.addresses if probe.error is None]
     if not responding:
         return _with_problems(facts, local, http_addresses, security)
     # A broker that is cut off from the quorum has old metadata, so another one is asked.
     source, quorum = responding[0], _Quorum()
     for address in responding[:QUORUM_ATTEMPTS_MAX]:
-        if (found := _quorum_at(address, security)).leader_id is not None:
-            source, quorum = address, found
+        if (reported := _quorum_at(address, security)).leader_id is not None:
+            source, quorum = address, reported
             break
     facts = replace(
         facts,
-        addresses=[replace(one, controller_id=quorum.leader_id) for one in facts.addresses],
+        addresses=[replace(probe, controller_id=quorum.leader_id) for probe in facts.addresses],
         silent_voters=quorum.silent_voters,
         voters=quorum.voters,
         voter_hosts=quorum.hosts,
@@ -329,8 +336,8 @@ def observe_for_doctor(
     )
     with Admin(source, timeout_seconds=DIAL_SECONDS_MAX, security=security) as admin:
         facts = _with_topics(_with_fenced(facts, admin, security), admin)
-        members = (one for one in facts.addresses if one.broker_id in facts.places)
-        if with_groups and all(one.error is None for one in members):
+        members = (probe for probe in facts.addresses if probe.broker_id in facts.places)
+        if with_groups and all(probe.error is None for probe in members):
             facts = replace(facts, stalled_members=_stalled_members(admin))
     facts = _with_problems(facts, local, http_addresses, security)
     leader_id = None if quorum.unseen else quorum.leader_id
@@ -344,8 +351,8 @@ def _dial_all(
     bootstrap: str, local: LocalCluster | None, security: Security | None
 ) -> ClusterFacts:
     nodes: list[NodeFacts] = []
-    asked = [str(address) for address in parse_bootstrap(bootstrap)]
-    known: dict[str, int | None] = dict.fromkeys(asked)
+    bootstrap_addresses = [str(address) for address in parse_bootstrap(bootstrap)]
+    known: dict[str, int | None] = dict.fromkeys(bootstrap_addresses)
     if local is not None:
         lost_ids = lost_voters(local)
         for node in local.plan.nodes:
@@ -372,20 +379,22 @@ def _dial_all(
     folder = None if local is None else local.directory
     return ClusterFacts(
         nodes=nodes,
-        addresses=[replace(one, broker_id=by_id.get(one.address)) for one in dialled.values()],
+        addresses=[
+            replace(probe, broker_id=by_id.get(probe.address)) for probe in dialled.values()
+        ],
         data_folder=None if folder is None else str(folder),
         free_bytes=None if folder is None else _free_bytes(folder),
-        asked=asked,
-        problems=[one.problem for one in isolated],
+        asked=bootstrap_addresses,
+        problems=[isolation.problem for isolation in isolated],
         places=places,
     )
 
 
 def _responding_brokers(facts: ClusterFacts) -> dict[int, str]:
     return {
-        one.broker_id: one.address
-        for one in facts.addresses
-        if one.error is None and one.broker_id is not None
+        probe.broker_id: probe.address
+        for probe in facts.addresses
+        if probe.error is None and probe.broker_id is not None
     }
 
 
@@ -403,10 +412,14 @@ def _with_fenced(facts: ClusterFacts, admin: Admin, security: Security | None) -
     unseen, fenced = [*facts.unseen], {}
     with _checking("the fenced brokers", unseen):
         brokers = _describe_with_fenced(admin).brokers
-        fenced = {one.broker_id: str(Address(one.host, one.port)) for one in brokers if one.fenced}
-    unasked = {*fenced.values()} - {one.address for one in facts.addresses}
+        fenced = {
+            broker.broker_id: str(Address(broker.host, broker.port))
+            for broker in brokers
+            if broker.fenced
+        }
+    unasked = {*fenced.values()} - {probe.address for probe in facts.addresses}
     isolated = isolated_among_fenced(sorted(unasked), security)
-    problems = [*facts.problems, *(one.problem for one in isolated)]
+    problems = [*facts.problems, *(isolation.problem for isolation in isolated)]
     if fenced:  # only the advice on a fenced broker depends on it
         with contextlib.suppress(OttlaError):
             facts = replace(facts, has_goals=admin.has_goals())
@@ -415,10 +428,10 @@ def _with_fenced(facts: ClusterFacts, admin: Admin, security: Security | None) -
 
 def _stalled_members(admin: Admin) -> list[Finding]:
     try:
-        stable = [one for one in admin.list_groups() if one.state == "Stable"]
+        stable = [group for group in admin.list_groups() if group.state == "Stable"]
         positions = positions_of_all(admin, stable[:GROUPS_MAX])
         lags = lags_of(admin, positions, may_read=lambda topic: False)
-        groups = zip((one.group for one in positions), lags, strict=True)
+        groups = zip((position.group for position in positions), lags, strict=True)
         step = manual_step(Action.CHANGE_CLIENTS, REMEDY)
         return [
             Finding.with_steps(FindingKind.STALLED_MEMBER, str(member), step)
@@ -435,30 +448,32 @@ def _with_topics(facts: ClusterFacts, admin: Admin) -> ClusterFacts:
         moves = admin.list_reassignments()  # a move can end between two requests
     with _checking("the partitions", unseen):
         topics = admin.list_topics(internal=True)
-        if _has_hidden_topics(admin, {one.name for one in topics}, _responding_brokers(facts)):
+        if _has_hidden_topics(admin, {topic.name for topic in topics}, _responding_brokers(facts)):
             unseen.append(Unseen(SOME_TOPICS, Reason.RIGHTS))
     with _checking("the reassignments", unseen):
         current = admin.list_reassignments()
         moves += current
-        targets = {(one.topic, one.index): one.target for one in current}
+        targets = {(move.topic, move.index): move.target for move in current}
     with _checking("the settings of topics", unseen):
-        settings = topic_settings(admin, [one.name for one in topics], [MIN_ISR, UNCLEAN, *LISTS])
-        missing = {one.name for one in topics} - settings.keys()
-        if missing and missing & {one.name for one in admin.list_topics(internal=True)}:
+        settings = topic_settings(
+            admin, [topic.name for topic in topics], [MIN_ISR, UNCLEAN, *LISTS]
+        )
+        missing = {topic.name for topic in topics} - settings.keys()
+        if missing and missing & {topic.name for topic in admin.list_topics(internal=True)}:
             # The missing topics still exist, so the user lacks a right.
             unseen.append(Unseen(SOME_TOPICS, Reason.RIGHTS))
     with contextlib.suppress(OttlaError):
         has_quotas = bool(admin.describe_quotas(QuotaEntity({})))
     with contextlib.suppress(OttlaError):  # Apache Kafka before 3.8 lacks the request.
         facts = replace(facts, eligible=eligible_replicas(admin, topics))
-    is_whole = len(unseen) == len(facts.unseen)
+    is_complete = len(unseen) == len(facts.unseen)
     return replace(
         facts,
         partitions=[*partition_states(with_moves(topics, moves), settings)],
         topic_settings=settings,
         targets=targets,
         has_quotas=has_quotas,
-        unread=facts.unread if is_whole else [*facts.unread, SOME_TOPICS],
+        unread=facts.unread if is_complete else [*facts.unread, SOME_TOPICS],
         unseen=unseen,
     )
 
@@ -539,15 +554,15 @@ def _with_problems(
     A node that is not registered serves no clients, so only its HTTP port can report why.
     """
     responding = _responding_brokers(facts)
-    addresses = {one.node_id: one.address for one in facts.nodes if one.process_alive}
+    addresses = {node.node_id: node.address for node in facts.nodes if node.process_alive}
     ports = {i: local.plan.http_address(i) for i in addresses} if local is not None else {}
     addresses |= responding
 
     def report_of(node_id: int) -> list[ReportedProblem] | Reason:
         if (http := ports.get(node_id)) is None:
             return report_of_node(addresses[node_id], node_id, security)
-        found = problems_at(http, f"node {node_id}")
-        return Reason.NO_RESPONSE if found is None else found
+        problems = problems_at(http, f"node {node_id}")
+        return Reason.NO_RESPONSE if problems is None else problems
 
     with ThreadPoolExecutor() as pool:  # each paused node takes its whole time limit
         reports = dict(zip(addresses, pool.map(report_of, addresses), strict=True))
@@ -569,26 +584,26 @@ def _with_report(
 
 def _problems_at_ports(http_addresses: Sequence[str]) -> Iterator[ReportedProblem]:
     for address in http_addresses:
-        found = problems_at(address, address)
-        if found is None:
+        problems = problems_at(address, address)
+        if problems is None:
             cause = "no node responds to /health/ready"
             correct = manual_step(Action.CHANGE_CLIENTS, "name the address of its http.listener")
-            found = [
+            problems = [
                 ReportedProblem(
                     address, FindingKind.ADDRESS_UNREACHABLE.value, cause, ""
                 ).with_steps(
                     manual_step(Action.START_NODE, "start the node"), correct.only_if("if it runs")
                 )
             ]
-        elif not found and (reasons := why_not_ready(address)):
+        elif not problems and (reasons := why_not_ready(address)):
             cause = printable(f"it is not ready ({'; '.join(reasons)})")
             wait = manual_step(Action.WAIT, "ask again in 15 s for the cause")
-            found = [
+            problems = [
                 ReportedProblem(address, FindingKind.NODE_NOT_READY.value, cause, "").with_steps(
                     wait
                 )
             ]
-        yield from found
+        yield from problems
 
 
 def _dial(
@@ -602,10 +617,10 @@ def _dial(
         failure = DialFailure.REFUSED_CLIENT
         return AddressFacts(address, None, error=str(error), failure=failure), ()
     except OttlaError as error:
-        if not isinstance(error, NoClusterError) and (found := isolation_at(address, security)):
-            on_isolated(found)
+        if not isinstance(error, NoClusterError) and (isolation := isolation_at(address, security)):
+            on_isolated(isolation)
             failure = DialFailure.ISOLATED
-            return AddressFacts(address, None, failure.value, failure), found.others
+            return AddressFacts(address, None, failure.value, failure), isolation.others
         reason = _reason(str(error))
         return AddressFacts(address, None, error=reason, failure=failure_of(reason)), ()
     facts = AddressFacts(

@@ -45,31 +45,33 @@ def isolation_at(address: str, security: Security | None) -> Isolation | None:
     (parsed,) = parse_bootstrap(address)
     options = ClientOptions.make(SECONDS_MAX, security=security)
     try:
-        with connected(parsed, options) as (connection, standing):
-            if not standing.cause:
+        with connected(parsed, options) as (connection, status):
+            if not status.cause:
                 return None
             metadata = connection.request(ApiKey.METADATA, MetadataRequest([]), MetadataResponse)
-        steps = steps_from_json(steps_as_json(standing.steps))  # this checks them
+        steps = steps_from_json(steps_as_json(status.steps))  # this checks them
     except (OttlaError, ValueError, KeyError):
         return None
-    reported = Problem(ProblemKind.BROKER_ISOLATED, standing.cause, standing.remedy, steps)
-    problem = ReportedProblem.from_json(f"node {standing.broker_id}", reported.as_json())
+    reported = Problem(ProblemKind.BROKER_ISOLATED, status.cause, status.remedy, steps)
+    problem = ReportedProblem.from_json(f"node {status.broker_id}", reported.as_json())
     others = [
-        BrokerDescription(one.node_id, one.host, one.port, one.rack)
-        for one in metadata.brokers
-        if one.node_id != standing.broker_id
+        BrokerDescription(broker.node_id, broker.host, broker.port, broker.rack)
+        for broker in metadata.brokers
+        if broker.node_id != status.broker_id
     ]
     return Isolation(problem, others)
 
 
 def isolated_among_fenced(addresses: Iterable[str], security: Security | None) -> list[Isolation]:
     """Return the isolated brokers among `addresses`, which another broker reports as fenced."""
-    found = _isolated_among(addresses, security)
+    isolated = _isolated_among(addresses, security)
     repair = manual_step(
         Action.REPAIR_NETWORK,
         "repair the network between this broker and the other nodes; it needs no restart",
     )
-    return [replace(one, problem=one.problem.with_steps(repair)) for one in found]
+    return [
+        replace(isolation, problem=isolation.problem.with_steps(repair)) for isolation in isolated
+    ]
 
 
 def check_others_are_down(address: str, bootstrap: str, security: Security | None) -> None:
@@ -79,10 +81,16 @@ def check_others_are_down(address: str, bootstrap: str, security: Security | Non
     """
     isolation = isolation_at(address, security)
     others = {*map(str, parse_bootstrap(bootstrap))} - {address}
-    others |= {str(Address(one.host, one.port)) for one in isolation.others} if isolation else set()
+    others |= (
+        {str(Address(broker.host, broker.port)) for broker in isolation.others}
+        if isolation
+        else set()
+    )
     with ThreadPoolExecutor() as pool:
-        standings = pool.map(partial(_standing_at, security=security), sorted(others))
-        confirmed = [one.broker_id for one in standings if one is not None and one.is_confirmed]
+        statuses = pool.map(partial(_standing_at, security=security), sorted(others))
+        confirmed = [
+            status.broker_id for status in statuses if status is not None and status.is_confirmed
+        ]
     if confirmed:
         raise OttlaError(
             f"broker {confirmed[0]} and a controller still run, so the broker at {address} is only "
@@ -94,8 +102,8 @@ def check_others_are_down(address: str, bootstrap: str, security: Security | Non
 def _standing_at(address: str, security: Security | None) -> Standing | None:
     (parsed,) = parse_bootstrap(address)
     options = ClientOptions.make(SECONDS_MAX, security=security)
-    with contextlib.suppress(OttlaError), connected(parsed, options) as (_, standing):
-        return standing
+    with contextlib.suppress(OttlaError), connected(parsed, options) as (_, status):
+        return status
     return None
 
 
@@ -105,8 +113,10 @@ def explaining_isolation(bootstrap: str, security: Security | None) -> Iterator[
     try:
         yield
     except DeadlineError as error:
-        if found := _isolated_among(map(str, parse_bootstrap(bootstrap)), security):
-            raise OttlaError(f"{found[0].problem.cause}; {found[0].problem.remedy}") from error
+        if isolated := _isolated_among(map(str, parse_bootstrap(bootstrap)), security):
+            raise OttlaError(
+                f"{isolated[0].problem.cause}; {isolated[0].problem.remedy}"
+            ) from error
         raise
 
 

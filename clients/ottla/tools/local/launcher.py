@@ -109,11 +109,11 @@ class Launcher:
 
     def __init__(self, inherited: object) -> None:
         self.inherited = inherited
-        self._requests, theirs = _socket_pair()
-        with theirs:
+        self._requests, child_end = _socket_pair()
+        with child_end:
             self.process = subprocess.Popen(
                 [*processes.server_command(), "--launcher"],
-                stdin=theirs.fileno(),
+                stdin=child_end.fileno(),
                 stdout=subprocess.DEVNULL,
                 stderr=subprocess.DEVNULL,
                 start_new_session=True,
@@ -122,8 +122,11 @@ class Launcher:
             )
 
     def wait_ready(self) -> bool:
-        """Wait until the server is imported. If that fails, return False: a node that starts
-        without the launcher then reports the reason."""
+        """Wait until the launcher has imported the server.
+
+        Returns False if that fails. A node that starts without the launcher then reports the
+        reason.
+        """
         try:
             return self._requests.recv(len(READY), socket.MSG_PEEK) == READY
         except OSError:
@@ -154,7 +157,7 @@ class Launcher:
             reports, reporter = map(undo.enter_context, _socket_pair())
             try:
                 with standard_input, reporter, open(output_file, "wb", opener=private) as output:
-                    descriptors = [one.fileno() for one in (standard_input, output, reporter)]
+                    descriptors = [file.fileno() for file in (standard_input, output, reporter)]
                     socket.send_fds(self._requests, [json.dumps(request).encode()], descriptors)
                 pid = reports.recv(REPORT_BYTES_MAX)
             except OSError as error:
@@ -190,16 +193,16 @@ def shared_launcher() -> Launcher | None:
             if last.process.poll() is None and last.inherited == inherited:
                 return last
             last.retire()
-        running = [one for one in _launchers if one.process.poll() is None]
+        running = [launcher for launcher in _launchers if launcher.process.poll() is None]
         _launchers[:] = [*running, Launcher(inherited)]
         return _launchers[-1]
 
 
 def _socket_pair() -> tuple[socket.socket, socket.socket]:
-    ours, theirs = packet_socket_pair()
-    ours.settimeout(_RESPONSE_SECONDS_MAX)
-    theirs.setblocking(True)
-    return ours, theirs
+    parent_end, child_end = packet_socket_pair()
+    parent_end.settimeout(_RESPONSE_SECONDS_MAX)
+    child_end.setblocking(True)
+    return parent_end, child_end
 
 
 @atexit.register

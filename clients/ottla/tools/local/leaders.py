@@ -1,4 +1,4 @@
-"""Settles the leaders of a local cluster that has started again with its data.
+"""Restores the preferred leaders of a local cluster that has restarted with its data.
 
 The brokers that return first lead all partitions. The controller would move the leaders back some
 seconds later, when the user's program already runs. Some calls of clients do not retry after such
@@ -44,14 +44,20 @@ def settle_leaders(cluster: LocalCluster, client_id: str = "ottla") -> list[str]
     before: Partitions = {}
     with suppress(OttlaError), Admin(cluster.plan.bootstrap, options=options) as admin:
         before = _wait_for_brokers(cluster, admin, options, _are_in_sync)
-        is_balanced = all(one.leader_id in (None, one.replicas[0]) for one in before.values())
+        is_balanced = all(
+            partition.leader_id in (None, partition.replicas[0]) for partition in before.values()
+        )
         if not is_balanced and _rebalances_leaders(admin, cluster.plan.nodes[0].node_id):
             elected = {name for name, error in admin.elect_leaders().items() if error is None}
             moved = {name: partition for name, partition in before.items() if name in elected}
             _wait_for_brokers(cluster, admin, options, partial(_have_new_leaders, moved))
     for node_id in cluster.ended():
         raise OttlaError(cluster.why_ended(node_id))
-    return [f"{topic}-{index}" for (topic, index), one in before.items() if one.leader_id is None]
+    return [
+        f"{topic}-{index}"
+        for (topic, index), partition in before.items()
+        if partition.leader_id is None
+    ]
 
 
 def _have_new_leaders(moved: Partitions, partitions: Partitions) -> bool:

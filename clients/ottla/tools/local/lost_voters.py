@@ -57,7 +57,7 @@ def add_lost_voters(cluster: LocalCluster) -> list[int]:
         lines = _mark(cluster, node.node_id).read_text("utf-8").splitlines()
         directory_id = uuid_from_text(dict(line.split("=", 1) for line in lines)["directory.id"])
         with Admin(cluster.plan.bootstrap, security=cluster.security) as admin:
-            known = {one.node_id: one.directory_id for one in admin.describe_quorum().voters}
+            known = {voter.node_id: voter.directory_id for voter in admin.describe_quorum().voters}
             if known.get(node.node_id) != directory_id:
                 if node.node_id in known:
                     admin.remove_voter(node.node_id)

@@ -18,8 +18,11 @@ PIPE = "cluster.pipe"
 
 @contextlib.contextmanager
 def held(directory: Path) -> Iterator[None]:
-    """Hold the pipe open. A file system may not support named pipes. The nodes are then still
-    stopped when the command ends normally."""
+    """Create the named pipe, and keep it open inside the block.
+
+    If the file system has no named pipes, the nodes are still stopped when the command ends
+    normally.
+    """
     path = directory / PIPE
     descriptor = None
     with contextlib.suppress(OSError):

@@ -138,8 +138,8 @@ class ClusterPlan:
         if node.http_port is not None:
             values["http.listener"] = f"127.0.0.1:{node.http_port}"
         for name, value in self.settings.items():
-            text = isinstance(value, str)
-            values[name] = str(value).replace("{node.id}", str(node.node_id)) if text else value
+            is_text = isinstance(value, str)
+            values[name] = str(value).replace("{node.id}", str(node.node_id)) if is_text else value
         return values
 
     def to_json(self) -> dict[str, Any]:
@@ -269,16 +269,16 @@ def grown(plan: ClusterPlan, brokers: int, first_port: int) -> ClusterPlan:
 
     Raises ConfigError if the new number would change the quorum or lose data.
     """
-    have = len(plan.nodes)
-    if brokers == have:
+    current_count = len(plan.nodes)
+    if brokers == current_count:
         return plan
-    if brokers < have or voter_count(brokers) != voter_count(have):
+    if brokers < current_count or voter_count(brokers) != voter_count(current_count):
         raise ConfigError(
-            f"this folder holds a cluster of {have} brokers, which cannot become one of {brokers}; "
-            "leave --brokers out, choose another folder with --data, or delete the cluster with "
-            "'ottla down --delete'"
+            f"this folder holds a cluster of {current_count} brokers, which cannot become one of "
+            f"{brokers}; leave --brokers out, choose another folder with --data, or delete the "
+            "cluster with 'ottla down --delete'"
         )
-    added = plan_ports(brokers, first_port)[have:]
+    added = plan_ports(brokers, first_port)[current_count:]
     return replace(plan, nodes=plan.nodes + added)
 
 

@@ -26,7 +26,7 @@ _claimed: deque[int] = deque()
 
 
 def port_is_free(port: int, host: str = "127.0.0.1") -> bool:
-    """Whether a server could bind the port now (ports in TIME_WAIT count as free)."""
+    """Return whether a server could bind the port. A port in TIME_WAIT counts as free."""
     with socket.socket() as probe:
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
@@ -78,14 +78,14 @@ def _claims_file() -> int | None:
 
 def free_ports(count: int) -> list[int]:
     """Claim `count` different ports that are free now; another program may still take one first."""
-    found: set[int] = set()
+    ports: set[int] = set()
     chooser = random.SystemRandom()
     for _ in range(_TRIES_MAX):
-        if len(found) == count:
+        if len(ports) == count:
             break
         port = chooser.randint(_FIRST, _LAST)
         if claim_ports([port]):
-            found.add(port)
-    if len(found) < count:
+            ports.add(port)
+    if len(ports) < count:
         raise ConfigError(f"no {count} free ports between {_FIRST} and {_LAST}")
-    return sorted(found)
+    return sorted(ports)

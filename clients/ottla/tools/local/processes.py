@@ -1,6 +1,8 @@
-"""Starts node processes, finds them again, and signals them. A process is identified by its id
-*and* its start time. So a signal never reaches another program that has received the same id
-since."""
+"""Starts node processes, finds them again, and signals them.
+
+A process is identified by its id and its start time. So a signal never reaches another program that
+has received the same id since.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +36,7 @@ class ProcessIdentity:
     started: str
 
     def is_alive(self) -> bool:
-        """Whether this very process runs (a zombie does not)."""
+        """Return whether this process still runs. A zombie does not."""
         return process_started(self.pid) == self.started
 
     def send(self, number: signal.Signals) -> bool:
@@ -115,7 +117,7 @@ def server_command() -> list[str]:
 
 
 def server_is_installed() -> bool:
-    """Whether `server_command` finds the server."""
+    """Return whether `server_command` finds the server."""
     try:
         server_python()
     except ServerMissing:
@@ -144,8 +146,8 @@ def node_environment() -> dict[str, str]:
     Two added variables declare that all nodes get the same settings, and listen on both loopback
     addresses. They are variables because earlier releases ignore unknown variables.
     """
-    kept = {name: value for name, value in os.environ.items() if not name.startswith("OTTLA_")}
-    return {**kept, "OTTLA_SETTINGS_SHARED": "true", "OTTLA_IPV6_LOOPBACK_ENABLE": "true"}
+    inherited = {name: value for name, value in os.environ.items() if not name.startswith("OTTLA_")}
+    return {**inherited, "OTTLA_SETTINGS_SHARED": "true", "OTTLA_IPV6_LOOPBACK_ENABLE": "true"}
 
 
 def start_node(
@@ -180,7 +182,7 @@ def start_node(
 
 
 def lock_holder(lock_file: Path) -> ProcessIdentity | None:
-    """The process that holds the flock on `lock_file`, or None.
+    """Return the process that holds the flock on `lock_file`, or None.
 
     The result is also None if this process cannot see the other one, for example inside a
     container.

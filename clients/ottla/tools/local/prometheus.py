@@ -48,7 +48,7 @@ def write_prometheus_config(directory: Path, plan: ClusterPlan) -> None:
 
 
 def is_generated(path: Path) -> bool:
-    """Whether the file exists and starts with `HEADER`."""
+    """Return whether the file exists and starts with `HEADER`."""
     try:
         with path.open("rb") as file:
             return file.read(len(HEADER)) == HEADER.encode()

@@ -78,14 +78,14 @@ def advertised_finding(
     def change(text: str) -> Step:
         return manual_step(Action.CHANGE_SETTINGS, text, node_ids=[broker_id])
 
-    who = f"broker {broker_id} advertises {address}"
+    subject = f"broker {broker_id} advertises {address}"
     host = host_of(address)
     asked_hosts = {*map(host_of, asked)}
     match failure:
         case DialFailure.UNRESOLVED:
             advertise = change("set advertised.listeners to a name that clients can resolve")
             return _explained(
-                f"{who}, a name that does not resolve here (the name of a container resolves "
+                f"{subject}, a name that does not resolve here (the name of a container resolves "
                 "only in its own network)",
                 _OTHER_SIDE,
                 advertise.only_if("if there is none"),
@@ -95,7 +95,7 @@ def advertised_finding(
         ):
             advertise = change("set advertised.listeners to an address that clients can reach")
             return _explained(
-                f"{who}, which works only on the broker's own machine: here it refers to this "
+                f"{subject}, which works only on the broker's own machine: here it refers to this "
                 "machine",
                 _OTHER_SIDE,
                 advertise.only_if("if there is none"),
@@ -107,20 +107,20 @@ def advertised_finding(
                 "OUTSIDE://machine.example:9094"
             )
             return _explained(
-                f"{who}, an address of a private network that cannot be reached from here; it may "
-                "be inside a container's network",
+                f"{subject}, an address of a private network that cannot be reached from here; it "
+                "may be inside a container's network",
                 start_step("broker", [broker_id]),
                 advertise.only_if("if it runs"),
             )
         case DialFailure.REFUSED:
             publish = change("publish the port under the advertised number")
             return _explained(
-                f"{who}, where the port is closed",
+                f"{subject}, where the port is closed",
                 start_step("broker", [broker_id]),
                 publish.only_if("if it runs in a container"),
             )
         case DialFailure.CLOSED:
-            return _explained(f"{who}, where connections are closed at once", _PUBLISHED)
+            return _explained(f"{subject}, where connections are closed at once", _PUBLISHED)
     return None
 
 
@@ -135,7 +135,7 @@ def given_finding(address: str, failure: DialFailure) -> Finding | None:
             )
             return _explained(f"{address} is a name that does not resolve here", correct)
         case DialFailure.CLOSED:
-            read = manual_step(
+            read_log = manual_step(
                 Action.INVESTIGATE,
                 "the broker's log shows whether it needs or refuses a client certificate "
                 "(--tls-cert)",
@@ -143,7 +143,7 @@ def given_finding(address: str, failure: DialFailure) -> Finding | None:
             return _explained(
                 f"{address} closes connections at once",
                 manual_step(Action.CHANGE_CLIENTS, "if the port uses TLS, add --tls-ca"),
-                read.only_if("if you did"),
+                read_log.only_if("if you did"),
                 _PUBLISHED.only_if("if it uses none"),
             )
     return None

@@ -85,7 +85,9 @@ def report_of_node(
             ).results
         if result.error_code != ErrorCode.INVALID_REQUEST:  # the broker knows no such node
             check_code(result.error_code, f"node {node_id}", result.error_message)
-        text = next((one.value for one in result.configs if one.name == PROBLEMS_SETTING), None)
+        text = next(
+            (entry.value for entry in result.configs if entry.name == PROBLEMS_SETTING), None
+        )
         return decode_problems(text, f"node {node_id}") if text else Reason.OLD_VERSION
     except OttlaError as error:
         return why_unseen(error)
@@ -110,7 +112,9 @@ def why_broker_not_ready(
     """Return why a broker without an HTTP port is not ready, judged by what clients see."""
     try:
         with Admin(address, timeout_seconds=ANSWER_SECONDS_MAX, security=security) as admin:
-            members = {one.broker_id for one in admin.describe_cluster().brokers if not one.fenced}
+            members = {
+                broker.broker_id for broker in admin.describe_cluster().brokers if not broker.fenced
+            }
             behind = [
                 f"the replica of {topic.name}-{partition.index} is not in its ISR"
                 for topic in with_known_moves(admin, admin.list_topics(internal=True))

@@ -54,35 +54,35 @@ def restart(
     `on_delay` receives the reasons why a started node is slow to become ready.
     """
     chosen = [node.node_id for node in cluster.plan.nodes] if node_id is None else [node_id]
-    done = Restarted()
-    stopped = [one for one in chosen if cluster.process(one) is None]
-    remaining = [one for one in chosen if one not in stopped]
+    result = Restarted()
+    stopped = [chosen_id for chosen_id in chosen if cluster.process(chosen_id) is None]
+    remaining = [chosen_id for chosen_id in chosen if chosen_id not in stopped]
     if lost := sorted({*stopped} & {*lost_voters(cluster)}):
         raise OttlaError(
             f"the metadata folder of node {lost[0]} is missing; put it back, or run 'ottla up "
             "--detach', which rebuilds the node from the others"
         )
-    for one in stopped:
-        on_step(f"Starting node {one}")
-        _start(cluster, one)
-        done.started.append(one)
+    for current_id in stopped:
+        on_step(f"Starting node {current_id}")
+        _start(cluster, current_id)
+        result.started.append(current_id)
     if stopped and not cluster.has_majority():
-        done.waiting = True
-        return done
-    for one in stopped:
-        _wait_ready(cluster, one, timeout_seconds, remaining, on_delay)
+        result.waiting = True
+        return result
+    for current_id in stopped:
+        _wait_ready(cluster, current_id, timeout_seconds, remaining, on_delay)
     while remaining:
         on_step("Waiting until the other nodes are ready")
-        one = _next(cluster, remaining, force=force)
-        remaining.remove(one)
-        on_step(f"Restarting node {one}")
+        current_id = _next(cluster, remaining, force=force)
+        remaining.remove(current_id)
+        on_step(f"Restarting node {current_id}")
         with _uninterrupted():
-            if not cluster.stop(one):
-                done.killed.append(one)
-            _start(cluster, one)
-        _wait_ready(cluster, one, timeout_seconds, remaining, on_delay)
-        done.restarted.append(one)
-    return done
+            if not cluster.stop(current_id):
+                result.killed.append(current_id)
+            _start(cluster, current_id)
+        _wait_ready(cluster, current_id, timeout_seconds, remaining, on_delay)
+        result.restarted.append(current_id)
+    return result
 
 
 def _start(cluster: LocalCluster, node_id: int) -> None:
@@ -102,21 +102,27 @@ def _next(cluster: LocalCluster, remaining: Sequence[int], *, force: bool) -> in
     """
     deadline = time.monotonic() + HEALTHY_SECONDS_MAX
     while not force:
-        sick = {
+        unready = {
             node.node_id: reasons
             for node in cluster.plan.nodes
             if (reasons := cluster.reasons(node.node_id))
         }
-        late = time.monotonic() > deadline
-        if not sick:
+        is_overdue = time.monotonic() > deadline
+        if not unready:
             break
-        if len(sick) == 1 and (late or len(remaining) == 1) and set(sick) <= set(remaining):
-            return next(iter(sick))
-        if late:
-            node_id = next((one for one in sick if one not in remaining), min(sick))
+        if (
+            len(unready) == 1
+            and (is_overdue or len(remaining) == 1)
+            and set(unready) <= set(remaining)
+        ):
+            return next(iter(unready))
+        if is_overdue:
+            node_id = next(
+                (unready_id for unready_id in unready if unready_id not in remaining), min(unready)
+            )
             raise OttlaError(
                 f"the cluster is not healthy: node {node_id} is not ready "
-                f"({'; '.join(sick[node_id])}); {_left(remaining)}. 'ottla doctor' says how to "
+                f"({'; '.join(unready[node_id])}); {_left(remaining)}. 'ottla doctor' says how to "
                 "fix it, --force restarts anyway"
             )
         time.sleep(_POLL_SECONDS)
@@ -162,13 +168,15 @@ def _left(remaining: Sequence[int]) -> str:
 @contextlib.contextmanager
 def _uninterrupted() -> Iterator[None]:
     """Delay Ctrl-C and SIGTERM until the block ends, so that a stopped node is started again."""
-    seen: list[int] = []
+    received: list[int] = []
     numbers = (signal.SIGINT, signal.SIGTERM)
-    before = [signal.signal(number, lambda number, _: seen.append(number)) for number in numbers]
+    handlers = [
+        signal.signal(number, lambda number, _: received.append(number)) for number in numbers
+    ]
     try:
         yield
     finally:
-        for number, handler in zip(numbers, before, strict=True):
+        for number, handler in zip(numbers, handlers, strict=True):
             signal.signal(number, handler)
-    if seen:
-        signal.raise_signal(signal.Signals(seen[0]))
+    if received:
+        signal.raise_signal(signal.Signals(received[0]))

@@ -12,6 +12,6 @@ from itertools import takewhile
 
 if __name__ == "__main__":
     folders = json.loads(sys.argv.pop(1))
-    standard_library = takewhile(lambda one: one not in site.getsitepackages(), sys.path)
+    standard_library = takewhile(lambda path: path not in site.getsitepackages(), sys.path)
     sys.path[:] = dict.fromkeys([*standard_library, *folders, *sys.path])
     import_module("ottla_server").main()

@@ -12,7 +12,7 @@
                              as java.properties and python.json, but without the short time-outs of
                              failover_settings.py, for administration that takes long
 
-Only the owner can read them. Client settings contain the password, and are written anew at every
+Only the owner can read them. Client settings contain the password, and are rewritten at every
 start, since the ports may have changed.
 """
 
@@ -50,7 +50,7 @@ def write_secure_files(directory: Path, plan: ClusterPlan) -> None:
     write_certificates(directory / CERTIFICATES, [node.node_id for node in plan.nodes])
     password = administrator_password(directory)
     authority = str((directory / CERTIFICATES / "ca.pem").absolute())
-    urls = ",".join(filter(None, (plan.schema_registry_url(one.node_id) for one in plan.nodes)))
+    urls = ",".join(filter(None, (plan.schema_registry_url(node.node_id) for node in plan.nodes)))
     files = client_files(plan.bootstrap, urls, password, authority)
     ignore_in_git(directory / CLIENTS, Path(PASSWORD_FILE).name, *files)
     for name, text in files.items():

@@ -19,7 +19,7 @@ Schema = avro_decoding.Reader
 
 def parse_schema(text: str, referenced: Iterable[str] = ()) -> Schema:
     """Compile a schema that may use the types of `referenced`. Raises FormatError if invalid."""
-    references = {str(index): one for index, one in enumerate(referenced)}
+    references = {str(index): schema_text for index, schema_text in enumerate(referenced)}
     try:
         schema = formats.parse("AVRO", text.strip(), references)
     except formats.InvalidSchema as error:

@@ -50,7 +50,7 @@ class Comparison:
         `!=` must hold for all values, other signs for any. `kind` is their format, as in `Shown`.
         """
         combine = all if self.sign == "!=" else any
-        return bool(values) and combine(self.accepts(one, kind) for one in values)
+        return bool(values) and combine(self.accepts(value, kind) for value in values)
 
     def accepts(self, value: Any, kind: str) -> bool:
         if self.sign in ("=", "!="):
@@ -82,10 +82,12 @@ class Comparison:
     def _is_in(self, value: Any) -> bool:
         wanted, pending = folded(self.string), [value]
         while pending:
-            one = pending.pop()
-            if isinstance(one, dict | list):
-                pending += one.values() if isinstance(one, dict) else one
-            elif wanted in folded(str(one) if isinstance(one, str | Decimal) else json.dumps(one)):
+            item = pending.pop()
+            if isinstance(item, dict | list):
+                pending += item.values() if isinstance(item, dict) else item
+            elif wanted in folded(
+                str(item) if isinstance(item, str | Decimal) else json.dumps(item)
+            ):
                 return True
         return False
 

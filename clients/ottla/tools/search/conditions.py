@@ -48,7 +48,9 @@ class Candidate:
         if self._documents is None:
             text = self.value().source
             texts = (text, text.plain) if isinstance(text, WithBranches) else (text,)
-            self._documents = [one for one in map(parse, texts) if one is not NOT_JSON]
+            self._documents = [
+                document for document in map(parse, texts) if document is not NOT_JSON
+            ]
         return self._documents
 
 
@@ -93,8 +95,8 @@ class Joined(Condition):
 
     def test(self, candidate: Candidate) -> bool | None:
         decisive, is_unknown = self.word == "or", False
-        for one in self.conditions:
-            if (result := one.test(candidate)) is decisive:
+        for condition in self.conditions:
+            if (result := condition.test(candidate)) is decisive:
                 return decisive
             is_unknown |= result is None
         return None if is_unknown else not decisive
@@ -102,12 +104,12 @@ class Joined(Condition):
     def narrow(self, sieve: Sieve) -> None:
         count = len(self.conditions)
         sieves = sieve.alternatives(count) if self.word == "or" else [sieve] * count
-        for one, own in zip(self.conditions, sieves, strict=True):
-            one.narrow(own)
+        for condition, sub_sieve in zip(self.conditions, sieves, strict=True):
+            condition.narrow(sub_sieve)
 
     def marks(self, part: Part, text: str) -> Iterator[range]:
         """Yield the conditions' marks in turns, so that a limit on marks leaves some for each."""
-        for turn in zip_longest(*(one.marks(part, text) for one in self.conditions)):
+        for turn in zip_longest(*(condition.marks(part, text) for condition in self.conditions)):
             yield from filter(None, turn)
 
 
@@ -119,8 +121,10 @@ class Field(Condition):
     def test(self, candidate: Candidate) -> bool | None:
         if candidate.is_too_large or (not candidate.documents() and candidate.value().note):
             return None
-        found = [one for value in candidate.documents() for one in select(value, self.steps)]
-        return self.comparison.holds(found, candidate.value().kind)
+        values = [
+            selected for value in candidate.documents() for selected in select(value, self.steps)
+        ]
+        return self.comparison.holds(values, candidate.value().kind)
 
     def narrow(self, sieve: Sieve) -> None:
         if self.steps and self.comparison.sign == "=" and not self.comparison.is_instant:
@@ -144,9 +148,9 @@ class Header(Condition):
     comparison: Comparison
 
     def test(self, candidate: Candidate) -> bool:
-        headers = (one for one in candidate.record.headers if one[0] == self.name)
-        found = [_scalar(candidate.decoder.header(*one)) for one in headers]
-        return self.comparison.holds(found, "text")
+        headers = (header for header in candidate.record.headers if header[0] == self.name)
+        values = [_scalar(candidate.decoder.header(*header)) for header in headers]
+        return self.comparison.holds(values, "text")
 
     def narrow(self, sieve: Sieve) -> None:
         if self.name.isascii():
@@ -227,7 +231,7 @@ class Contains(Condition):
             start = readable(self._text)[:_PATTERN_CHARACTERS_MAX]
             if words := re.findall(r"[][{},:]|[^][{},:\s]+", start):
                 pattern = r"\s*+".join(map(re.escape, words))
-                yield from (range(*one.span()) for one in re.finditer(pattern, text, re.I))
+                yield from (range(*match.span()) for match in re.finditer(pattern, text, re.I))
 
     def _fields(self, candidate: Candidate) -> Iterator[Shown]:
         record, decoder = candidate.record, candidate.decoder
@@ -269,18 +273,18 @@ def _scalar(shown: Shown) -> Any:
 def _compared(comparison: Comparison, text: str, place: range) -> Iterator[range]:
     """Yield the parts of an accepted value that the comparison has matched."""
     if comparison.sign == "contains":
-        for one in _occurrences(comparison.string, text[place.start : place.stop]):
-            yield place[one.start : one.stop]
+        for occurrence in _occurrences(comparison.string, text[place.start : place.stop]):
+            yield place[occurrence.start : occurrence.stop]
     else:
         yield place
 
 
 def _occurrences(wanted: str, text: str) -> Iterator[range]:
     """Yield the places of `wanted` in `text`, ignoring case, with or without JSON's escapes."""
-    escaped = (json.dumps(wanted, ensure_ascii=one)[1:-1] for one in (False, True))
+    escaped = (json.dumps(wanted, ensure_ascii=is_ascii)[1:-1] for is_ascii in (False, True))
     # The lower case of İ has two characters, which would shift every later place.
     text, *spellings = (
-        folded(one.replace("İ", "i")) for one in (text, wanted, readable(wanted), *escaped)
+        folded(variant.replace("İ", "i")) for variant in (text, wanted, readable(wanted), *escaped)
     )
     for spelling in filter(None, dict.fromkeys(spellings)):
         stop = 0

@@ -138,24 +138,28 @@ class Decoder:
         return self._guess(data, framed, None, is_key=True)
 
     def value(self, record: ConsumerRecord, value_format: str | None = None) -> Shown:
-        data, wanted = record.value, value_format or self._format
-        if data is None or wanted in ("hex", "text"):
-            return _plain(data, wanted)
-        if self._topic == OFFSETS_TOPIC and wanted != "avro":
+        data, chosen_format = record.value, value_format or self._format
+        if data is None or chosen_format in ("hex", "text"):
+            return _plain(data, chosen_format)
+        if self._topic == OFFSETS_TOPIC and chosen_format != "avro":
             return _internal(record.key or b"", data)
         framed = unframe(data, record.headers)
-        if wanted == "json":
-            found = _json(data, data if framed is None else framed.payload)
-            if found is None and framed and (decoded := self._guess(data, framed, None)).version:
+        if chosen_format == "json":
+            as_json = _json(data, data if framed is None else framed.payload)
+            if as_json is None and framed and (decoded := self._guess(data, framed, None)).version:
                 return decoded
-            return found or _plain(data, "text", _size_note(data) or "the value is not JSON")
+            return as_json or _plain(data, "text", _size_note(data) or "the value is not JSON")
         note = None
-        if wanted == "avro" or self._pasted is not None:
+        if chosen_format == "avro" or self._pasted is not None:
             try:
                 return self._avro(data, framed)
             except FormatError as error:
                 note = str(error)
-        return _plain(data, "hex", note) if wanted == "avro" else self._guess(data, framed, note)
+        return (
+            _plain(data, "hex", note)
+            if chosen_format == "avro"
+            else self._guess(data, framed, note)
+        )
 
     def header(self, name: str, data: bytes | None) -> Shown:
         if data and name in NUMBER_HEADERS and len(data) <= 8 and not data.isdigit():
@@ -168,12 +172,12 @@ class Decoder:
     ) -> Shown:
         if framed is None:
             return _unframed(data, note)
-        found = self._find(framed.schema)
-        version = found if isinstance(found, Version) else None
+        lookup = self._find(framed.schema)
+        version = lookup if isinstance(lookup, Version) else None
         kind = version and version.content.kind
         reason = None
         # The user lacks the right to the subject.
-        is_lacking = isinstance(found, str) and self._fault is None
+        is_lacking = isinstance(lookup, str) and self._fault is None
         if version and kind != "JSON":
             try:
                 return self._decode(data, framed, version)
@@ -187,7 +191,7 @@ class Decoder:
         if kind == "JSON":
             note = _size_note(data) or "the value names a JSON Schema, but is not JSON"
         elif version is None and (not has_prefix or _is_likely_id(framed.schema)):
-            note = reason = found if isinstance(found, str) else self._unknown(framed.schema)
+            note = reason = lookup if isinstance(lookup, str) else self._unknown(framed.schema)
         is_long = has_prefix and len(data) == 8 and data[1] == 0  # LongSerializer
         is_long = is_long and not self._is_of_topic(framed.schema, is_key)
         if reason and (is_lacking or not is_long) and self.warning is None:
@@ -206,7 +210,9 @@ class Decoder:
 
     def _is_of_topic(self, schema: int | str, is_key: bool) -> bool:
         subject = f"{self._topic}-{'key' if is_key else 'value'}"
-        return not self._fault and any(one.subject == subject for one in self._schemas.find(schema))
+        return not self._fault and any(
+            version.subject == subject for version in self._schemas.find(schema)
+        )
 
     def _decode(self, data: bytes, framed: Framed, version: Version) -> Shown:
         if note := _size_note(data):
@@ -228,15 +234,15 @@ class Decoder:
             return Shown("Avro", data, decode(framed.payload if framed else data, self._pasted))
         if framed is None:
             raise FormatError("the value does not name a schema of a registry; paste its schema")
-        found = self._find(framed.schema)
-        if isinstance(found, str):
-            raise FormatError(found)
-        if found is None and self._is_incomplete:
+        lookup = self._find(framed.schema)
+        if isinstance(lookup, str):
+            raise FormatError(lookup)
+        if lookup is None and self._is_incomplete:
             raise FormatError(self._unknown(framed.schema))
-        if found is None or found.content.kind != "AVRO":
+        if lookup is None or lookup.content.kind != "AVRO":
             topic = self._schemas.topic
             raise FormatError(f"topic '{topic}' has no Avro schema with id {framed.schema}")
-        return self._decode(data, framed, found)
+        return self._decode(data, framed, lookup)
 
     def _find(self, schema: int | str) -> Version | str | None:
         """Return the schema, or why the user cannot use it, or None if it is unknown."""
@@ -246,22 +252,24 @@ class Decoder:
             return self._found[schema]
         # A schema is registered before its first record, so one more refresh finds any id that
         # exists.
-        is_settled = True
+        is_final = True
         if self._next_refresh is None:
             self.refresh()
         elif self._fault or not self._schemas.find(schema):
-            is_settled = schema != 0 and time.monotonic() >= self._next_refresh
-            if is_settled:
+            is_final = schema != 0 and time.monotonic() >= self._next_refresh
+            if is_final:
                 self.refresh()
-        found: Version | str | None = self._fault
-        if found is None and (versions := self._schemas.find(schema)):
-            own = (f"{self._topic}-value", f"{self._topic}-key")
-            versions = sorted(versions, key=lambda one: [one.subject != name for name in own])
-            found = self._source.readable(versions) or str(self._schemas.no_right())
-        elif not is_settled or self._is_incomplete:
-            return found
-        self._found[schema] = found
-        return found
+        lookup: Version | str | None = self._fault
+        if lookup is None and (versions := self._schemas.find(schema)):
+            topic_subjects = (f"{self._topic}-value", f"{self._topic}-key")
+            versions = sorted(
+                versions, key=lambda version: [version.subject != name for name in topic_subjects]
+            )
+            lookup = self._source.readable(versions) or str(self._schemas.no_right())
+        elif not is_final or self._is_incomplete:
+            return lookup
+        self._found[schema] = lookup
+        return lookup
 
 
 def _is_likely_id(schema: int | str) -> bool:
@@ -271,8 +279,8 @@ def _is_likely_id(schema: int | str) -> bool:
 
 def _unframed(data: bytes, note: str | None) -> Shown:
     is_likely = data[:64].removeprefix(_BYTE_ORDER_MARK).lstrip()[:1] in (b"{", b"[")
-    found = _json(data, data) if is_likely else None
-    return found or _plain(data, "auto", note or (is_likely and _size_note(data)) or None)
+    as_json = _json(data, data) if is_likely else None
+    return as_json or _plain(data, "auto", note or (is_likely and _size_note(data)) or None)
 
 
 def _size_note(data: bytes) -> str | None:
@@ -290,11 +298,11 @@ def _number(data: bytes, note: str | None = None) -> Shown:
     return Shown("number", data, str(int.from_bytes(data, signed=True)), note)
 
 
-def _plain(data: bytes | None, wanted: str, note: str | None = None) -> Shown:
+def _plain(data: bytes | None, value_format: str, note: str | None = None) -> Shown:
     r"""Show bytes as text or hex. In text, a byte that is not UTF-8 is shown like \xff."""
     if data is None:
         return Shown("null", b"")
-    if wanted == "hex" or (wanted == "auto" and b"\0" in data[:_SNIFFED_BYTES]):
+    if value_format == "hex" or (value_format == "auto" and b"\0" in data[:_SNIFFED_BYTES]):
         return Shown("hex", data, "", note)
     return Shown("text", data, data.decode(errors="backslashreplace"), note)
 

@@ -65,8 +65,8 @@ class Filter:
             conditions.append(Contains(text))
         if path.strip() or equals:
             conditions.append(Field(parse_path(path), Comparison("=" if equals else "", equals)))
-        conditions += (parse_filter(one) for one in expressions if one.strip())
-        conditions += (parse_where(one) for one in where if one.strip())
+        conditions += (parse_filter(expression) for expression in expressions if expression.strip())
+        conditions += (parse_where(condition) for condition in where if condition.strip())
         self._all = Joined("and", conditions)
 
     def __bool__(self) -> bool:
@@ -103,9 +103,11 @@ class Filter:
     def marks(self, part: Part, text: str) -> list[range]:
         """Return the places that match in `text`, which shows `part`, sorted and disjoint."""
         merged: list[range] = []
-        for one in sorted(islice(self._all.marks(part, text), MARKS_MAX), key=lambda x: x.start):
-            if merged and one.start <= merged[-1].stop:
-                merged[-1] = range(merged[-1].start, max(merged[-1].stop, one.stop))
+        for mark in sorted(
+            islice(self._all.marks(part, text), MARKS_MAX), key=lambda span: span.start
+        ):
+            if merged and mark.start <= merged[-1].stop:
+                merged[-1] = range(merged[-1].start, max(merged[-1].stop, mark.stop))
             else:
-                merged.append(one)
+                merged.append(mark)
         return merged

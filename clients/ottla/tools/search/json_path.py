@@ -34,10 +34,10 @@ def parse_path(text: str) -> tuple[Step, ...]:
     rest = rest if rest[:1] in ("", ".", "[") else "." + rest
     steps: list[Step] = []
     while rest:
-        found = _STEP.match(rest)
-        if found is None or len(steps) == STEPS_MAX:
+        match = _STEP.match(rest)
+        if match is None or len(steps) == STEPS_MAX:
             raise ConfigError(f"'{text}' is no JSON path; write it like $.order.items[0].name")
-        number, every, *names = found.groups()
+        number, every, *names = match.groups()
         if "=" in (names[-1] or "") and not re.search("[<>!~]", names[-1]):
             raise ConfigError(f"'{text}' is no JSON path; put the wanted value into 'equals'")
         if re.search("[<>=]", names[-1] or ""):
@@ -49,7 +49,7 @@ def parse_path(text: str) -> tuple[Step, ...]:
             steps.append(int(number))
         else:
             steps.append(EVERY if every else next(name for name in names if name is not None))
-        rest = rest[found.end() :]
+        rest = rest[match.end() :]
     return tuple(steps)
 
 

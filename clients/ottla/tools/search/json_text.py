@@ -45,7 +45,7 @@ def parse(data: bytes | str) -> Any:
 
 
 def is_json(data: bytes) -> bool:
-    """Whether `data` can be put into a JSON document as it is."""
+    """Return whether `data` can be put into a JSON document as it is."""
     try:
         _CHECKER.decode(data.decode())
     except (ValueError, RecursionError):
@@ -56,8 +56,8 @@ def is_json(data: bytes) -> bool:
 def formatted(text: str, *, indent: bool) -> Iterator[str]:
     """Yield valid JSON in pieces, indented or on one line, with `readable` strings."""
     depth = 0
-    for found in _TOKEN.finditer(text):
-        token = found[0]
+    for match in _TOKEN.finditer(text):
+        token = match[0]
         if token in ("{", "["):
             depth += 1
             yield token + "\n" + "  " * depth if indent else token
@@ -74,12 +74,12 @@ def formatted(text: str, *, indent: bool) -> Iterator[str]:
 
 def readable(text: str) -> str:
     r"""Replace ``\u00fc`` by ``ü``. JSON stays valid, and invisible characters stay escaped."""
-    return _ESCAPE.sub(lambda found: _readable(found[0]), text) if "\\" in text else text
+    return _ESCAPE.sub(lambda match: _readable(match[0]), text) if "\\" in text else text
 
 
 def unescaped(text: str) -> str:
     """Replace every escape by its character."""
-    return _ESCAPE.sub(lambda found: _character(found[0]), text) if "\\" in text else text
+    return _ESCAPE.sub(lambda match: _character(match[0]), text) if "\\" in text else text
 
 
 @lru_cache(4_096)

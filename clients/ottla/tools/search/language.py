@@ -1,8 +1,8 @@
 """Parses the filter language of the console, the command line and the HTTP API. Pure.
 
     filter     = all {"or" all}
-    all        = one {"and" one}
-    one        = "not" one | "(" filter ")" | "contains" VALUE | subject [SIGN VALUE]
+    all        = term {"and" term}
+    term       = "not" term | "(" filter ")" | "contains" VALUE | subject [SIGN VALUE]
     subject    = PATH | "key()" | "header(" VALUE ")"
     SIGN       = "=" | "==" | "!=" | "<" | "<=" | ">" | ">=" | "contains"
     VALUE      = a word | "a JSON string" | 'a text without escapes'
@@ -50,11 +50,11 @@ def parse_where(text: str) -> Condition:
 
     Other text is parsed as a filter.
     """
-    found = _WHERE.fullmatch(text)
-    if found is None or not found[1].strip():
+    match = _WHERE.fullmatch(text)
+    if match is None or not match[1].strip():
         return parse_filter(text)
-    comparison = Comparison() if found[2] is None else Comparison("=", found[2] or '""')
-    return Field(parse_path(found[1]), comparison)
+    comparison = Comparison() if match[2] is None else Comparison("=", match[2] or '""')
+    return Field(parse_path(match[1]), comparison)
 
 
 class _Parser:
@@ -64,10 +64,10 @@ class _Parser:
         self.rest = text.lstrip()
 
     def joined(self, word: Literal["and", "or"]) -> Condition:
-        found: list[Condition] = []
-        while not found or self._accept(word + _WORD_END):
-            found.append(self.joined("and") if word == "or" else self._one())
-        return Joined(word, found) if len(found) > 1 else found[0]
+        conditions: list[Condition] = []
+        while not conditions or self._accept(word + _WORD_END):
+            conditions.append(self.joined("and") if word == "or" else self._one())
+        return Joined(word, conditions) if len(conditions) > 1 else conditions[0]
 
     def fail(self, expected: str) -> NoReturn:
         place = f"character {self._length - len(self.rest) + 1}, '{self.rest[:20]}'"
@@ -118,8 +118,8 @@ class _Parser:
 
     def _accept(self, pattern: str) -> str:
         """Consume and return the next token, if it matches."""
-        found = re.match(pattern, self.rest, re.IGNORECASE | re.ASCII)
-        if found is None:
+        match = re.match(pattern, self.rest, re.IGNORECASE | re.ASCII)
+        if match is None:
             return ""
-        self.rest = self.rest[found.end() :].lstrip()
-        return found[0]
+        self.rest = self.rest[match.end() :].lstrip()
+        return match[0]

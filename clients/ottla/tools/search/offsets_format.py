@@ -76,10 +76,10 @@ def _decode(name: str, data: bytes) -> Any:
 
 def _plain(value: Any, name: str) -> Any:
     if dataclasses.is_dataclass(value):
-        names = (one.name for one in dataclasses.fields(value))
-        return {one: _plain(getattr(value, one), one) for one in names}
+        names = (field.name for field in dataclasses.fields(value))
+        return {field_name: _plain(getattr(value, field_name), field_name) for field_name in names}
     if isinstance(value, list):
-        return [_plain(one, name) for one in value]
+        return [_plain(item, name) for item in value]
     if isinstance(value, bytes):
         return uuid_text(value) if name.endswith(("_id", "_ids")) else value.hex()
     return value

@@ -95,15 +95,18 @@ class Scan:
     @property
     def cursor(self) -> dict[int, int]:
         """Where each partition continues: the start of its range, or the stop if newest first."""
-        ranges = {one.index: self._rest(one) for one in self._partitions}
-        return {index: one.stop if self._backwards else one.start for index, one in ranges.items()}
+        ranges = {partition.index: self._rest(partition) for partition in self._partitions}
+        return {
+            index: offsets.stop if self._backwards else offsets.start
+            for index, offsets in ranges.items()
+        }
 
     @property
     def left(self) -> int:
         """The number of offsets left to search. With compaction or transactions, it exceeds the
         number of records.
         """
-        return sum(len(self._rest(one)) for one in self._partitions)
+        return sum(len(self._rest(partition)) for partition in self._partitions)
 
     @property
     def searched(self) -> int:
@@ -122,7 +125,9 @@ class Scan:
         DecodeError at an unreadable batch, after the matches before it have been returned.
         """
         deadline = time.monotonic() + (seconds if self._wanted else UNFILTERED_SECONDS)
-        queue = [self._entry(n) for n, one in enumerate(self._partitions) if self._rest(one)]
+        queue = [
+            self._entry(n) for n, partition in enumerate(self._partitions) if self._rest(partition)
+        ]
         heapq.heapify(queue)
         records: list[ConsumerRecord] = []
         size_bytes = 0
@@ -150,10 +155,10 @@ class Scan:
 
     def _entry(self, number: int) -> tuple[bool, float, bool, int]:
         """Return a partition's entry in the heap. The partition with the least entry is next."""
-        one = self._partitions[number]
-        timestamp = one.pending[0].timestamp if one.pending else one.timestamp
+        partition = self._partitions[number]
+        timestamp = partition.pending[0].timestamp if partition.pending else partition.timestamp
         timestamp = -timestamp if self._backwards else timestamp
-        return not one.is_likely, timestamp, not one.pending, number
+        return not partition.is_likely, timestamp, not partition.pending, number
 
     def _rest(self, partition: _Partition) -> range:
         unread = partition.unread
@@ -177,8 +182,8 @@ class Scan:
             self._sample(partition, batches[0])
         before = partition.unread
         bytes_left = PENDING_BYTES // len(self._partitions)
-        for group, plains in self._groups(batches):
-            for record in self._candidates(partition, group, plains):
+        for group, payloads in self._groups(batches):
+            for record in self._candidates(partition, group, payloads):
                 self._passed(partition, record.offset, record.offset + 1)
                 partition.timestamp = record.timestamp
                 if self._wanted is None or self._wanted.matches(record):
@@ -207,9 +212,9 @@ class Scan:
         if self._wanted is None or self._wanted.sieve is None:
             return
         with contextlib.suppress(DecodeError):  # the scan reports it, if the batch can match
-            plain = bytes(self._log.unpack(batch))
+            payload = bytes(self._log.unpack(batch))
             records = self._log.records(
-                partition.index, batch, plain, partition.unread, backwards=False, passes=None
+                partition.index, batch, payload, partition.unread, backwards=False, passes=None
             )
             if (first := next(iter(records), None)) is not None:
                 self._wanted.decoder.value(first, "auto")
@@ -236,9 +241,11 @@ class Scan:
             for attempt in range(WINDOW_FETCHES_MAX):
                 expected = (unread.stop - reached) * partition.bytes_per_offset * 1.1
                 # After a wrong guess, the next ones are generous.
-                wanted = max(round(expected), size_bytes * attempt, WINDOW_BYTES_MIN)
+                fetch_bytes = max(round(expected), size_bytes * attempt, WINDOW_BYTES_MIN)
                 offsets = range(reached, unread.stop)
-                fetched = self._fetch(partition, offsets, min(wanted, WINDOW_BYTES_MAX * 5 // 4))
+                fetched = self._fetch(
+                    partition, offsets, min(fetch_bytes, WINDOW_BYTES_MAX * 5 // 4)
+                )
                 batches += fetched.batches
                 size_bytes += fetched.size_bytes
                 start, reached = min(start, fetched.offsets.start), fetched.offsets.stop
@@ -263,21 +270,21 @@ class Scan:
                 yield run, []
                 continue
             first = size_bytes = 0
-            plains: list[Buffer] = []
+            payloads: list[Buffer] = []
             for end, batch in enumerate(run, 1):
                 is_packed = batch[_CODEC_POSITION] & COMPRESSION_MASK
-                plains.append(self._log.unpack(batch) if is_packed else batch[HEADER_SIZE:])
-                size_bytes += len(plains[-1])
+                payloads.append(self._log.unpack(batch) if is_packed else batch[HEADER_SIZE:])
+                size_bytes += len(payloads[-1])
                 if size_bytes >= bytes_max or end == len(run):
-                    yield run[first:end], plains
-                    first, size_bytes, plains = end, 0, []
+                    yield run[first:end], payloads
+                    first, size_bytes, payloads = end, 0, []
 
     def _is_ruled_out(self, run: list[Batch]) -> bool:
         """Test many small batches with one call of each codec. Each call costs about 10 µs."""
         sieve = self._wanted.sieve if self._wanted else None
         if sieve is None or len(run) < RUN_BATCHES // 8 or sum(map(len, run)) > GROUP_BYTES:
             return False
-        plains = []
+        payloads = []
         for number in {batch[_CODEC_POSITION] & COMPRESSION_MASK for batch in run}:
             if number not in _joinable_codecs():
                 return False
@@ -285,27 +292,27 @@ class Scan:
                 b[HEADER_SIZE:] for b in run if b[_CODEC_POSITION] & COMPRESSION_MASK == number
             ]
             try:
-                plains.append(decompress(b"".join(parts), Compression(number), GROUP_BYTES * 8))
+                payloads.append(decompress(b"".join(parts), Compression(number), GROUP_BYTES * 8))
             except DecodeError:
                 return False
-        return not sieve.passes(b"".join(plains))
+        return not sieve.passes(b"".join(payloads))
 
     def _candidates(
-        self, partition: _Partition, group: list[Batch], plains: list[Buffer]
+        self, partition: _Partition, group: list[Batch], payloads: list[Buffer]
     ) -> Iterator[ConsumerRecord]:
         sieve = self._wanted.sieve if self._wanted else None
         passes = sieve.passes if sieve else None
 
         def part_passes(part: range) -> bool:
-            return passes is None or passes(b"".join(plains[part.start : part.stop]))
+            return passes is None or passes(b"".join(payloads[part.start : part.stop]))
 
-        numbers = range(len(plains))
+        numbers = range(len(payloads))
         if numbers and part_passes(numbers):
             for number in narrow(numbers, part_passes, backwards=False):
                 yield from self._log.records(
                     partition.index,
                     group[number],
-                    bytes(plains[number]),
+                    bytes(payloads[number]),
                     partition.unread,
                     backwards=self._backwards,
                     passes=passes,
@@ -316,4 +323,4 @@ class Scan:
 def _joinable_codecs() -> set[Compression]:
     """Return the codecs whose library reads several frames as one. Raw snappy has no frames."""
     codecs = set(Compression) - {Compression.SNAPPY}
-    return {one for one in codecs if decompress(compress(b"a", one) * 2, one) == b"aa"}
+    return {codec for codec in codecs if decompress(compress(b"a", codec) * 2, codec) == b"aa"}

@@ -157,25 +157,25 @@ class Schemas:
                 except LookupError as error:
                     raise FormatError(f"schema {version.id} cannot be used: {error}") from None
             key = (content.kind, content.text, self._referenced[content])
-        found = compiled.get(key)
-        if found is None or (isinstance(found, _NotLoaded) and time.monotonic() >= found.retry_at):
+        codec = compiled.get(key)
+        if codec is None or (isinstance(codec, _NotLoaded) and time.monotonic() >= codec.retry_at):
             began = time.monotonic()
             try:
-                found = _compile(content, dict(key[2]))
+                codec = _compile(content, dict(key[2]))
             except formats.Undecided as error:
-                found = _NotLoaded(str(error))
-                found.retry_at = began + 2 * (time.monotonic() - began)
+                codec = _NotLoaded(str(error))
+                codec.retry_at = began + 2 * (time.monotonic() - began)
             except formats.InvalidSchema as error:
                 kind = LibraryNeeded if isinstance(error, formats.MissingLibrary) else FormatError
-                found = kind(str(error))
+                codec = kind(str(error))
             with self._lock:
-                compiled[key] = found
+                compiled[key] = codec
                 if len(compiled) > COMPILED_MAX:
                     del compiled[next(iter(compiled))]
-        if isinstance(found, FormatError):
+        if isinstance(codec, FormatError):
             # Raise a new error, since the cached error would collect tracebacks.
-            raise type(found)(f"schema {version.id} cannot be used: {found}")
-        return found
+            raise type(codec)(f"schema {version.id} cannot be used: {codec}")
+        return codec
 
     def _read(self, log: TopicLog, log_id: bytes) -> bool:
         offsets = log.ranges([0])[0]
@@ -184,8 +184,10 @@ class Schemas:
                 self._forget(log_id)
         # The last record is always fetched, so that the broker checks this user's right.
         start = max(offsets.start, min(self.place[1], offsets.stop - 1))
-        for one in log.read(0, range(start, offsets.stop)):
-            self.add((log_id, 0), log_id, [(one.offset, one.key, one.value)], one.offset + 1)
+        for record in log.read(0, range(start, offsets.stop)):
+            self.add(
+                (log_id, 0), log_id, [(record.offset, record.key, record.value)], record.offset + 1
+            )
             if self.is_full:
                 break
         return not self.is_full

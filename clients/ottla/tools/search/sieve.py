@@ -79,10 +79,12 @@ class Sieve:
     def __init__(self, versions: Sequence[Version]) -> None:
         self._texts: list[_Text] = []
         self._choices: list[list[Sieve]] = []
-        avro = [one for one in versions if one.content.kind == "AVRO"]
-        self._schema_words = folded(unescaped(" ".join({one.content.text for one in avro})))
+        avro = [version for version in versions if version.content.kind == "AVRO"]
+        self._schema_words = folded(unescaped(" ".join({version.content.text for version in avro})))
         self._names_avro = _schema_finder(avro)
-        self._names_protobuf = _schema_finder([x for x in versions if x.content.kind == "PROTOBUF"])
+        self._names_protobuf = _schema_finder(
+            [version for version in versions if version.content.kind == "PROTOBUF"]
+        )
 
     def require(self, text: str, *, may_be_binary: bool = False) -> None:
         """Require `text` in the bytes.
@@ -111,8 +113,8 @@ class Sieve:
     def alternatives(self, count: int) -> list[Sieve]:
         """Return sieves without requirements. Bytes have to pass one of them too."""
         sieves = [copy.copy(self) for _ in range(count)]
-        for one in sieves:
-            one._texts, one._choices = [], []
+        for sieve in sieves:
+            sieve._texts, sieve._choices = [], []
         self._choices.append(sieves)
         return sieves
 
@@ -127,7 +129,10 @@ class Sieve:
                 or (text.may_have_exponent and _EXPONENT.search(lowered))
             ):
                 return False
-        return all(any(one._may_match(data, lowered) for one in some) for some in self._choices)
+        return all(
+            any(sieve._may_match(data, lowered) for sieve in alternatives)
+            for alternatives in self._choices
+        )
 
     def _may_have(self, word: _Word, data: bytes, lowered: bytes) -> bool:
         return bool(
@@ -160,18 +165,18 @@ def _finder(word: str) -> Test:
         return any_way
     # A regular expression is ten times slower than a literal, and few producers escape ASCII.
     literal = word.lower().encode()
-    escapes = {one for ways in spellings for one in ways if len(one) > 1}
+    escapes = {spelling for ways in spellings for spelling in ways if len(spelling) > 1}
     has_escape = re.compile(_one_of(escapes)).search
     return lambda data: literal in data or (b"\\" in data and has_escape(data) and any_way(data))
 
 
 def _spellings(character: str) -> set[bytes]:
-    found = {b"\\/"} if character == "/" else set()
+    spellings = {b"\\/"} if character == "/" else set()
     cases = {character, character.lower(), character.upper(), character.upper().lower()}
-    for one in cases | ({"ς"} if "σ" in cases else set()):
-        units = one.encode("utf-16-be", "surrogatepass").hex(" ", 2).encode().split()
-        found |= {one.encode(errors="surrogatepass").lower(), b"\\u" + b"\\u".join(units)}
-    return found
+    for variant in cases | ({"ς"} if "σ" in cases else set()):
+        units = variant.encode("utf-16-be", "surrogatepass").hex(" ", 2).encode().split()
+        spellings |= {variant.encode(errors="surrogatepass").lower(), b"\\u" + b"\\u".join(units)}
+    return spellings
 
 
 def _one_of(literals: Iterable[bytes]) -> bytes:
@@ -182,9 +187,9 @@ def _schema_finder(versions: Sequence[Version]) -> Test:
     """Return a test that finds these schemas' ids or GUIDs, in a prefix or in a header."""
     if not versions:
         return lambda data: False
-    guids = (hex_bytes(one.guid.replace("-", "")) for one in versions)
-    has_id = _any_of(b"\0", {one.id.to_bytes(4) for one in versions}, 3)
-    has_guid = _any_of(b"\1", {one[:4] for one in guids if one}, 1)
+    guids = (hex_bytes(version.guid.replace("-", "")) for version in versions)
+    has_id = _any_of(b"\0", {version.id.to_bytes(4) for version in versions}, 3)
+    has_guid = _any_of(b"\1", {guid[:4] for guid in guids if guid}, 1)
     return lambda data: has_id(data) or has_guid(data)
 
 
@@ -194,7 +199,7 @@ def _any_of(first: bytes, literals: set[bytes], shared: int) -> Test:
     The literals are grouped by their first `shared` bytes.
     """
     ends: dict[bytes, list[bytes]] = defaultdict(list)
-    for one in sorted(literals):
-        ends[one[:shared]].append(one[shared:])
+    for literal in sorted(literals):
+        ends[literal[:shared]].append(literal[shared:])
     choices = b"|".join(re.escape(start) + _one_of(rest) for start, rest in ends.items())
     return re.compile(b"%b(?:%b)" % (re.escape(first), choices or b"(?!)")).search

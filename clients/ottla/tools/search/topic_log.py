@@ -91,10 +91,12 @@ class TopicLog:
         """Return the offsets that can be read in each partition."""
         starts = self._look_up(indexes, OffsetSpec.EARLIEST)
         # In this order, records that arrive meanwhile are not mistaken for an open transaction.
-        ends = written = self._look_up(indexes, OffsetSpec.LATEST, IsolationLevel.READ_UNCOMMITTED)
+        ends = high_watermarks = self._look_up(
+            indexes, OffsetSpec.LATEST, IsolationLevel.READ_UNCOMMITTED
+        )
         if self.isolation is IsolationLevel.READ_COMMITTED:
             ends = self._look_up(indexes, OffsetSpec.LATEST)
-        behind = {index: (written[index] or 0) - (ends[index] or 0) for index in indexes}
+        behind = {index: (high_watermarks[index] or 0) - (ends[index] or 0) for index in indexes}
         self.held_back = {index: count for index, count in behind.items() if count > 0}
         return {index: range(starts[index] or 0, ends[index] or 0) for index in indexes}
 
@@ -104,24 +106,29 @@ class TopicLog:
         A partition that a cursor lacks is new, and is read from its start. A negative shift counts
         from the end. Raises ConfigError if an offset beyond the logs looks like a time.
         """
-        found: Mapping[int, int | None]
+        targets: Mapping[int, int | None]
         if position.cursor is not None:
-            found = {index: position.cursor.get(index, 0) for index in ranges}
+            targets = {index: position.cursor.get(index, 0) for index in ranges}
         elif position.offset is not None:
-            check_offset(position.offset, max((one.stop for one in ranges.values()), default=0))
-            found = dict.fromkeys(ranges, position.offset)
+            check_offset(
+                position.offset, max((offsets.stop for offsets in ranges.values()), default=0)
+            )
+            targets = dict.fromkeys(ranges, position.offset)
         elif (shift := position.shift) is not None:
-            found = {i: (one.stop if shift < 0 else one.start) + shift for i, one in ranges.items()}
+            targets = {
+                i: (offsets.stop if shift < 0 else offsets.start) + shift
+                for i, offsets in ranges.items()
+            }
         elif position.moment is not None:
-            found = self._look_up([*ranges], position.moment.timestamp_ms)
+            targets = self._look_up([*ranges], position.moment.timestamp_ms)
         else:
-            found = dict.fromkeys(ranges, 0 if position.kind == "earliest" else None)
+            targets = dict.fromkeys(ranges, 0 if position.kind == "earliest" else None)
         # An open transaction ends the range early. A place behind it must not move back.
         return {
             index: ranges[index].stop
             if offset is None
             else min(max(offset, ranges[index].start), ranges[index].stop + self._held(index))
-            for index, offset in found.items()
+            for index, offset in targets.items()
         }
 
     def record(self, index: int, offset: int) -> ConsumerRecord | None:
@@ -145,16 +152,19 @@ class TopicLog:
 
         Batches whose bytes do not pass may be left out.
         """
-        found = self._request(index, offsets.start, bytes_max)
-        if found.error_code:
+        data = self._request(index, offsets.start, bytes_max)
+        if data.error_code:
             start = self._look_up([index], OffsetSpec.EARLIEST)[index] or 0
             if start > offsets.start:  # the records were deleted meanwhile
                 return Fetched([], range(offsets.start, min(start, offsets.stop)), 0)
-            check_code(found.error_code, partition_subject(self.topic, index))
-        assert found.records is not None
-        assert not isinstance(found.records, RecordsSource)
-        aborted = [(one.producer_id, one.first_offset) for one in found.aborted_transactions or ()]
-        return split_batches(memoryview(found.records), offsets, aborted, passes)
+            check_code(data.error_code, partition_subject(self.topic, index))
+        assert data.records is not None
+        assert not isinstance(data.records, RecordsSource)
+        aborted = [
+            (transaction.producer_id, transaction.first_offset)
+            for transaction in data.aborted_transactions or ()
+        ]
+        return split_batches(memoryview(data.records), offsets, aborted, passes)
 
     def unpack(self, batch: Batch) -> bytes:
         """Return the records of a batch, decompressed."""
@@ -196,11 +206,17 @@ class TopicLog:
         for number in narrow(numbers, part_passes, backwards):
             data = plain[bounds[number] : bounds[number + 1]]
             try:
-                (one,) = records_in(data, single, headers_max=self.headers_max)
+                (record,) = records_in(data, single, headers_max=self.headers_max)
             except TooLarge as error:
                 raise self._too_large(header, error) from None
             yield ConsumerRecord(
-                self.topic, index, one.offset, one.timestamp, one.key, one.value, one.headers
+                self.topic,
+                index,
+                record.offset,
+                record.timestamp,
+                record.key,
+                record.value,
+                record.headers,
             )
 
     def _held(self, index: int) -> int:
@@ -216,15 +232,15 @@ class TopicLog:
         self, indexes: Sequence[int], wanted: int, isolation: IsolationLevel | None = None
     ) -> dict[int, int | None]:
         keys = {(self.topic, index): wanted for index in indexes}
-        found = list_offsets(
+        results = list_offsets(
             self._cluster, keys, self.isolation if isolation is None else isolation
         )
-        return {index: one.offset for (_, index), one in found.items()}
+        return {index: result.offset for (_, index), result in results.items()}
 
     def _request(self, index: int, offset: int, bytes_max: int) -> PartitionData:
         """Fetch from an offset. The result has records, or the error OFFSET_OUT_OF_RANGE."""
         subject = partition_subject(self.topic, index)
-        found: dict[TopicPartition, PartitionData] = {}
+        results: dict[TopicPartition, PartitionData] = {}
 
         def ask(leader_id: int, topics: ByTopic) -> None:
             request = fetch_request(
@@ -238,17 +254,19 @@ class TopicLog:
             connection = self._cluster.connection(leader_id)
             response = connection.request(ApiKey.FETCH, request, FetchResponse)
             check_code(response.error_code, subject)
-            for data in (one for topic in response.responses for one in topic.partitions):
+            for data in (
+                partition for topic in response.responses for partition in topic.partitions
+            ):
                 if data.error_code != ErrorCode.OFFSET_OUT_OF_RANGE:
                     check_code(data.error_code, subject)
                 if data.error_code or data.records:
-                    found[self.topic, index] = data
-            if not found:  # a quota, an archive or a new leader delays the records
+                    results[self.topic, index] = data
+            if not results:  # a quota, an archive or a new leader delays the records
                 check_code(ErrorCode.OFFSET_NOT_AVAILABLE, subject)
 
-        what = f"reading offset {offset} of {subject}"
-        ask_leaders(self._cluster, what, [(self.topic, index)], found, ask)
-        return found[self.topic, index]
+        description = f"reading offset {offset} of {subject}"
+        ask_leaders(self._cluster, description, [(self.topic, index)], results, ask)
+        return results[self.topic, index]
 
 
 def split_batches(
@@ -260,33 +278,36 @@ def split_batches(
     for their timestamps. With one record in each batch, making the others costs most of a search.
     """
     bounds, unpack = [0], _START.unpack_from
-    at, flags, last_start = 0, 0, len(data) - HEADER_SIZE
-    while at <= last_start:
-        length, magic, attributes = unpack(data, at)
+    position, flags, last_start = 0, 0, len(data) - HEADER_SIZE
+    while position <= last_start:
+        length, magic, attributes = unpack(data, position)
         if magic != MAGIC or length < _LENGTH_MIN:
-            read_header(data, at)  # This call raises DecodeError.
-        at += length + LENGTH_OVERHEAD
-        bounds.append(at)
+            read_header(data, position)  # This call raises DecodeError.
+        position += length + LENGTH_OVERHEAD
+        bounds.append(position)
         flags |= attributes
-    if at > len(data):  # the last batch may be incomplete (KIP-74)
+    if position > len(data):  # the last batch may be incomplete (KIP-74)
         bounds.pop()
     reached = read_header(data, bounds[-2]).next_offset if len(bounds) > 1 else offsets.start
     if reached <= offsets.start:
         raise DecodeError(f"the response for offset {offsets.start} has no complete batch")
     count = bisect_left(
-        bounds, offsets.stop, hi=len(bounds) - 1, key=lambda at: read_header(data, at).base_offset
+        bounds,
+        offsets.stop,
+        hi=len(bounds) - 1,
+        key=lambda position: read_header(data, position).base_offset,
     )
     del bounds[count + 1 :]
-    at = bounds[-1]
+    position = bounds[-1]
     places: Iterable[tuple[int, int]] = pairwise(bounds)
     is_plain = len(bounds) > 3 and not flags & COMPRESSION_MASK
-    if is_plain and passes and not passes(bytes(data[:at])):
-        places = (0, bounds[1]), (bounds[-2], at)
+    if is_plain and passes and not passes(bytes(data[:position])):
+        places = (0, bounds[1]), (bounds[-2], position)
     batches = [data[first:last] for first, last in places]
     if aborted or flags & CONTROL_BIT:
         batches = [*_committed(batches, aborted)]
     start = min(offsets.start, read_header(data).base_offset)
-    return Fetched(batches, range(start, min(reached, offsets.stop)), at)
+    return Fetched(batches, range(start, min(reached, offsets.stop)), position)
 
 
 def _committed(batches: list[Batch], aborted: list[tuple[int, int]]) -> Iterator[Batch]:
@@ -318,21 +339,21 @@ def _record_bounds(
     bounds = array("I", [0])
 
     def offset_of(number: int) -> int:
-        _, at = read_varint(plain, bounds[number])
-        _, at = read_varint(plain, at + 1)
-        return header.base_offset + read_varint(plain, at)[0]
+        _, position = read_varint(plain, bounds[number])
+        _, position = read_varint(plain, position + 1)
+        return header.base_offset + read_varint(plain, position)[0]
 
     try:
-        at = 0
+        position = 0
         for _ in range(header.record_count):
-            length, at = read_varint(plain, at)
-            at += min(max(length, 0), len(plain))
-            bounds.append(at)
-        if at != len(plain):
+            length, position = read_varint(plain, position)
+            position += min(max(length, 0), len(plain))
+            bounds.append(position)
+        if position != len(plain):
             raise IndexError
         numbers = range(header.record_count)
         first, end = (
-            bisect_left(numbers, one, key=offset_of) for one in (offsets.start, offsets.stop)
+            bisect_left(numbers, offset, key=offset_of) for offset in (offsets.start, offsets.stop)
         )
     except IndexError:
         raise DecodeError(

@@ -1,1 +1,1 @@
-"""The facts of the doctor's verdict (../doctor.py), and its findings by subject. Pure."""
+"""The facts that `ottla doctor` observes, and its findings, with a module per subject. Pure."""

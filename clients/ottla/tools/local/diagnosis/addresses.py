@@ -99,6 +99,7 @@ def _steps_for_given(facts: ClusterFacts, address: str) -> list[Step]:
 
 
 def differing_views(facts: ClusterFacts) -> Iterator[Finding]:
+    """Report brokers that disagree on the cluster's id or members, or know no controller."""
     responding = [address for address in facts.addresses if address.error is None]
     clusters = {address.cluster_id for address in responding if address.cluster_id}
     if len(clusters) > 1:
@@ -118,10 +119,10 @@ def differing_views(facts: ClusterFacts) -> Iterator[Finding]:
                 Action.START_NODE, "start the controllers again: a majority of them must run"
             ),
         )
-    everyone = frozenset().union(*(address.brokers_seen for address in responding))
+    known_brokers = frozenset().union(*(address.brokers_seen for address in responding))
     wait = manual_step(Action.WAIT, "wait a few seconds")
     for address in responding:
-        if unseen := everyone - address.brokers_seen:
+        if unseen := known_brokers - address.brokers_seen:
             node_ids = [] if address.broker_id is None else [address.broker_id]
             restart = manual_step(Action.RESTART_NODE, "restart that broker", node_ids=node_ids)
             yield Finding.with_steps(
@@ -130,13 +131,15 @@ def differing_views(facts: ClusterFacts) -> Iterator[Finding]:
                 replace(wait, text=f"its metadata lags: {wait.text}"),
                 restart.only_if("if it still lags"),
             )
-    for node_id in sorted({node.node_id for node in facts.nodes if node.process_alive} - everyone):
-        read = manual_step(
+    for node_id in sorted(
+        {node.node_id for node in facts.nodes if node.process_alive} - known_brokers
+    ):
+        read_log = manual_step(
             Action.INVESTIGATE, f"'ottla logs {node_id}' says why", node_ids=[node_id]
         )
         yield Finding.with_steps(
             FindingKind.NODE_NOT_READY,
             f"node {node_id} runs but is not part of the cluster yet",
             wait,
-            read.only_if("if this does not change"),
+            read_log.only_if("if this does not change"),
         )

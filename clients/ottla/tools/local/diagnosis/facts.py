@@ -1,4 +1,4 @@
-"""What an observer has seen of a cluster. Pure."""
+"""The facts that `ottla doctor` has observed about a cluster. Pure."""
 
 from __future__ import annotations
 
@@ -99,7 +99,7 @@ class ClusterFacts:
     fenced_brokers: Mapping[int, str] = field(default_factory=dict)
     """The address of each broker that is registered and fenced."""
     unseen: Sequence[Unseen] = ()
-    """What the verdict needs and the cluster has not shown."""
+    """What the diagnosis needs and the cluster has not shown."""
     voters: Mapping[int, str] = field(default_factory=dict)
     """The directory id of each voter, by node id. An unknown directory id is empty."""
     eligible: Mapping[tuple[str, int], frozenset[int]] = field(default_factory=dict)
@@ -116,7 +116,7 @@ class ClusterFacts:
 
     @property
     def members(self) -> frozenset[int]:
-        """The brokers that any responding broker lists."""
+        """The brokers that any responding broker lists as members of the cluster."""
         return frozenset().union(*(address.brokers_seen for address in self.addresses))
 
     @property
@@ -142,7 +142,7 @@ class ClusterFacts:
     def live_brokers(self) -> frozenset[int]:
         return self.members - self.unreachable_brokers - self.fenced_brokers.keys()
 
-    def holders(self, partitions: Iterable[PartitionState]) -> set[int]:
+    def brokers_with_records(self, partitions: Iterable[PartitionState]) -> set[int]:
         """Return the brokers that may have all committed records of one of these partitions."""
         return {
             replica

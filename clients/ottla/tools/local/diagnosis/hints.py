@@ -45,7 +45,7 @@ def _leftover_throttles(facts: ClusterFacts) -> Iterator[Finding]:
         topic: [entry for name in LISTS for entry in split_list(settings.get(name, ""))]
         for topic, settings in facts.topic_settings.items()
     }
-    in_use = {one.topic for one in entries_of(facts.targets, facts.topic_settings)}
+    in_use = {entry.topic for entry in entries_of(facts.targets, facts.topic_settings)}
     in_use |= {topic for topic, _ in facts.targets if "*" in lists.get(topic, ())}
     # The rates also serve the moves of topics that this user cannot see.
     for broker_id in () if in_use or SOME_TOPICS in facts.unread else facts.throttled_brokers:
@@ -88,8 +88,8 @@ def load_hints(facts: ClusterFacts) -> Iterator[Finding]:
             problem += "so more load will raise its latency"
         if load.clients:
             problem += "; its busiest clients are " + ", ".join(
-                f"{one.client_id!r} of user {one.user!r} ({one.share:.0%})"
-                for one in load.clients[:NAMES_MAX]
+                f"{client.client_id!r} of user {client.user!r} ({client.share:.0%})"
+                for client in load.clients[:NAMES_MAX]
             )
         yield Finding.with_steps(FindingKind.OVERLOADED, problem, *_relieve(broker_id, load))
 

@@ -205,14 +205,16 @@ def _check_running(node_id: int) -> Step:
 
 def _check_link(facts: ClusterFacts, node_id: int) -> list[Step]:
     """Return the steps for a node that runs, and that the active controller does not hear."""
-    read = manual_step(Action.INVESTIGATE, f"read the log of node {node_id}", node_ids=[node_id])
+    read_log = manual_step(
+        Action.INVESTIGATE, f"read the log of node {node_id}", node_ids=[node_id]
+    )
     active_id = facts.active_controller_id
     if active_id is None or active_id == node_id:
-        return [read]
+        return [read_log]
     repair = manual_step(
         Action.REPAIR_NETWORK,
         f"check the network and the firewalls between node {node_id} and node {active_id}, which "
         "is the active controller",
         node_ids=[node_id, active_id],
     )
-    return [repair, read.only_if("if that link works")]
+    return [repair, read_log.only_if("if that link works")]

@@ -26,10 +26,11 @@ from ottla.tools.local.findings import (
 UNCLEAN: Final = "unclean.leader.election.enable"
 _STARTING: Final = (Action.START_NODE, Action.REPLACE_NODE)
 _OPTIONS_MAX: Final = 20
-"""The most topics or partitions in one command. The next verdict names those that are left."""
+"""The most topics or partitions in one command. The next diagnosis names those that are left."""
 
 
 def faulty_partitions(facts: ClusterFacts, pause: Callable[[], None]) -> Iterator[Finding]:
+    """Report partitions that lack a leader or an in-sync replica. Calls `pause` for each one."""
     # Without a controller, the metadata keeps dead brokers as leaders and in the ISR. With one, a
     # broker that stays in the ISR is alive, even if the observer cannot reach it.
     dead = facts.unreachable_brokers if facts.active_controller_id is None else frozenset()
@@ -50,7 +51,7 @@ def faulty_partitions(facts: ClusterFacts, pause: Callable[[], None]) -> Iterato
             FindingKind.ISR_STUCK,
             f"{named_partitions(stuck)} with an in-sync replica that does not respond and that no "
             "controller can remove, so writes with acks=all time out",
-            start_step("broker", dead & facts.holders(stuck)),
+            start_step("broker", dead & facts.brokers_with_records(stuck)),
         )
     if under_min:
         yield Finding.with_steps(
@@ -69,15 +70,19 @@ def faulty_partitions(facts: ClusterFacts, pause: Callable[[], None]) -> Iterato
 
 def _without_leader(facts: ClusterFacts, partitions: Sequence[PartitionState]) -> Iterator[Finding]:
     live = facts.live_brokers
-    waiting = [partition for partition in partitions if not facts.holders([partition]) <= live]
-    others = [partition for partition in partitions if facts.holders([partition]) <= live]
-    if waiting:
+    waiting_for_broker = [
+        partition for partition in partitions if not facts.brokers_with_records([partition]) <= live
+    ]
+    others = [
+        partition for partition in partitions if facts.brokers_with_records([partition]) <= live
+    ]
+    if waiting_for_broker:
         steps = [MEND_CAUSES]
-        if stopped := _stopped(facts, facts.holders(waiting)):
+        if stopped := _stopped(facts, facts.brokers_with_records(waiting_for_broker)):
             verb = "has" if len(stopped) == 1 else "have"
             steps = [start_step("broker", stopped, f", which {verb} the data")]
-            steps += _accept_loss(facts, waiting, stopped)
-        problem = f"{named_partitions(waiting)} without a leader"
+            steps += _accept_loss(facts, waiting_for_broker, stopped)
+        problem = f"{named_partitions(waiting_for_broker)} without a leader"
         yield Finding.with_steps(FindingKind.NO_LEADER, problem, *steps)
     if others and facts.active_controller_id is None:
         yield Finding.with_steps(
@@ -89,7 +94,7 @@ def _without_leader(facts: ClusterFacts, partitions: Sequence[PartitionState]) -
             ),
         )
     elif others and not facts.has_problem(ProblemKind.DIRECTORY_MISSING, ProblemKind.LOG_DAMAGED):
-        holders = facts.holders(others)
+        holders = facts.brokers_with_records(others)
         text = f"read the log of {listed('broker', holders)}"
         yield Finding.with_steps(
             FindingKind.NO_LEADER,
@@ -111,20 +116,22 @@ def _accept_loss(
     if facts.active_controller_id is None:
         return []
     live = facts.live_brokers
-    gone = _stopped(facts, {replica for partition in partitions for replica in partition.replicas})
-    gone -= (facts.members - facts.fenced_brokers.keys()) | facts.stopped_nodes
+    lost_brokers = _stopped(
+        facts, {replica for partition in partitions for replica in partition.replicas}
+    )
+    lost_brokers -= (facts.members - facts.fenced_brokers.keys()) | facts.stopped_nodes
     failing = {ProblemKind.LOG_DIRECTORY_OFFLINE.value}
-    able = {broker_id for broker_id in live if not facts.kinds_reported_by(broker_id) & failing}
+    usable = {broker_id for broker_id in live if not facts.kinds_reported_by(broker_id) & failing}
     indexes: dict[str, list[int]] = {}
     for partition in partitions:
         is_automatic = _allows_unclean(facts, partition)
-        is_lost = {*(partition.isr or partition.replicas)} - able <= gone
-        if is_lost and not is_automatic and not able.isdisjoint(partition.replicas):
+        is_lost = {*(partition.isr or partition.replicas)} - usable <= lost_brokers
+        if is_lost and not is_automatic and not usable.isdisjoint(partition.replicas):
             indexes.setdefault(partition.topic, []).append(partition.index)
     counts = Counter(partition.topic for partition in facts.partitions) if indexes else {}
-    whole = [topic for topic in in_order(indexes) if len(indexes[topic]) == counts[topic]]
-    selections = [_repeated("--topic", whole)] if whole else []
-    for topic in in_order(indexes.keys() - {*whole})[:NAMES_MAX]:
+    whole_topics = [topic for topic in in_order(indexes) if len(indexes[topic]) == counts[topic]]
+    selections = [_repeated("--topic", whole_topics)] if whole_topics else []
+    for topic in in_order(indexes.keys() - {*whole_topics})[:NAMES_MAX]:
         selections.append(["--topic", topic, *_repeated("--partition", sorted(indexes[topic]))])
     steps = [
         command_step("run {}", "leader", "elect", "--unclean", *selection, loses_records=True)
@@ -150,10 +157,11 @@ def _stale_brokers(facts: ClusterFacts) -> set[int]:
     exposed = {
         replica
         for partition in leaderless
-        if _allows_unclean(facts, partition) and _stopped(facts, facts.holders([partition]))
+        if _allows_unclean(facts, partition)
+        and _stopped(facts, facts.brokers_with_records([partition]))
         for replica in partition.replicas
     }
-    return _stopped(facts, exposed - facts.holders(leaderless))
+    return _stopped(facts, exposed - facts.brokers_with_records(leaderless))
 
 
 def with_safe_order(facts: ClusterFacts, findings: Iterable[Finding]) -> Iterator[Finding]:
