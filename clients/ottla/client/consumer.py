@@ -139,20 +139,20 @@ class Consumer(ClientContext):
         """Iterate over the records. End after `max_records`, or if none has arrived for
         `idle_seconds`."""
         idle_ms = None if idle_seconds is None else round(idle_seconds * 1000)
-        heard_ms = self._cluster.now_ms()
+        last_record_ms = self._cluster.now_ms()
         count = 0
         while max_records is None or count < max_records:
             wait_ms = self._heartbeat_ms
             if idle_ms is not None:
-                wait_ms = max(0, heard_ms + idle_ms - self._cluster.now_ms())
+                wait_ms = max(0, last_record_ms + idle_ms - self._cluster.now_ms())
             # Poll one record at a time, so that a commit never covers a record that the caller has
             # not received.
-            found = self.poll(wait_ms / 1000, 1)
-            if found:
+            polled = self.poll(wait_ms / 1000, 1)
+            if polled:
                 count += 1
-                yield found[0]
-                heard_ms = self._cluster.now_ms()
-            elif idle_ms is not None and self._cluster.now_ms() - heard_ms >= idle_ms:
+                yield polled[0]
+                last_record_ms = self._cluster.now_ms()
+            elif idle_ms is not None and self._cluster.now_ms() - last_record_ms >= idle_ms:
                 return
 
     def seek(self, topic: str, partition: int, offset: int) -> None:

@@ -1,4 +1,4 @@
-"""What the admin client returns: plain, immutable descriptions."""
+"""The plain, immutable descriptions that the admin client accepts and returns."""
 
 from __future__ import annotations
 

@@ -123,19 +123,21 @@ class SocketNetwork:
         return connected
 
     def wait(self, transports: Sequence[Transport], timeout_ms: int) -> list[Transport]:
-        sockets = [one for one in transports if isinstance(one, SocketTransport)]
+        sockets = [transport for transport in transports if isinstance(transport, SocketTransport)]
         if not sockets:
             time.sleep(max(0, timeout_ms) / 1000)
             return []
         # Decrypted bytes that are buffered inside OpenSSL do not make the descriptor readable.
         ready: list[Transport] = [
-            one for one in sockets if isinstance(one.socket, ssl.SSLSocket) and one.socket.pending()
+            transport
+            for transport in sockets
+            if isinstance(transport.socket, ssl.SSLSocket) and transport.socket.pending()
         ]
         if ready:
             return ready
         with selectors.DefaultSelector() as selector:
-            for one in sockets:
-                selector.register(one.socket, selectors.EVENT_READ, one)
+            for transport in sockets:
+                selector.register(transport.socket, selectors.EVENT_READ, transport)
             return [key.data for key, _ in selector.select(max(0, timeout_ms) / 1000)]
 
 

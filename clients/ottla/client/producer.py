@@ -274,7 +274,7 @@ class Producer(ClientContext):
     def _send(self, leader_id: int, batches: list[Batch]) -> None:
         for batch in batches:
             self._number(batch)
-        request, taken = produce_request(
+        request, included = produce_request(
             batches,
             self._acks,
             self._options.request_timeout_ms,
@@ -290,16 +290,18 @@ class Producer(ClientContext):
                 expects_response=self._acks != 0,
             )
         except ConnectionLostError as error:
-            for batch in taken.values():
+            for batch in included.values():
                 self._again(batch, error)
             return
         if self._acks == 0:
-            for batch in taken.values():
+            for batch in included.values():
                 self._delivered(batch, None)
             return
-        for batch in taken.values():
+        for batch in included.values():
             batch.in_flight = True
-        self._in_flight[leader_id] = _InFlight(connection, pending, taken, self._cluster.now_ms())
+        self._in_flight[leader_id] = _InFlight(
+            connection, pending, included, self._cluster.now_ms()
+        )
 
     def _number(self, batch: Batch) -> None:
         """Assign the producer id and the sequence number to a batch, once."""
@@ -311,8 +313,10 @@ class Producer(ClientContext):
         self._sequences[batch.key] = (batch.base_sequence + batch.count) & 0x7FFFFFFF
 
     def _prepare(self, ready: list[Batch]) -> None:
-        """Do what has to be done before `ready` is sent. After a retriable error the batches are
-        retried."""
+        """Get a producer id before `ready` is sent, if the producer is idempotent and has none.
+
+        After a retriable error, the batches are retried.
+        """
         if self._acks == -1 and self._producer is None:
             self._producer = self._ask_producer_id()
 
@@ -336,7 +340,7 @@ class Producer(ClientContext):
         """Process the responses that arrive within `wait_ms`."""
         if not self._in_flight:
             return
-        by_connection = {one.connection: leader for leader, one in self._in_flight.items()}
+        by_connection = {flight.connection: leader for leader, flight in self._in_flight.items()}
         ready = self._cluster.wait_responses(list(by_connection), wait_ms)
         for connection in ready:
             leader_id = by_connection[connection]
@@ -391,8 +395,7 @@ class Producer(ClientContext):
         self._options.on_retry(f"sending to {batch.subject}: {sentence(error)}; trying again")
 
     def _expire(self) -> None:
-        """Give up requests whose response is overdue, and batches whose delivery time has
-        passed."""
+        """Retry the requests whose response is overdue, and fail the batches that have timed out."""
         now_ms = self._cluster.now_ms()
         limit_ms = min(self._options.request_timeout_ms + _RESPONSE_MARGIN_MS, self._delivery_ms)
         for leader_id, flight in list(self._in_flight.items()):

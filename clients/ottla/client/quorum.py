@@ -1,5 +1,4 @@
-"""The controller quorum: its voters, the progress of each replica, and changes of the voters
-(KIP-853)."""
+"""Describes the controller quorum, and adds and removes its voters (KIP-853)."""
 
 from __future__ import annotations
 
@@ -30,17 +29,20 @@ def describe_quorum(cluster: Cluster) -> QuorumDescription:
     def attempt() -> QuorumDescription:
         response = cluster.ask(ApiKey.DESCRIBE_QUORUM, _REQUEST, DescribeQuorumResponse)
         check_code(response.error_code, "the quorum", response.error_message)
-        found = response.topics[0].partitions[0]
-        check_code(found.error_code, "the quorum", found.error_message)
-        ends = [one.log_end_offset for one in found.current_voters]
+        partition = response.topics[0].partitions[0]
+        check_code(partition.error_code, "the quorum", partition.error_message)
+        ends = [voter.log_end_offset for voter in partition.current_voters]
         return QuorumDescription(
-            leader_id=found.leader_id,
-            leader_epoch=found.leader_epoch,
-            high_watermark=found.high_watermark,
-            voters=_replicas(found.current_voters, max(ends, default=0)),
-            observers=_replicas(found.observers, found.high_watermark),
+            leader_id=partition.leader_id,
+            leader_epoch=partition.leader_epoch,
+            high_watermark=partition.high_watermark,
+            voters=_replicas(partition.current_voters, max(ends, default=0)),
+            observers=_replicas(partition.observers, partition.high_watermark),
             listeners={
-                node.node_id: {one.name: str(Address(one.host, one.port)) for one in node.listeners}
+                node.node_id: {
+                    listener.name: str(Address(listener.host, listener.port))
+                    for listener in node.listeners
+                }
                 for node in response.nodes
             },
         )
@@ -93,20 +95,22 @@ def remove_voter(cluster: Cluster, node_id: int, directory_id: Uuid | None) -> N
 
 def _directories(cluster: Cluster) -> dict[int, Uuid | None]:
     """Return the directory id of each voter. The right to change voters includes this read."""
-    return {one.node_id: one.directory_id for one in describe_quorum(cluster).voters}
+    return {voter.node_id: voter.directory_id for voter in describe_quorum(cluster).voters}
 
 
 def _replicas(states: Sequence[ReplicaState], end: int) -> tuple[QuorumReplica, ...]:
     return tuple(
         QuorumReplica(
-            node_id=one.replica_id,
-            directory_id=None if one.replica_directory_id == NIL_UUID else one.replica_directory_id,
-            log_end_offset=one.log_end_offset if one.log_end_offset >= 0 else None,
-            lag=max(end - one.log_end_offset, 0) if one.log_end_offset >= 0 else None,
-            last_fetch_timestamp_ms=_known(one.last_fetch_timestamp),
-            last_caught_up_timestamp_ms=_known(one.last_caught_up_timestamp),
+            node_id=state.replica_id,
+            directory_id=None
+            if state.replica_directory_id == NIL_UUID
+            else state.replica_directory_id,
+            log_end_offset=state.log_end_offset if state.log_end_offset >= 0 else None,
+            lag=max(end - state.log_end_offset, 0) if state.log_end_offset >= 0 else None,
+            last_fetch_timestamp_ms=_known(state.last_fetch_timestamp),
+            last_caught_up_timestamp_ms=_known(state.last_caught_up_timestamp),
         )
-        for one in sorted(states, key=lambda one: one.replica_id)
+        for state in sorted(states, key=lambda state: state.replica_id)
     )
 
 

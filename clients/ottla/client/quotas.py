@@ -57,14 +57,14 @@ def describe_quotas(
     def attempt() -> list[tuple[QuotaEntity, dict[str, float]]]:
         response = cluster.ask(ApiKey.DESCRIBE_CLIENT_QUOTAS, request, DescribeClientQuotasResponse)
         check_code(response.error_code, "the quotas", response.error_message)
-        found = [
+        quotas = [
             (
                 QuotaEntity({part.entity_type: part.entity_name for part in entry.entity}),
                 {value.key: value.value for value in entry.values},
             )
             for entry in response.entries or ()
         ]
-        return sorted(found, key=lambda one: str(one[0]))
+        return sorted(quotas, key=lambda quota: str(quota[0]))
 
     return cluster.retry("describing the quotas", attempt)
 

@@ -1,4 +1,4 @@
-"""The placement of partitions: reassignments, log sizes, leader elections, removal of brokers."""
+"""Reassigns partitions, describes log directories, elects leaders and unregisters brokers."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ _FINAL = frozenset(
         ErrorCode.ELIGIBLE_LEADERS_NOT_AVAILABLE,
     }
 )
-"""Other requests retry some of these codes. Here they are final."""
+"""The error codes that are not retried here, although other requests retry some of them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,7 +97,7 @@ def _alter(
     cluster: Cluster, targets: Mapping[TopicPartition, Sequence[int] | None], timeout_ms: int
 ) -> dict[TopicPartition, ProtocolError]:
     topics: dict[str, list[ReassignablePartition]] = {}
-    for (topic, index), replicas in sorted(targets.items(), key=lambda one: one[0]):
+    for (topic, index), replicas in sorted(targets.items(), key=lambda item: item[0]):
         topics.setdefault(topic, []).append(
             ReassignablePartition(index, None if replicas is None else [*replicas])
         )
@@ -135,18 +135,18 @@ def list_reassignments(cluster: Cluster) -> list[OngoingReassignment]:
             ListPartitionReassignmentsResponse,
         )
         check_code(response.error_code, "the reassignments", response.error_message)
-        found = [
+        ongoing = [
             OngoingReassignment(
                 topic.name,
-                one.partition_index,
-                tuple(one.replicas),
-                tuple(one.adding_replicas),
-                tuple(one.removing_replicas),
+                partition.partition_index,
+                tuple(partition.replicas),
+                tuple(partition.adding_replicas),
+                tuple(partition.removing_replicas),
             )
             for topic in response.topics
-            for one in topic.partitions
+            for partition in topic.partitions
         ]
-        return sorted(found, key=lambda one: (one.topic, one.index))
+        return sorted(ongoing, key=lambda reassignment: (reassignment.topic, reassignment.index))
 
     return cluster.retry("listing the reassignments", attempt)
 
@@ -172,25 +172,25 @@ def _directories_of(
         check_code(response.error_code, f"the log directories of broker {broker_id}")
         return [
             LogDirectoryDescription(
-                one.log_dir,
-                ErrorCode(one.error_code).name if one.error_code else None,
+                directory.log_dir,
+                ErrorCode(directory.error_code).name if directory.error_code else None,
                 {
                     (topic.name, partition.partition_index): partition.partition_size
-                    for topic in one.topics
+                    for topic in directory.topics
                     for partition in topic.partitions
                     if not partition.is_future_key
                 },
-                one.total_bytes,
-                one.usable_bytes,
-                one.is_cordoned,
+                directory.total_bytes,
+                directory.usable_bytes,
+                directory.is_cordoned,
                 {
                     (topic.name, partition.partition_index): partition.partition_size
-                    for topic in one.topics
+                    for topic in directory.topics
                     for partition in topic.partitions
                     if partition.is_future_key
                 },
             )
-            for one in response.results
+            for directory in response.results
         ]
 
     what = f"describing the log directories of broker {broker_id}"
@@ -224,15 +224,15 @@ def elect_leaders(
         response = cluster.ask(ApiKey.ELECT_LEADERS, request, ElectLeadersResponse)
         check_code(response.error_code, "the election")
         return {
-            (topic.topic, one.partition_id): protocol_error(
-                one.error_code,
-                partition_subject(topic.topic, one.partition_id),
-                one.error_message,
+            (topic.topic, result.partition_id): protocol_error(
+                result.error_code,
+                partition_subject(topic.topic, result.partition_id),
+                result.error_message,
             )
-            if one.error_code
+            if result.error_code
             else None
             for topic in response.replica_election_results
-            for one in topic.partition_result
+            for result in topic.partition_result
         }
 
     return cluster.retry("electing leaders", attempt)

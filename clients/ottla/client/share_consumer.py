@@ -111,13 +111,13 @@ class ShareConsumer(ClientContext):
     ) -> Iterator[ShareRecord]:
         """Acquire one record at a time, so that no record waits behind a slow one. End after
         `max_records`, or if none has arrived for `idle_seconds`."""
-        left = math.inf if max_records is None else max_records
-        while left > 0:
-            found = self.poll(1.0 if idle_seconds is None else idle_seconds, 1)
-            if not found and idle_seconds is not None:
+        remaining = math.inf if max_records is None else max_records
+        while remaining > 0:
+            polled = self.poll(1.0 if idle_seconds is None else idle_seconds, 1)
+            if not polled and idle_seconds is not None:
                 return
-            left -= len(found)
-            yield from found
+            remaining -= len(polled)
+            yield from polled
 
     def accept(self, record: ShareRecord) -> None:
         """Acknowledge the record as processed."""

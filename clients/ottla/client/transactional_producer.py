@@ -100,13 +100,17 @@ class TransactionalProducer(Producer):
         self._added: set[TopicPartition] = set()
         """Partitions that the coordinator has added to the transaction."""
         self._is_started = False
-        """Whether brokers may know of the open transaction. If not, no request is needed to end
-        it."""
+        """Whether brokers may know of the open transaction.
+
+        If they do not, ending the transaction needs no request.
+        """
         self._must_renew = False
         """Whether the epoch has to be raised before the next transaction."""
         self._is_forgotten = False
-        """Whether the coordinator has another producer id, and would refuse to end our
-        transaction."""
+        """Whether the coordinator maps the transactional id to another producer id.
+
+        It would then refuse to end this producer's transaction.
+        """
 
     def _finish(self, *, has_failed: bool) -> None:
         try:

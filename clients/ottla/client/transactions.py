@@ -109,16 +109,16 @@ def list_transactions(
 
     def attempt() -> list[TransactionListing]:
         cluster.metadata([])
-        found: dict[str, TransactionListing] = {}
+        listings: dict[str, TransactionListing] = {}
         for broker_id, response in cluster.for_brokers(sorted(cluster.brokers), ask):
             check_code(response.error_code, f"the transactions of broker {broker_id}")
-            for one in response.transaction_states:
-                if duration_ms >= 0 and one.transaction_state in _NOT_OPEN:
+            for state in response.transaction_states:
+                if duration_ms >= 0 and state.transaction_state in _NOT_OPEN:
                     continue  # the broker compares only the start time
-                found[one.transactional_id] = TransactionListing(
-                    one.transactional_id, broker_id, one.producer_id, one.transaction_state
+                listings[state.transactional_id] = TransactionListing(
+                    state.transactional_id, broker_id, state.producer_id, state.transaction_state
                 )
-        return [found[name] for name in sorted(found)]
+        return [listings[name] for name in sorted(listings)]
 
     return cluster.retry("listing the transactions", attempt)
 
@@ -136,18 +136,18 @@ def describe_transaction(cluster: Cluster, transactional_id: str) -> Transaction
             DescribeTransactionsRequest([transactional_id]),
             DescribeTransactionsResponse,
         )
-        one = response.transaction_states[0]
-        link.check(one.error_code)
-        started = -1 if one.transaction_state in _NOT_OPEN else one.transaction_start_time_ms
+        state = response.transaction_states[0]
+        link.check(state.error_code)
+        started = -1 if state.transaction_state in _NOT_OPEN else state.transaction_start_time_ms
         return TransactionDescription(
             transactional_id,
             link.node_id,
-            one.producer_id,
-            one.producer_epoch,
-            one.transaction_state,
-            one.transaction_timeout_ms,
+            state.producer_id,
+            state.producer_epoch,
+            state.transaction_state,
+            state.transaction_timeout_ms,
             started if started >= 0 else None,
-            tuple((topic.topic, index) for topic in one.topics for index in topic.partitions),
+            tuple((topic.topic, index) for topic in state.topics for index in topic.partitions),
         )
 
     try:
@@ -162,7 +162,7 @@ def describe_producers(
     """Return the producers that write, or wrote recently, to each partition, as its leader knows
     them.
     """
-    found: dict[TopicPartition, list[ActiveProducer]] = {}
+    producers: dict[TopicPartition, list[ActiveProducer]] = {}
 
     def ask(leader_id: int, topics: ByTopic) -> None:
         request = DescribeProducersRequest(
@@ -176,21 +176,23 @@ def describe_producers(
                 index = partition.partition_index
                 subject = partition_subject(topic.name, index)
                 check_code(partition.error_code, subject, partition.error_message)
-                found[topic.name, index] = [
+                producers[topic.name, index] = [
                     ActiveProducer(
                         topic.name,
                         index,
-                        one.producer_id,
-                        one.producer_epoch,
-                        one.coordinator_epoch,
-                        one.last_timestamp,
-                        one.current_txn_start_offset if one.current_txn_start_offset >= 0 else None,
+                        producer.producer_id,
+                        producer.producer_epoch,
+                        producer.coordinator_epoch,
+                        producer.last_timestamp,
+                        producer.current_txn_start_offset
+                        if producer.current_txn_start_offset >= 0
+                        else None,
                     )
-                    for one in partition.active_producers
+                    for producer in partition.active_producers
                 ]
 
-    ask_leaders(cluster, "describing producers", partitions, found, ask)
-    return [producer for partition in sorted(found) for producer in found[partition]]
+    ask_leaders(cluster, "describing producers", partitions, producers, ask)
+    return [producer for partition in sorted(producers) for producer in producers[partition]]
 
 
 def find_hanging(
@@ -227,7 +229,7 @@ def find_hanging(
 def _owners(cluster: Cluster) -> dict[int, str]:
     """Return the transactional id of each producer id, from all coordinators."""
     listed = _from_all_coordinators(cluster, lambda: list_transactions(cluster))
-    return {one.producer_id: one.transactional_id for one in listed}
+    return {listing.producer_id: listing.transactional_id for listing in listed}
 
 
 def has_hidden_owner(cluster: Cluster, producer_id: int) -> bool:
@@ -237,7 +239,9 @@ def has_hidden_owner(cluster: Cluster, producer_id: int) -> bool:
 
     def ask() -> bool:
         connections = map(cluster.connection, sorted(cluster.brokers))
-        return any(hides(one, Listing.TRANSACTIONS, str(producer_id)) for one in connections)
+        return any(
+            hides(connection, Listing.TRANSACTIONS, str(producer_id)) for connection in connections
+        )
 
     return _from_all_coordinators(cluster, ask)
 
@@ -251,12 +255,12 @@ def _from_all_coordinators(cluster: Cluster, ask_brokers: Callable[[], _Result])
 
     def attempt() -> _Result:
         before = _coordinators(cluster)
-        found = ask_brokers()
+        result = ask_brokers()
         if _coordinators(cluster) != before:
             raise protocol_error(
                 ErrorCode.COORDINATOR_NOT_AVAILABLE, "the transactions", "a coordinator has moved"
             )
-        return found
+        return result
 
     return cluster.retry("asking all coordinators of transactions", attempt)
 
@@ -271,15 +275,15 @@ def _coordinators(cluster: Cluster) -> list[tuple[int, int, int]]:
     if topic.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
         return []
     check_code(topic.error_code, f"topic '{STATE_TOPIC}'")
-    found = sorted((p.partition_index, p.leader_id, p.leader_epoch) for p in topic.partitions)
-    for index, leader_id, _ in found:
+    leaders = sorted((p.partition_index, p.leader_id, p.leader_epoch) for p in topic.partitions)
+    for index, leader_id, _ in leaders:
         if leader_id not in cluster.brokers:
             raise protocol_error(
                 ErrorCode.COORDINATOR_NOT_AVAILABLE,
                 partition_subject(STATE_TOPIC, index),
                 "it has no live leader, so its transactions are unknown",
             )
-    return found
+    return leaders
 
 
 def abort_transaction(cluster: Cluster, producer: ActiveProducer) -> None:

@@ -1,4 +1,4 @@
-"""What a client knows about its cluster (brokers, topics and leaders), and how it retries.
+"""Keeps a client's connections and metadata (brokers, topics and leaders), and retries requests.
 
 Requests that any broker can serve use one *control* connection. Records use separate connections,
 one per broker, so that no request waits behind a long poll.
@@ -51,8 +51,10 @@ Response = TypeVar("Response", bound=Message)
 DEFAULT_PORT = 9092
 _METADATA_WITH_CURRENT_EPOCHS = 9
 LOYALTY_MS: Final = 2_000
-"""How long an operation fails before the client prefers another control broker. An earlier change
-could lead to a broker that has not applied the client's latest change yet."""
+"""How long an operation fails before the client requests metadata from another broker.
+
+An earlier switch could lead to a broker that has not applied the client's latest change yet.
+"""
 
 
 class ClientContext:
@@ -198,9 +200,9 @@ class Cluster(ClientContext):
 
         `timeout_ms` shortens the time that the broker has to accept a new connection.
         """
-        found = self._connections.get(node_id)
-        if found is not None and not found.closed:
-            return found
+        existing = self._connections.get(node_id)
+        if existing is not None and not existing.closed:
+            return existing
         address = self.brokers.get(node_id)
         if address is None:
             self.stale = True
@@ -279,11 +281,13 @@ class Cluster(ClientContext):
         )
 
     def confirm(self, topics: Iterable[str] | None = None, *, required: bool = True) -> None:
-        """Continue with the broker that has the newest metadata of `topics`, or of all for None.
+        """Compare the metadata of several brokers, and continue with the broker that has the
+        newest.
 
-        Call this before reading the facts for a decision that cannot be undone. If `required`, all
-        brokers are asked, and DeadlineError means that no majority responds. Otherwise a few are
-        asked, and none has to respond.
+        `topics` limits the comparison, and None means all topics. Call this before reading the
+        facts for a decision that cannot be undone. If `required`, all brokers are asked, and
+        DeadlineError means that no majority responds. Otherwise a few are asked, and none has to
+        respond.
         """
         names = None if topics is None else [*topics]
 
@@ -308,7 +312,10 @@ class Cluster(ClientContext):
         return view
 
     def check_leaders(self, topics: Iterable[str]) -> None:
-        """Set `stale` if a witness knows newer leaders. A replaced leader may report no error."""
+        """Set `stale` if another broker knows newer leaders of these topics.
+
+        A leader that was replaced may report no error.
+        """
         sample = self._witnesses.sample(self.brokers.values())
         views = self._witnesses.ask(sample, _metadata_request(topics))
         if newer := [address for address, view in views.items() if self._epochs.is_behind(view)]:
@@ -344,16 +351,19 @@ class Cluster(ClientContext):
     def _compare(
         self,
         request: MetadataRequest,
-        own: MetadataResponse,
+        control_view: MetadataResponse,
         *,
         asks_all: bool = False,
         prefers_others: bool = False,
     ) -> tuple[MetadataResponse, list[Address]]:
-        """Move the control connection to the newest view; see `Witnesses.compare`."""
+        """Ask other brokers for their metadata, and switch to the broker that has the newest.
+
+        `Witnesses.compare` describes the arguments and the result.
+        """
         control = self.control().address
         known = [*self.brokers.values(), *self.bootstrap]
         best, view, absent = self._witnesses.compare(
-            request, control, own, known, asks_all=asks_all, prefers_others=prefers_others
+            request, control, control_view, known, asks_all=asks_all, prefers_others=prefers_others
         )
         if best != control:
             self._move_control(best)
@@ -365,13 +375,18 @@ class Cluster(ClientContext):
         self._control = self._witnesses.take(witness)
 
     def _try_another_broker(self) -> None:
-        """Leave the control broker, unless its view is the newest or no other broker responds."""
+        """Switch to another control broker, unless this one has the newest metadata.
+
+        The client also stays if no other broker responds.
+        """
         if self._control is None or self._control.closed:
             return
         request = _metadata_request([])
         with contextlib.suppress(OttlaError):
-            own = self._control.request(ApiKey.METADATA, request, MetadataResponse, LOYALTY_MS)
-            self._adopt(self._compare(request, own, prefers_others=True)[0])
+            control_view = self._control.request(
+                ApiKey.METADATA, request, MetadataResponse, LOYALTY_MS
+            )
+            self._adopt(self._compare(request, control_view, prefers_others=True)[0])
             self.stale = True
 
     def _adopt(self, view: MetadataResponse) -> MetadataResponse:
@@ -409,9 +424,9 @@ class Cluster(ClientContext):
         def attempt() -> TopicDescription:
             nonlocal missing
             failure = self.refresh([name], create=create).get(name)
-            found = self.topics.get(name)
-            if found is not None:
-                return found
+            description = self.topics.get(name)
+            if description is not None:
+                return description
             if failure is None:
                 failure = protocol_error(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"topic '{name}'")
             waited_ms = self.now_ms() - started_ms
@@ -446,7 +461,7 @@ class Cluster(ClientContext):
         if timeout_ms is None:
             timeout_ms = self.options.timeout_ms
         deadline_ms = self.now_ms() + timeout_ms
-        loyal_until_ms = self.now_ms() + LOYALTY_MS
+        switch_broker_at_ms = self.now_ms() + LOYALTY_MS
         backoff = Backoff(BACKOFF_MS_MIN, BACKOFF_MS_MAX)
         while True:
             try:
@@ -461,9 +476,9 @@ class Cluster(ClientContext):
                     ) from error
             self.options.on_retry(f"{what}: {reason}; trying again")
             self.pause(backoff.next_ms())
-            if self.now_ms() >= loyal_until_ms:
+            if self.now_ms() >= switch_broker_at_ms:
                 self._try_another_broker()
-                loyal_until_ms = self.now_ms() + LOYALTY_MS
+                switch_broker_at_ms = self.now_ms() + LOYALTY_MS
 
     def may_retry(self, error: OttlaError) -> bool:
         """Return whether a retry may help."""
@@ -483,11 +498,13 @@ class Cluster(ClientContext):
     ) -> list[Connection]:
         """Wait for responses. Return the connections that have one, or that the broker has
         closed."""
-        early = [one for one in connections if one.has_response]
+        early = [connection for connection in connections if connection.has_response]
         if early:
             return early
-        ready = self.options.network.wait([one.transport for one in connections], timeout_ms)
-        return [one for one in connections if one.transport in ready]
+        ready = self.options.network.wait(
+            [connection.transport for connection in connections], timeout_ms
+        )
+        return [connection for connection in connections if connection.transport in ready]
 
 
 class _GiveUp(OttlaError):
@@ -524,7 +541,7 @@ def describe_topic(topic: MetadataResponseTopic) -> TopicDescription:
 
 
 class Change:
-    """One change, with all attempts to make it.
+    """Sends a request that is not idempotent, and remembers whether a response was lost.
 
     A connection may break after the broker has made the change. The next attempt then gets an
     error, such as "the topic exists already", that really means success.

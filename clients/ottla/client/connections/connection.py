@@ -149,7 +149,7 @@ class Connection:
         return lowest <= version <= highest
 
     def offered_to(self, software_name: str) -> dict[int, tuple[int, int]]:
-        """Ask which versions of each API the broker offers to a client with another name."""
+        """Return the API versions that the broker offers to a client with this software name."""
         if not self.serves(ApiKey.API_VERSIONS, _API_VERSIONS_VERSION):
             return self._served
         request = ApiVersionsRequest(software_name, SOFTWARE_VERSION)
@@ -304,7 +304,9 @@ class Connection:
         self._served = {
             served.api_key: (served.min_version, served.max_version) for served in response.api_keys
         }
-        self.features = {one.name: one.max_version_level for one in response.finalized_features}
+        self.features = {
+            feature.name: feature.max_version_level for feature in response.finalized_features
+        }
 
     def _authenticate(self) -> None:
         """Prove the client's identity, if it has one. Requests in flight are not affected."""

@@ -1,5 +1,7 @@
-"""The connection to the coordinator of a group or a transactional id. The client looks the
-coordinator up when it needs it, and again after the coordinator has moved."""
+"""Keeps the connection to the coordinator of a group or a transactional id.
+
+The client looks the coordinator up when it needs it, and again after the coordinator has moved.
+"""
 
 from __future__ import annotations
 
@@ -84,7 +86,7 @@ class GroupCoordinatorLink:
         return self._connection
 
     def forget(self) -> None:
-        """Look the coordinator up again before the next request."""
+        """Close the connection, so that the next request looks the coordinator up again."""
         if self._connection is not None:
             self._connection.close()
         self._connection = None

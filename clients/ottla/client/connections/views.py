@@ -1,4 +1,4 @@
-"""Decides which broker has the newest metadata. Pure logic.
+"""Decides which broker has the newest metadata. A *view* is one broker's Metadata response.
 
 A broker that is cut off from its cluster may keep serving its old metadata, and report itself as
 the leader. Two facts expose it: other brokers report higher leader epochs (KIP-320), and they omit
@@ -28,7 +28,10 @@ def brokers_of(view: MetadataResponse) -> dict[int, Address]:
 
 
 class LeaderEpochs:
-    """The leader epochs of one cluster. Another cluster id or topic id begins a new history."""
+    """The leader epochs that a client has seen in one cluster.
+
+    They are discarded if the cluster id or a topic's id changes.
+    """
 
     def __init__(self) -> None:
         self._cluster_id: str | None = None
@@ -44,14 +47,15 @@ class LeaderEpochs:
         return any(reported > known for known, reported in self._pairs(view))
 
     def equals(self, view: MetadataResponse) -> bool:
-        """Return whether `view` has known partitions, and repeats their epochs."""
+        """Return whether `view` has known partitions, and reports the known epoch for each."""
         return {reported == known for known, reported in self._pairs(view)} == {True}
 
     def rejects(self, view: MetadataResponse, now_ms: int, *, is_confirmed: bool) -> bool:
-        """Return whether the client should wait for a better view than this, the newest it has.
+        """Return whether the client should reject this metadata for its lower leader epochs.
 
-        Epochs fall for good after `ottla recover`, and a lone survivor has no witnesses. Lower
-        epochs are therefore accepted if other brokers confirm them, and otherwise after a while.
+        Epochs fall for good after `ottla recover`, and a lone survivor has no other brokers to
+        confirm that. Lower epochs are therefore accepted if other brokers confirm them, and
+        otherwise after a while.
         """
         if is_confirmed:
             self._rejected_since_ms = None
@@ -70,18 +74,18 @@ class LeaderEpochs:
                 self._topics.pop(topic.name or "", None)
             elif not topic.error_code:
                 self._topics[topic.name or ""] = {
-                    (topic.topic_id, one.partition_index): one.leader_epoch
-                    for one in topic.partitions
+                    (topic.topic_id, partition.partition_index): partition.leader_epoch
+                    for partition in topic.partitions
                 }
 
     def _pairs(self, view: MetadataResponse) -> Iterator[tuple[int, int]]:
         """Yield the known and the reported epoch of each partition that has both."""
         for topic in view.topics if view.cluster_id == self._cluster_id else ():
             epochs = self._topics.get(topic.name or "", {})
-            for one in topic.partitions:
-                known = epochs.get((topic.topic_id, one.partition_index), -1)
-                if known >= 0 and one.leader_epoch >= 0:
-                    yield known, one.leader_epoch
+            for partition in topic.partitions:
+                known = epochs.get((topic.topic_id, partition.partition_index), -1)
+                if known >= 0 and partition.leader_epoch >= 0:
+                    yield known, partition.leader_epoch
 
 
 def newest(views: Mapping[Address, MetadataResponse]) -> Address:
@@ -109,6 +113,9 @@ def newest(views: Mapping[Address, MetadataResponse]) -> Address:
 
 def _epochs(view: MetadataResponse) -> Iterator[tuple[tuple[str | None, _Partition], int]]:
     for topic in view.topics:
-        for one in topic.partitions:
-            if one.leader_epoch >= 0:
-                yield (topic.name, (topic.topic_id, one.partition_index)), one.leader_epoch
+        for partition in topic.partitions:
+            if partition.leader_epoch >= 0:
+                yield (
+                    (topic.name, (topic.topic_id, partition.partition_index)),
+                    partition.leader_epoch,
+                )

@@ -21,17 +21,23 @@ Item = TypeVar("Item")
 Result = TypeVar("Result")
 
 HURRIED_CONNECT_MS: Final = 500
-"""The wait for each step of a new connection, while another broker could serve instead."""
+"""The time-out for each step of a new connection, while another broker could serve instead."""
 SAMPLE_SIZE: Final = 2
-"""The number of witnesses of a routine comparison. Two can outvote the control broker."""
+"""How many other brokers a routine comparison of metadata asks.
+
+Two can outvote the client's control broker.
+"""
 _INTERVAL_MS: Final = 1_000
 """The shortest time between two routine comparisons."""
 _RESPONSE_FACTOR: Final = 4
 """A response may take this many times as long as a step of a connection."""
 _SAMPLE_MS: Final = 30_000
-"""How long one sample is used. A whole sample may be cut off together with the control broker."""
+"""How long the same brokers are used for comparisons.
+
+They change because all of them may be cut off together with the control broker.
+"""
 _AVOIDED_MS: Final = 10_000
-"""How long a sample leaves out a broker that has failed."""
+"""How long routine comparisons leave out a broker that has failed."""
 
 
 class Each(Protocol):
@@ -43,7 +49,7 @@ class Each(Protocol):
 
 
 class Witnesses:
-    """The connections to witnesses, and the addresses that have failed lately."""
+    """The connections to the brokers whose metadata a client compares, and recent failures."""
 
     def __init__(
         self, options: ClientOptions, connect: Callable[[Address, int], Connection], each: Each
@@ -64,7 +70,7 @@ class Witnesses:
 
     @property
     def is_due(self) -> bool:
-        """Whether the last comparison is old enough for a routine one."""
+        """Whether enough time has passed for the next routine comparison of metadata."""
         last_ms = self._compared_ms
         return last_ms is None or self._options.clock.now_ms() - last_ms >= _INTERVAL_MS
 
@@ -86,18 +92,20 @@ class Witnesses:
     def by_promise(self, addresses: Iterable[Address]) -> list[Address]:
         """Return each address once. Failed addresses come last, in the order of their failures."""
         unique, failed = dict.fromkeys(addresses), [*self._failed_ms]
-        return [one for one in unique if one not in failed] + [a for a in failed if a in unique]
+        return [address for address in unique if address not in failed] + [
+            a for a in failed if a in unique
+        ]
 
     def sample(self, addresses: Iterable[Address]) -> list[Address]:
-        """Return the witnesses of a routine comparison."""
+        """Choose the brokers to ask in a routine comparison of metadata."""
         now_ms = self._options.clock.now_ms()
-        able = [
+        available = [
             address
             for address in addresses
             if address not in self._failed_ms or now_ms - self._failed_ms[address] >= _AVOIDED_MS
         ]
-        first = now_ms // _SAMPLE_MS % max(len(able), 1)
-        return (able[first:] + able[:first])[:SAMPLE_SIZE]
+        first = now_ms // _SAMPLE_MS % max(len(available), 1)
+        return (available[first:] + available[:first])[:SAMPLE_SIZE]
 
     def compare(
         self,
@@ -117,15 +125,21 @@ class Witnesses:
         """
         named = [*brokers_of(own).values()]
         if len(named) < 2:
-            named = [one for one in dict.fromkeys(known) if one not in named]
-        others = [one for one in named if one != control]
-        found = self.ask(others if asks_all else self.sample(others), request)
-        found = {one: view for one, view in found.items() if view.cluster_id == own.cluster_id}
-        views = {**found, control: own} if prefers_others else {control: own, **found}
+            named = [address for address in dict.fromkeys(known) if address not in named]
+        others = [address for address in named if address != control]
+        witness_views = self.ask(others if asks_all else self.sample(others), request)
+        witness_views = {
+            address: view
+            for address, view in witness_views.items()
+            if view.cluster_id == own.cluster_id
+        }
+        views = (
+            {**witness_views, control: own} if prefers_others else {control: own, **witness_views}
+        )
         self._compared_ms = self._options.clock.now_ms()
         best = newest(views)
         listed = brokers_of(views[best]).values()
-        absent = [one for one in listed if one not in views]
+        absent = [address for address in listed if address not in views]
         majority = len(listed) // 2 + 1
         needed = majority if asks_all else min(majority, SAMPLE_SIZE)
         if len(listed) < 2 or len(listed) - len(absent) >= needed:
@@ -147,15 +161,15 @@ class Witnesses:
         return {address: view for address, view in zip(addresses, views, strict=True) if view}
 
     def take(self, address: Address) -> Connection:
-        """Hand over the connection to a witness that has just responded."""
+        """Remove and return the connection to a broker that has just responded."""
         return self._connections.pop(address)
 
     def _view(self, address: Address, request: MetadataRequest) -> MetadataResponse | None:
-        options, kept, step_ms = self._options, self._connections.get(address), self.step_ms
+        options, existing, step_ms = self._options, self._connections.get(address), self.step_ms
         timeout_ms = min(_RESPONSE_FACTOR * step_ms, options.request_timeout_ms)
         started_ms = options.clock.now_ms()
         try:
-            if kept is None:
+            if existing is None:
                 step_ms = min(step_ms, options.connect_timeout_ms)
                 self._connections[address] = self._connect(address, step_ms)
             connection = self._connections[address]
@@ -163,7 +177,7 @@ class Witnesses:
         except OttlaError:
             if address in self._connections:
                 self._connections.pop(address).close()
-            if kept is not None and options.clock.now_ms() - started_ms < step_ms:
+            if existing is not None and options.clock.now_ms() - started_ms < step_ms:
                 return self._view(address, request)  # brokers close idle connections
             self.note_failure(address)
             return None

@@ -55,9 +55,9 @@ def fetch_request(
     isolation: IsolationLevel = IsolationLevel.READ_UNCOMMITTED,
     leader_epochs: Mapping[TopicPartition, int] | None = None,
 ) -> FetchRequest:
-    """Return aFetch without a session.
+    """Return a Fetch request without a session.
 
-    With `leader_epochs`, a leader of another epoch rejects it.
+    With `leader_epochs`, a leader of another epoch rejects the request.
     """
     topics = defaultdict(list)
     for (topic, index), offset in offsets.items():
@@ -94,7 +94,7 @@ class AbortedTransactions:
 
     def __init__(self, aborted: Iterable[tuple[int, int]]) -> None:
         """Begin with the `aborted` transactions as (producer id, first offset), in any order."""
-        self._waiting = deque(sorted(aborted, key=lambda one: one[1]))
+        self._waiting = deque(sorted(aborted, key=lambda transaction: transaction[1]))
         self._open: set[int] = set()
         """Ids of the producers whose aborted transaction has begun and not ended yet."""
 
@@ -375,7 +375,7 @@ class Fetcher:
             # A member of a group may be left without partitions: it waits for the next rebalance.
             self._cluster.pause(min(wait_ms, max(1, retry_ms)) if self._partitions else wait_ms)
             return
-        by_connection = {one.connection: leader for leader, one in self._in_flight.items()}
+        by_connection = {flight.connection: leader for leader, flight in self._in_flight.items()}
         for connection in self._cluster.wait_responses(
             list(by_connection), min(wait_ms, _WAIT_MS_MAX)
         ):
@@ -421,7 +421,8 @@ class Fetcher:
             # Without read_committed the response lists no aborted transactions, and every
             # record is read.
             aborted = AbortedTransactions(
-                (one.producer_id, one.first_offset) for one in data.aborted_transactions or ()
+                (transaction.producer_id, transaction.first_offset)
+                for transaction in data.aborted_transactions or ()
             )
             partition.records = self._decode(partition, memoryview(data.records), aborted)
             self._active.add(key)
@@ -434,26 +435,28 @@ class Fetcher:
             raise error
         try:
             self._failed([partition], error)
-        except DeadlineError as late:
-            self._error, partition.failing_since_ms = late, None
+        except DeadlineError as deadline_error:
+            self._error, partition.failing_since_ms = deadline_error, None
 
     def _on_out_of_range(self, partitions: list[_Partition], flight: _InFlight) -> None:
-        """Give up a position only if other brokers confirm the leader that has refused it."""
-        cluster, doubt = self._cluster, None
+        """Handle OFFSET_OUT_OF_RANGE: reset a position only if other brokers confirm its leader."""
+        cluster, confirmation_error = self._cluster, None
         try:
             cluster.confirm_once({partition.key[0] for partition in partitions})
         except OttlaError as error:
-            doubt = error
+            confirmation_error = error
         for partition in partitions:
             key, known = partition.key, cluster.leader(*partition.key)
             try:
                 if known is None or (known.leader_id, known.leader_epoch) != flight.leaders[key]:
                     raise protocol_error(ErrorCode.NOT_LEADER_OR_FOLLOWER, partition.subject)
                 # No successor could bring back deleted records, so a lone survivor may skip them.
-                if doubt and flight.offsets[key] >= self._offset(key, OffsetSpec.EARLIEST):
-                    raise doubt
-            except DeadlineError as late:
-                self._error = late
+                if confirmation_error and flight.offsets[key] >= self._offset(
+                    key, OffsetSpec.EARLIEST
+                ):
+                    raise confirmation_error
+            except DeadlineError as deadline_error:
+                self._error = deadline_error
             except OttlaError as error:
                 self._retry(partition, error)
             else:
@@ -530,8 +533,9 @@ class Fetcher:
 
 
 def first_key(data: memoryview, at: int, header: BatchHeader) -> bytes | None:
-    """Return the key of a batch's first record. None if the batch has no records or the record has
-    no key.
+    """Return the key of a batch's first record.
+
+    Returns None if the batch has no records or the record has no key.
     """
     record = next(iter_records(data, at, header), None)
     return None if record is None else record.key

@@ -90,10 +90,10 @@ def assign_ranges(
     assignment: dict[str, list[TopicPartition]] = {member: [] for member in subscriptions}
     for topic in sorted({topic for topics in subscriptions.values() for topic in topics}):
         members = sorted(member for member, topics in subscriptions.items() if topic in topics)
-        each, rest = divmod(partition_counts.get(topic, 0), len(members))
+        per_member, extra = divmod(partition_counts.get(topic, 0), len(members))
         first = 0
         for number, member in enumerate(members):
-            count = each + (1 if number < rest else 0)
+            count = per_member + (1 if number < extra else 0)
             assignment[member] += [(topic, index) for index in range(first, first + count)]
             first += count
     return assignment
@@ -105,7 +105,7 @@ def read_committed_offsets(
     *,
     require_stable: bool = False,
 ) -> dict[TopicPartition, int]:
-    """Request a group's committed offsets, without retries. `partitions` None means all partitions.
+    """Request a group's committed offsets, without retries. None requests all partitions.
 
     Partitions without a committed offset are left out. A ProtocolError has the coordinator's code.
     With `require_stable` (KIP-447) this can be UNSTABLE_OFFSET_COMMIT: an open transaction may
@@ -131,10 +131,13 @@ def read_commits(
     response = link.ask(ApiKey.OFFSET_FETCH, request, OffsetFetchResponse)
     link.check(response.error_code)
     committed: dict[TopicPartition, tuple[int, str]] = {}
-    for found in response.topics:
-        for partition in found.partitions:
+    for topic_result in response.topics:
+        for partition in topic_result.partitions:
             index = partition.partition_index
-            check_code(partition.error_code, partition_subject(found.name, index))
+            check_code(partition.error_code, partition_subject(topic_result.name, index))
             if partition.committed_offset >= 0:
-                committed[found.name, index] = partition.committed_offset, partition.metadata or ""
+                committed[topic_result.name, index] = (
+                    partition.committed_offset,
+                    partition.metadata or "",
+                )
     return committed

@@ -34,7 +34,7 @@ def list_offsets(
     committed anything yet (KIP-207); otherwise that is retried. Raises ProtocolError
     UNKNOWN_TOPIC_OR_PARTITION if a topic or a partition does not exist.
     """
-    found: dict[TopicPartition, ListedOffset] = {}
+    offsets: dict[TopicPartition, ListedOffset] = {}
 
     def ask(leader_id: int, topics: ByTopic) -> None:
         request = ListOffsetsRequest(
@@ -61,11 +61,11 @@ def list_offsets(
                 index = partition.partition_index
                 if not (may_be_unknown and partition.error_code == ErrorCode.OFFSET_NOT_AVAILABLE):
                     check_code(partition.error_code, partition_subject(topic.name, index))
-                found[topic.name, index] = ListedOffset(
+                offsets[topic.name, index] = ListedOffset(
                     offset=partition.offset if partition.offset >= 0 else None,
                     timestamp=partition.timestamp,
                     leader_epoch=partition.leader_epoch,
                 )
 
-    ask_leaders(cluster, "looking up offsets", wanted, found, ask)
-    return {key: found[key] for key in wanted}
+    ask_leaders(cluster, "looking up offsets", wanted, offsets, ask)
+    return {key: offsets[key] for key in wanted}

@@ -1,4 +1,4 @@
-"""Demoted brokers, and the other flags that commands keep in the brokers' run-time settings."""
+"""Demotes brokers, and reads and sets other flags in the brokers' run-time settings."""
 
 from __future__ import annotations
 
@@ -48,13 +48,15 @@ def set_flag(
 
 def brokers_with_flag(admin: Admin, live_ids: Iterable[int], flag: ConfigSpec) -> set[int]:
     """Return the brokers that have the flag, except those whose settings cannot be read."""
-    found = set()
+    flagged = set()
     for broker_id in live_ids:
         with contextlib.suppress(OttlaError):
-            values = {one.name: one.value for one in admin.describe_configs(_resource(broker_id))}
+            values = {
+                entry.name: entry.value for entry in admin.describe_configs(_resource(broker_id))
+            }
             if (values.get(flag.name) or "").strip().lower() == "true":
-                found.add(broker_id)
-    return found
+                flagged.add(broker_id)
+    return flagged
 
 
 def _resource(broker_id: int | None) -> ConfigResource:

@@ -32,10 +32,10 @@ def expiry_at(admin: Admin, timestamp_ms: int) -> Expiry:
 
     This raises no OttlaError, since a user may confirm the time without any right to topics.
     """
-    found = Expiry(is_complete=False)
+    expiry = Expiry(is_complete=False)
     with contextlib.suppress(OttlaError):
         topics = admin.list_topics(internal=True)
-        names = [one.name for one in topics]
+        names = [topic.name for topic in topics]
         settings = topic_settings(admin, names, ["retention.ms", "cleanup.policy"])
         cutoffs_ms = {
             name: timestamp_ms - int(values["retention.ms"])
@@ -43,19 +43,26 @@ def expiry_at(admin: Admin, timestamp_ms: int) -> Expiry:
             if "delete" in split_list(values["cleanup.policy"])
             and 0 <= int(values["retention.ms"]) < timestamp_ms
         }
-        ageing = [(t.name, one) for t in topics if t.name in cutoffs_ms for one in t.partitions]
-        led = {(name, p.index): cutoffs_ms[name] for name, p in ageing if p.leader_id is not None}
-        found.records = _records_before(admin, led)
-        found.deleted_topics = [
-            one.name
-            for one in admin.list_deleted_topics()
-            if one.until_timestamp_ms <= timestamp_ms
+        ageing = [
+            (t.name, partition)
+            for t in topics
+            if t.name in cutoffs_ms
+            for partition in t.partitions
         ]
-        found.is_complete = len(led) == len(ageing) and not any(
-            hosts_other_topics(admin, one.broker_id, settings)
-            for one in admin.describe_cluster().brokers
+        led_cutoffs_ms = {
+            (name, p.index): cutoffs_ms[name] for name, p in ageing if p.leader_id is not None
+        }
+        expiry.records = _records_before(admin, led_cutoffs_ms)
+        expiry.deleted_topics = [
+            topic.name
+            for topic in admin.list_deleted_topics()
+            if topic.until_timestamp_ms <= timestamp_ms
+        ]
+        expiry.is_complete = len(led_cutoffs_ms) == len(ageing) and not any(
+            hosts_other_topics(admin, broker.broker_id, settings)
+            for broker in admin.describe_cluster().brokers
         )
-    return found
+    return expiry
 
 
 def _records_before(admin: Admin, cutoffs_ms: dict[tuple[str, int], int]) -> dict[str, int]:

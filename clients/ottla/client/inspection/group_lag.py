@@ -1,4 +1,4 @@
-"""The committed offsets of a group, compared with the logs: its lag, and the plan of a reset."""
+"""Compares the committed offsets of a group with the logs, for its lag and for a reset."""
 
 from __future__ import annotations
 
@@ -42,22 +42,25 @@ def logs_of(admin: Admin, partitions: Iterable[TopicPartition]) -> Logs:
     wanted = list(partitions)
     starts = admin.list_offsets(dict.fromkeys(wanted, OffsetSpec.EARLIEST))
     ends = admin.list_offsets(dict.fromkeys(wanted, OffsetSpec.LATEST))
-    first = {p: one.offset or 0 for p, one in starts.items()}
-    end = {p: one.offset or 0 for p, one in ends.items()}
+    first = {p: listed.offset or 0 for p, listed in starts.items()}
+    end = {p: listed.offset or 0 for p, listed in ends.items()}
     tails = {p: range(max(first[p], end[p] - EXACT_OFFSETS), end[p]) for p in wanted}
-    read = read_backlogs(admin.cluster, tails)
-    return Logs(first, end, {p: one.skipped.before(end[p]) for p, one in read.items()})
+    backlogs = read_backlogs(admin.cluster, tails)
+    return Logs(first, end, {p: backlog.skipped.before(end[p]) for p, backlog in backlogs.items()})
 
 
 def existing(admin: Admin, partitions: Iterable[TopicPartition]) -> list[TopicPartition]:
-    """Leave out the partitions of deleted topics, for which a group may still have offsets."""
-    counts = {one.name: len(one.partitions) for one in admin.list_topics(internal=True)}
+    """Return the partitions that exist. A group may still have offsets for deleted topics."""
+    counts = {topic.name: len(topic.partitions) for topic in admin.list_topics(internal=True)}
     return [(topic, index) for topic, index in partitions if index < counts.get(topic, 0)]
 
 
 @dataclass(frozen=True, slots=True)
 class ResetTarget:
-    """Where a group continues. At most one field is set. Without any, it is the log's end."""
+    """The position to which a group's offsets are reset.
+
+    At most one field is set. If none is set, the position is the log's end.
+    """
 
     earliest: bool = False
     timestamp_ms: int | None = None

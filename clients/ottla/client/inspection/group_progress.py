@@ -41,9 +41,11 @@ _HIDDEN: Final = (
 
 @dataclass(frozen=True, slots=True)
 class Progress:
-    """One partition. `offset` is the committed offset, or the start offset of a share group.
+    """The progress of a group in one partition.
 
-    The bounds of the log are None if the topic is deleted or has no leader."""
+    `offset` is the committed offset, or the start offset of a share group. The bounds of the log
+    are None if the topic is deleted or has no leader.
+    """
 
     topic: str
     partition: int
@@ -64,7 +66,10 @@ class Progress:
 
 @dataclass(frozen=True, slots=True)
 class Positions:
-    """What the coordinator knows of a group. Only the rows of a share group have a lag."""
+    """The members and offsets of a group, as its coordinator reports them.
+
+    Only the rows of a share group have a lag.
+    """
 
     group: GroupDescription
     rows: Sequence[Progress]
@@ -105,23 +110,25 @@ def positions_of_all(
 
     A group is left out if it was deleted meanwhile, or if the user may not see its members' topics.
     """
-    found = []
-    for one in groups:
+    all_positions = []
+    for listing in groups:
         try:
-            if one.state == "Empty":
-                kind = one.type.lower() or "classic"
+            if listing.state == "Empty":
+                kind = listing.type.lower() or "classic"
                 group = GroupDescription(
-                    one.group_id, one.state, one.protocol_type, "", -1, (), kind
+                    listing.group_id, listing.state, listing.protocol_type, "", -1, (), kind
                 )
             else:
-                group = admin.describe_group(one.group_id)
+                group = admin.describe_group(listing.group_id)
             rows = positions_of(admin, group).rows
         except ProtocolError as error:
             if error.code not in _HIDDEN:
                 raise
         else:
-            found.append(Positions(group, [row for row in rows if topic in (None, row.topic)]))
-    return found
+            all_positions.append(
+                Positions(group, [row for row in rows if topic in (None, row.topic)])
+            )
+    return all_positions
 
 
 def progress_of(
@@ -163,13 +170,15 @@ def _measure(
     finds_oldest: bool,
 ) -> list[list[Progress]]:
     # This comes first: in the console, a check of rights may drop the leaders that are looked up.
-    readable = set(filter(may_read, {row.topic for one in groups for row in one.rows}))
-    logs, leaderless = bounds_of(admin.cluster, {row.key for one in groups for row in one.rows})
+    readable = set(filter(may_read, {row.topic for positions in groups for row in positions.rows}))
+    logs, leaderless = bounds_of(
+        admin.cluster, {row.key for positions in groups for row in positions.rows}
+    )
     unread: dict[TopicPartition, range] = {}
-    for one in groups:
-        for row in one.rows:
+    for positions in groups:
+        for row in positions.rows:
             log = logs.get(row.key)
-            if log is None or (one.is_share and not (finds_oldest and row.lag)):
+            if log is None or (positions.is_share and not (finds_oldest and row.lag)):
                 continue
             offsets = range(max(row.offset or 0, log.start), log.stop)
             is_needed = finds_oldest or len(offsets) <= EXACT_OFFSETS
@@ -177,15 +186,17 @@ def _measure(
                 unread[row.key] = offsets
     backlogs = read_backlogs(admin.cluster, unread)
     measured = []
-    for one in groups:
+    for positions in groups:
         rows = []
-        for row in one.rows:
+        for row in positions.rows:
             if row.key in logs:
                 backlog = backlogs.get(row.key)
-                rows.append(_with_log(one, row, logs[row.key], backlog, finds_oldest=finds_oldest))
+                rows.append(
+                    _with_log(positions, row, logs[row.key], backlog, finds_oldest=finds_oldest)
+                )
             elif row.key in leaderless:
                 rows.append(replace(row, lag=None, cause="no leader"))
-            elif row.offset is not None or one.group.type != "streams":
+            elif row.offset is not None or positions.group.type != "streams":
                 # The topics of one streams task may differ in their number of partitions.
                 rows.append(row)
         measured.append(rows)

@@ -1,6 +1,6 @@
 """Reads what the lag of a group needs from the logs: their bounds, and their unread batches.
 
-Lag is looked at when something is broken. A partition that fails is therefore left out, and all
+Operators check the lag when something is broken. A partition that fails is therefore left out, and all
 others are reported.
 """
 
@@ -33,7 +33,7 @@ from ottla.record.batch import BatchHeader, iter_records, whole_batches
 from ottla.record.control import ControlRecordType, control_record_type
 
 LEADER_MS_MAX: Final = 5_000
-"""The wait for one response."""
+"""The time-out for one response of a partition leader."""
 READING_MS_MAX: Final = 3_000
 READING_BYTES_MAX: Final = 32 * 1024 * 1024
 """No fetch begins after this many bytes, or after READING_MS_MAX. Unread markers count as lag."""
@@ -47,8 +47,11 @@ _PARTITION_BYTES: Final = (32 * 1024, 256 * 1024, 1024 * 1024)
 def bounds_of(
     cluster: Cluster, partitions: Collection[TopicPartition]
 ) -> tuple[dict[TopicPartition, range], set[TopicPartition]]:
-    """Return the offsets of each log, and the existing partitions whose leader does not report."""
-    found: dict[TopicPartition, range] = {}
+    """Return the range of offsets of each log, and the partitions whose range is unknown.
+
+    The range is unknown if the partition exists and its leader does not report the offsets.
+    """
+    bounds: dict[TopicPartition, range] = {}
     missing = set(partitions)
     silent: set[int] = set()
 
@@ -59,7 +62,7 @@ def bounds_of(
         except ConnectionLostError:
             silent.add(leader_id)
         else:
-            found.update({key: range(starts[key], ends[key]) for key in starts.keys() & ends})
+            bounds.update({key: range(starts[key], ends[key]) for key in starts.keys() & ends})
 
     for pause_ms in _PAUSES_MS:
         if not missing:
@@ -72,8 +75,8 @@ def bounds_of(
         if not asked:
             break
         cluster.for_brokers(asked, partial(ask, asked))
-        missing -= found.keys()
-    return found, missing
+        missing -= bounds.keys()
+    return bounds, missing
 
 
 def _by_leader(
@@ -99,19 +102,19 @@ def _list_offsets(
         ApiKey.LIST_OFFSETS, request, ListOffsetsResponse, LEADER_MS_MAX
     )
     return {
-        (topic.name, one.partition_index): one.offset
+        (topic.name, partition.partition_index): partition.offset
         for topic in response.topics
-        for one in topic.partitions
-        if not one.error_code and one.offset >= 0
+        for partition in topic.partitions
+        if not partition.error_code and partition.offset >= 0
     }
 
 
 @dataclass(slots=True)
 class Backlog:
-    """What was read of the unread `offsets` of a partition.
+    """The batches that were fetched from a group's unread `offsets` of a partition.
 
-    A backlog of at most EXACT_OFFSETS is read to its end. In a larger one, only the first records
-    are read.
+    A backlog of at most EXACT_OFFSETS is fetched to its end. Of a larger backlog, only the first
+    records are fetched.
     """
 
     offsets: range
@@ -137,15 +140,17 @@ class Backlog:
                 continue
             try:
                 records = iter_records(batch, 0, header)
-                found = next(((r.offset, r.timestamp) for r in records if r.offset >= first), None)
+                position = next(
+                    ((r.offset, r.timestamp) for r in records if r.offset >= first), None
+                )
             except OttlaError:  # the batch is damaged, or its codec is not installed
-                found = max(header.base_offset, first), header.max_timestamp
-            if found is not None and found[0] < self.offsets.stop:
-                return found[0], found[1] if found[1] >= 0 else None
+                position = max(header.base_offset, first), header.max_timestamp
+            if position is not None and position[0] < self.offsets.stop:
+                return position[0], position[1] if position[1] >= 0 else None
         return None
 
     def add(self, data: PartitionData) -> int:
-        """Note a response, and return its size."""
+        """Add the batches of a fetch response, and return their size in bytes."""
         if data.error_code or isinstance(data.records, RecordsSource):
             self.has_failed = True
             return 0
@@ -177,17 +182,19 @@ def read_backlogs(
     """Fetch the unread batches, the shortest backlogs first. The leaders must be known."""
     backlogs = {
         key: Backlog(offsets, offsets.start)
-        for key, offsets in sorted(unread.items(), key=lambda one: len(one[1]))
+        for key, offsets in sorted(unread.items(), key=lambda item: len(item[1]))
     }
     deadline_ms = cluster.now_ms() + READING_MS_MAX
     size = rounds = 0
-    while left := _by_leader(cluster, (key for key, one in backlogs.items() if not one.is_read)):
+    while unread_by_leader := _by_leader(
+        cluster, (key for key, backlog in backlogs.items() if not backlog.is_read)
+    ):
         before = size
-        for leader_id, some in left.items():
+        for leader_id, keys in unread_by_leader.items():
             if size >= READING_BYTES_MAX or cluster.now_ms() >= deadline_ms:
                 return backlogs
             limit = _PARTITION_BYTES[min(rounds, len(_PARTITION_BYTES) - 1)]
-            size += _fetch(cluster, leader_id, {key: backlogs[key] for key in some}, limit)
+            size += _fetch(cluster, leader_id, {key: backlogs[key] for key in keys}, limit)
         rounds += 1
         if size == before:
             break

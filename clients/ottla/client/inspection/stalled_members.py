@@ -71,11 +71,11 @@ def stalled_members(
     suspects = []
     for group, rows in groups:
         lagging = {row.key for row in rows if row.lag}
-        if found := _look(cluster, group, lagging):
-            suspects.append((group, {key for one in found for key in one.partitions}))
+        if candidates := _look(cluster, group, lagging):
+            suspects.append((group, {key for stalled in candidates for key in stalled.partitions}))
     if suspects:
         cluster.pause(SECOND_LOOK_MS)
-    return [one for group, keys in suspects for one in _look(cluster, group, keys)]
+    return [stalled for group, keys in suspects for stalled in _look(cluster, group, keys)]
 
 
 def _look(
@@ -83,7 +83,7 @@ def _look(
 ) -> list[StalledMember]:
     if group.state != "Stable" or group.type in ("share", "streams") or group.protocol == "stream":
         return []
-    members = [one for one in group.members if not lagging.isdisjoint(one.partitions)]
+    members = [member for member in group.members if not lagging.isdisjoint(member.partitions)]
     at_coordinator = _ask(cluster, group.coordinator_id, group, members)
     if at_coordinator is None:
         return []
@@ -93,13 +93,13 @@ def _look(
         if silence.commit_ms is not None and silence.commit_ms < SILENT_MS
     }
     uncommitted = lagging - committed
-    members = [one for one in members if not uncommitted.isdisjoint(one.partitions)]
+    members = [member for member in members if not uncommitted.isdisjoint(member.partitions)]
     reports = [at_coordinator]
     for broker_id in cluster.brokers.keys() - {group.coordinator_id}:  # followers serve fetches too
         if (report := _ask(cluster, broker_id, group, members)) is None:
             return []
         reports.append(report)
-    found = []
+    results = []
     for member in members:
         silent_ms = {
             key: min(report[_reading(member, key)].unfetched_ms for report in reports)
@@ -110,8 +110,8 @@ def _look(
         stalled = tuple(sorted(unfetched & uncommitted))
         if stalled and not has_full_buffer:
             shortest_ms = min(silent_ms[key] for key in stalled)
-            found.append(StalledMember(group, member, stalled, shortest_ms))
-    return found
+            results.append(StalledMember(group, member, stalled, shortest_ms))
+    return results
 
 
 def _ask(
@@ -121,7 +121,7 @@ def _ask(
     readings = [_reading(member, key) for member in members for key in member.partitions]
     report = {}
     for at in range(0, len(readings), _NAMES_PER_REQUEST):
-        names = [one.entry_name for one in readings[at : at + _NAMES_PER_REQUEST]]
+        names = [reading.entry_name for reading in readings[at : at + _NAMES_PER_REQUEST]]
         resource = DescribeConfigsResource(ResourceKind.GROUP, group.group_id, names)
         try:
             response = cluster.connection(broker_id).request(

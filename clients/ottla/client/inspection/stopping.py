@@ -31,16 +31,16 @@ def find_obstacles(admin: Admin, node_id: int) -> list[Obstacle]:
     """
     voters = voter_states(admin.describe_quorum())
     brokers = admin.describe_cluster(include_fenced=True).brokers
-    nodes = {one.broker_id for one in brokers} | {one.node_id for one in voters}
+    nodes = {broker.broker_id for broker in brokers} | {voter.node_id for voter in voters}
     if node_id not in nodes:
         listed = ", ".join(map(str, sorted(nodes)))
         raise OttlaError(f"the cluster has no node {node_id}; its nodes are {listed}")
-    live = {one.broker_id for one in brokers if not one.fenced}
-    machine = machine_of_node(node_id, {one.broker_id: one.host for one in brokers})
+    live = {broker.broker_id for broker in brokers if not broker.fenced}
+    machine = machine_of_node(node_id, {broker.broker_id: broker.host for broker in brokers})
     topics = admin.list_topics(internal=True)
-    hosted = [one for one in topics if any(machine & {*p.replicas} for p in one.partitions)]
-    settings = topic_settings(admin, [one.name for one in hosted], [MIN_ISR])
-    readable = [one for one in hosted if one.name in settings]
+    hosted = [topic for topic in topics if any(machine & {*p.replicas} for p in topic.partitions)]
+    settings = topic_settings(admin, [topic.name for topic in hosted], [MIN_ISR])
+    readable = [topic for topic in hosted if topic.name in settings]
     partitions = [*partition_states(with_moves(readable, admin.list_reassignments()), settings)]
     obstacles = []
     for member in sorted(machine):
@@ -49,7 +49,7 @@ def find_obstacles(admin: Admin, node_id: int) -> list[Obstacle]:
         )
         if member in live and (
             len(settings) < len(hosted)
-            or hosts_other_topics(admin, member, {one.name for one in topics})
+            or hosts_other_topics(admin, member, {topic.name for topic in topics})
         ):
             obstacles.append(_HIDDEN)
     return [*dict.fromkeys(obstacles)]
@@ -60,8 +60,8 @@ def voter_states(quorum: QuorumDescription) -> list[VoterState]:
 
     Times are compared with the leader's own, since this machine's clock may differ.
     """
-    now_ms = max((one.last_fetch_timestamp_ms or 0 for one in quorum.voters), default=0)
+    now_ms = max((voter.last_fetch_timestamp_ms or 0 for voter in quorum.voters), default=0)
     return [
-        VoterState(one.node_id, now_ms - (one.last_fetch_timestamp_ms or 0), one.lag)
-        for one in quorum.voters
+        VoterState(voter.node_id, now_ms - (voter.last_fetch_timestamp_ms or 0), voter.lag)
+        for voter in quorum.voters
     ]

@@ -1,4 +1,4 @@
-"""Requests for the views of health: the doctor, the status, ok-to-stop and the tables of topics."""
+"""Collects the data for health reports: the doctor, the status, ok-to-stop and topic tables."""
 
 from __future__ import annotations
 
@@ -38,15 +38,17 @@ def topic_settings(
     admin: Admin, topics: Sequence[str], names: Sequence[str]
 ) -> dict[str, dict[str, str]]:
     """Return the values of settings by topic and name, omitting forbidden and deleted topics."""
-    resources = [DescribeConfigsResource(ResourceKind.TOPIC, one, [*names]) for one in topics]
-    found = {}
+    resources = [DescribeConfigsResource(ResourceKind.TOPIC, topic, [*names]) for topic in topics]
+    settings = {}
     for first in range(0, len(resources), _TOPICS_PER_REQUEST):
         request = DescribeConfigsRequest(resources[first : first + _TOPICS_PER_REQUEST])
         ask = partial(admin.cluster.ask, ApiKey.DESCRIBE_CONFIGS, request, DescribeConfigsResponse)
         for result in admin.cluster.retry("describing the settings of topics", ask).results:
             if not result.error_code:
-                found[result.resource_name] = {one.name: one.value or "" for one in result.configs}
-    return found
+                settings[result.resource_name] = {
+                    entry.name: entry.value or "" for entry in result.configs
+                }
+    return settings
 
 
 def with_moves(
@@ -57,14 +59,17 @@ def with_moves(
     for move in moves:
         by_topic.setdefault(move.topic, {})[move.index] = move
 
-    def marked(topic: TopicDescription) -> TopicDescription:
-        own = by_topic[topic.name]
+    def add_moves(topic: TopicDescription) -> TopicDescription:
+        topic_moves = by_topic[topic.name]
         partitions = (
-            _with_move(one, own[one.index]) if one.index in own else one for one in topic.partitions
+            _with_move(partition, topic_moves[partition.index])
+            if partition.index in topic_moves
+            else partition
+            for partition in topic.partitions
         )
         return replace(topic, partitions=tuple(partitions))
 
-    return [marked(topic) if topic.name in by_topic else topic for topic in topics]
+    return [add_moves(topic) if topic.name in by_topic else topic for topic in topics]
 
 
 def _with_move(partition: PartitionDescription, move: OngoingReassignment) -> PartitionDescription:
@@ -77,12 +82,12 @@ def _with_move(partition: PartitionDescription, move: OngoingReassignment) -> Pa
 
 
 def with_known_moves(admin: Admin, topics: Sequence[TopicDescription]) -> list[TopicDescription]:
-    """Apply `with_moves` for a table.
+    """Return the topics with their `adding_replicas`, if the cluster lists its moves.
 
-    If the cluster does not list its moves, every replica that is out of sync counts as lagging.
+    Otherwise every replica that is out of sync counts as lagging.
     """
     try:
-        if any(one.under_replicated for topic in topics for one in topic.partitions):
+        if any(partition.under_replicated for topic in topics for partition in topic.partitions):
             return with_moves(topics, admin.list_reassignments())
     except OttlaError:
         pass
@@ -95,9 +100,15 @@ def partition_states(
     """Yield each partition's state, from the results of `with_moves` and `topic_settings`."""
     for topic in topics:
         minimum = int(settings.get(topic.name, {}).get(MIN_ISR) or 1)
-        for one in topic.partitions:
-            where = (topic.name, one.index, one.leader_id, one.replicas, one.isr)
-            yield PartitionState(*where, minimum, one.adding_replicas)
+        for partition in topic.partitions:
+            where = (
+                topic.name,
+                partition.index,
+                partition.leader_id,
+                partition.replicas,
+                partition.isr,
+            )
+            yield PartitionState(*where, minimum, partition.adding_replicas)
 
 
 def eligible_replicas(
@@ -109,7 +120,7 @@ def eligible_replicas(
         for topic in topics
         if any(partition.leader_id is None for partition in topic.partitions)
     ]
-    found: dict[tuple[str, int], frozenset[int]] = {}
+    eligible: dict[tuple[str, int], frozenset[int]] = {}
     cursor = None
     while waiting:
         request = DescribeTopicPartitionsRequest(waiting, cursor=cursor)
@@ -120,15 +131,15 @@ def eligible_replicas(
             for row in topic.partitions:
                 replicas = [*(row.eligible_leader_replicas or ()), *(row.last_known_elr or ())]
                 if row.leader_id < 0:
-                    found[topic.name or "", row.partition_index] = frozenset(replicas)
+                    eligible[topic.name or "", row.partition_index] = frozenset(replicas)
         if (following := response.next_cursor) is None:
             break
         cursor = Cursor(following.topic_name, following.partition_index)
-    return found
+    return eligible
 
 
 def why_unseen(error: OttlaError) -> Reason:
-    """Return why a request has shown nothing."""
+    """Return why a request failed: for lack of rights, an old version, or no response."""
     code = error.code if isinstance(error, ProtocolError) else None
     if code is not None and code.name.endswith("_AUTHORIZATION_FAILED"):
         return Reason.RIGHTS
@@ -143,4 +154,4 @@ def hosts_other_topics(admin: Admin, broker_id: int, known: Collection[str]) -> 
     Metadata silently omits topics that the user may not see. DescribeLogDirs does not.
     """
     directories = admin.describe_log_directories([broker_id])[broker_id]
-    return any(topic not in known for one in directories for topic, _ in one.sizes)
+    return any(topic not in known for directory in directories for topic, _ in directory.sizes)

@@ -256,15 +256,15 @@ def produce_request(
 
     `batches` has at most one batch per partition.
     """
-    taken: dict[TopicPartition, Batch] = {}
+    included: dict[TopicPartition, Batch] = {}
     topics: dict[str, TopicProduceData] = {}
     size = 0
     for batch in batches:
         data = batch.encode(compression, transactional=transactional_id is not None)
-        if taken and size + len(data) > REQUEST_BYTES:
+        if included and size + len(data) > REQUEST_BYTES:
             break
         size += len(data)
-        taken[batch.key] = batch
+        included[batch.key] = batch
         topic = topics.setdefault(batch.key[0], TopicProduceData(name=batch.key[0]))
         topic.partition_data.append(PartitionProduceData(batch.key[1], data))
     request = ProduceRequest(
@@ -273,7 +273,7 @@ def produce_request(
         timeout_ms=timeout_ms,
         topic_data=list(topics.values()),
     )
-    return request, taken
+    return request, included
 
 
 class Partitioner:
@@ -307,7 +307,7 @@ class Partitioner:
             self._current[topic.name] = self._pick(topic, partition)
 
     def _pick(self, topic: TopicDescription, current: int | None) -> int:
-        led = [one.index for one in topic.partitions if one.leader_id is not None]
-        candidates = led or [one.index for one in topic.partitions]
+        led = [partition.index for partition in topic.partitions if partition.leader_id is not None]
+        candidates = led or [partition.index for partition in topic.partitions]
         others = [index for index in candidates if index != current]
         return self._source.choice(others or candidates)

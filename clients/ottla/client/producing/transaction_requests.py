@@ -65,7 +65,10 @@ class TransactionRequests:
     def __init__(self, cluster: Cluster, transactional_id: str, timeout_ms: int) -> None:
         """Prepare the requests. `timeout_ms` is how long a transaction may stay open."""
         self.is_implicit = False
-        """Whether the cluster has finalised transaction.version 2; known after `init`."""
+        """Whether Produce adds partitions to the transaction by itself (transaction.version 2).
+
+        The value is known after `init`.
+        """
         self._cluster = cluster
         self._transactional_id = transactional_id
         self._timeout_ms = timeout_ms
@@ -112,15 +115,15 @@ class TransactionRequests:
             AddPartitionsToTxnResponse,
         )
         codes = {
-            (topic.name, one.partition_index): one.partition_error_code
+            (topic.name, result.partition_index): result.partition_error_code
             for topic in response.results_by_topic_v3_and_below
-            for one in topic.results_by_partition
+            for result in topic.results_by_partition
         }
         # If one partition is refused, the others return OPERATION_NOT_ATTEMPTED. Report the real
         # cause first.
-        for known in (False, True):
+        for includes_unattempted in (False, True):
             for key, code in sorted(codes.items()):
-                if code and (known or code != ErrorCode.OPERATION_NOT_ATTEMPTED):
+                if code and (includes_unattempted or code != ErrorCode.OPERATION_NOT_ATTEMPTED):
                     if code in _OF_PARTITIONS:
                         raise protocol_error(code, partition_subject(*key))
                     self._link.check(code)

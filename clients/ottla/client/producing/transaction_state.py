@@ -67,7 +67,7 @@ _FATAL_IN_PRODUCE = frozenset(
 
 
 def meaning_of_refusal(error: OttlaError) -> ClientError:
-    """Return what a coordinator's error, or a missed deadline, means for the transaction."""
+    """Convert a coordinator's error, or a missed deadline, into a fatal or abortable error."""
     if isinstance(error, FatalTransactionError | TransactionAbortableError):
         return error
     text = sentence(error)
@@ -82,7 +82,7 @@ def meaning_of_refusal(error: OttlaError) -> ClientError:
 
 
 def meaning_of_lost_records(error: OttlaError) -> ClientError:
-    """Return what a failed batch means for its transaction.
+    """Convert the error of a failed batch into a fatal or abortable error.
 
     If a partition refuses the producer's epoch, the coordinator may have replaced that epoch after
     the transaction's time-out. The abort then shows whether the producer is fenced.

@@ -1,4 +1,4 @@
-"""How to connect to a cluster, as files, variables and options describe it.
+"""Reads the settings for connecting to a cluster from files, variables and options.
 
 The same names are keys of a file, variables (``OTTLA_TLS_CA``) and options (``--tls-ca``):
 
@@ -64,9 +64,7 @@ _CREDENTIALS: Final = frozenset({"user", "password_file", "token_file"})
 
 
 def read_client_file(path: Path) -> ClusterSettings:
-    """Return the settings of the one cluster that a file describes, or none if it does
-    not exist.
-    """
+    """Return the settings in a client.toml, which are empty if the file does not exist."""
     return _settings(_toml(path), path, "") if path.exists() else {}
 
 
@@ -87,15 +85,15 @@ def read_clusters_file(path: Path) -> dict[str, ClusterSettings]:
 
 def from_variables(variables: Mapping[str, str]) -> ClusterSettings:
     """Return the settings that environment variables have. Empty variables count as absent."""
-    found: dict[str, Any] = {
+    settings: dict[str, Any] = {
         key: value for key in KEYS if (value := variables.get(f"OTTLA_{key.upper()}"))
     }
-    if "tls" in found:
-        word = found["tls"].lower()
+    if "tls" in settings:
+        word = settings["tls"].lower()
         if word not in _TRUE + _FALSE:
             raise ConfigError(f"OTTLA_TLS is true or false, not '{word}'")
-        found["tls"] = word in _TRUE
-    return cast(ClusterSettings, found)
+        settings["tls"] = word in _TRUE
+    return cast(ClusterSettings, settings)
 
 
 def merged(*layers: ClusterSettings) -> ClusterSettings:
@@ -111,8 +109,8 @@ def merged(*layers: ClusterSettings) -> ClusterSettings:
             hidden |= _CREDENTIALS
         if "tls_cert" in result:
             hidden.add("tls_key")
-        found = {key: value for key, value in layer.items() if key not in hidden}
-        result = {**found, **result}
+        visible = {key: value for key, value in layer.items() if key not in hidden}
+        result = {**visible, **result}
     return cast(ClusterSettings, result)
 
 
@@ -143,10 +141,9 @@ def security_of(
 
 
 def read_secret(path: str, warn: Callable[[str], None]) -> str:
-    """Return the one line of text in a file, without blank lines around it. No error shows any of
-    it.
+    """Return the password or token in a file, which must have one line of text.
 
-    `warn` is called if other users of this machine can read the file.
+    No error quotes the content. `warn` is called if other users of this machine can read the file.
     """
     try:
         with open(path, "rb") as file, whole_lines(file) as stream:
@@ -206,7 +203,7 @@ def _toml(path: Path) -> dict[str, Any]:
 
 def _settings(table: Mapping[str, Any], path: Path, where: str) -> ClusterSettings:
     """Check the settings of one cluster, and make their paths absolute."""
-    found: dict[str, Any] = {}
+    settings: dict[str, Any] = {}
     for key, value in table.items():
         if key == "password":
             raise ConfigError(
@@ -219,5 +216,5 @@ def _settings(table: Mapping[str, Any], path: Path, where: str) -> ClusterSettin
         if not isinstance(value, bool if key == "tls" else str) or value == "":
             expected = "true or false" if key == "tls" else "text in quotes"
             raise ConfigError(f"{path}{where}: the value of {key} must be {expected}")
-        found[key] = str(path.parent / Path(str(value)).expanduser()) if key in _PATHS else value
-    return cast(ClusterSettings, found)
+        settings[key] = str(path.parent / Path(str(value)).expanduser()) if key in _PATHS else value
+    return cast(ClusterSettings, settings)

@@ -21,7 +21,10 @@ from ottla.protocol.calls.mirror import SourceSecurity
 _PROTOCOLS: Final = ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")
 _MECHANISMS: Final = ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512")
 _LITERAL: Final = re.compile(r"sasl\.(username|password)|ssl\.(ca|certificate|key)\.location")
-"""Only librdkafka has these settings, and its files have no escapes."""
+"""The settings whose values are read without escapes.
+
+Only librdkafka has these settings, and its files have no escapes.
+"""
 _PROVIDED: Final = re.compile(r"\$\{\w+:.*\}")
 
 
@@ -29,44 +32,44 @@ def read_client_properties(path: str) -> tuple[str, SourceSecurity]:
     """Return a file's bootstrap address and security. The address and the password may be empty."""
     text = read_text_file(path, fallback="latin-1")
     literal = parse_properties(text.replace("\\", "\\\\"))
-    given = parse_properties(text)
-    given |= {name: value for name, value in literal.items() if _LITERAL.fullmatch(name)}
-    bootstrap = given.get("bootstrap.servers") or given.get("metadata.broker.list", "")
+    properties = parse_properties(text)
+    properties |= {name: value for name, value in literal.items() if _LITERAL.fullmatch(name)}
+    bootstrap = properties.get("bootstrap.servers") or properties.get("metadata.broker.list", "")
     try:
-        protocol, security = _protocol(given, bool(bootstrap)), SourceSecurity()
+        protocol, security = _protocol(properties, bool(bootstrap)), SourceSecurity()
         if protocol.endswith("SSL"):
-            security = tls_of(given, Path(path).parent)
+            security = tls_of(properties, Path(path).parent)
         if protocol.startswith("SASL"):
-            security = _with_sasl(security, given)
+            security = _with_sasl(security, properties)
     except ConfigError as error:
         raise ConfigError(f"{path}: {error}") from None
     return bootstrap, security
 
 
-def _protocol(given: Mapping[str, str], has_address: bool) -> str:
+def _protocol(properties: Mapping[str, str], has_address: bool) -> str:
     """Return the security protocol.
 
     It is never guessed, which could send a password unencrypted.
     """
-    is_plain = has_address and not any(name.startswith(("sasl.", "ssl.")) for name in given)
-    protocol = given.get("security.protocol", "PLAINTEXT" if is_plain else "").upper()
+    is_plain = has_address and not any(name.startswith(("sasl.", "ssl.")) for name in properties)
+    protocol = properties.get("security.protocol", "PLAINTEXT" if is_plain else "").upper()
     if protocol not in _PROTOCOLS:
         raise ConfigError(f"set security.protocol to one of {', '.join(_PROTOCOLS)}")
     return protocol
 
 
-def _with_sasl(security: SourceSecurity, given: Mapping[str, str]) -> SourceSecurity:
-    mechanism = (given.get("sasl.mechanism") or given.get("sasl.mechanisms", "")).upper()
+def _with_sasl(security: SourceSecurity, properties: Mapping[str, str]) -> SourceSecurity:
+    mechanism = (properties.get("sasl.mechanism") or properties.get("sasl.mechanisms", "")).upper()
     if mechanism not in _MECHANISMS:
         raise ConfigError(
             f"set sasl.mechanism to one of {', '.join(_MECHANISMS)}; a link cannot use Kerberos, "
             "AWS IAM or a token endpoint"
         )
     options: dict[str, str] = {}
-    if entry := given.get("sasl.jaas.config"):
+    if entry := properties.get("sasl.jaas.config"):
         _, options = jaas_options(entry)
-    user = options.get("username") or given.get("sasl.username", "")
-    secret = options.get("password") or given.get("sasl.password", "")
+    user = options.get("username") or properties.get("sasl.username", "")
+    secret = options.get("password") or properties.get("sasl.password", "")
     if options.get("tokenauth", "").lower() == "true":
         raise ConfigError("a link cannot use a delegation token; give it a user")
     if not user or _PROVIDED.fullmatch(user):
@@ -82,7 +85,7 @@ def _with_sasl(security: SourceSecurity, given: Mapping[str, str]) -> SourceSecu
 def tls_of(given: Mapping[str, str], folder: Path) -> SourceSecurity:
     """Return the certificates and the key, as PEM. A relative path may also begin in `folder`."""
 
-    def first(part: str, password: str, key_password: str | None, *names: str) -> str:
+    def read_first(part: str, password: str, key_password: str | None, *names: str) -> str:
         for name in filter(given.get, names):
             if name.endswith(".location"):
                 path = os.path.expanduser(given[name])
@@ -90,21 +93,23 @@ def tls_of(given: Mapping[str, str], folder: Path) -> SourceSecurity:
                 store = read_store(path, password, key_password)
             else:
                 store = parse_store(given[name].encode(), name, password, key_password)
-            if found := store.key if part == "key" else store.certificates:
-                return found
+            if pem := store.key if part == "key" else store.certificates:
+                return pem
             raise ConfigError(f"{name} contains no {part}; expected PEM, PKCS #12 or JKS")
         return ""
 
     password = given.get("ssl.keystore.password", "")
-    own = (password, given.get("ssl.key.password") or password, "ssl.keystore.location")
-    trusted = (given.get("ssl.truststore.password", ""), None, "ssl.truststore.location")
+    key_store = (password, given.get("ssl.key.password") or password, "ssl.keystore.location")
+    trust_store = (given.get("ssl.truststore.password", ""), None, "ssl.truststore.location")
     authorities = ("ssl.truststore.certificates", "ssl.ca.location", "ssl.ca.pem")
     chains = ("ssl.keystore.certificate.chain", "ssl.certificate.location", "ssl.certificate.pem")
     algorithm = given.get("ssl.endpoint.identification.algorithm", "https")
     return SourceSecurity(
         tls=True,
-        tls_ca=first("certificate", *trusted, *authorities),
-        tls_cert=first("certificate", *own, *chains),
-        tls_key=first("key", *own, "ssl.keystore.key", "ssl.key.location", "ssl.key.pem"),
+        tls_ca=read_first("certificate", *trust_store, *authorities),
+        tls_cert=read_first("certificate", *key_store, *chains),
+        tls_key=read_first(
+            "key", *key_store, "ssl.keystore.key", "ssl.key.location", "ssl.key.pem"
+        ),
         checks_hostname=algorithm.lower() not in ("", "none"),
     )

@@ -30,20 +30,28 @@ _JCEKS: Final = b"\xce\xce\xce\xce"
 _KEY_BAG: Final = bytes.fromhex("060b2a864886f70d010c0a0102")
 """The identifier before each encrypted key of PKCS #12 (RFC 7292, section 4.2.2)."""
 _SUBJECT: Final = re.compile(rb"([A-Z]+|[0-9.]+)=")
-"""Java names the certificates of a key's chain by their subjects. Aliases are in lower case."""
+"""Matches a name that is a certificate's subject, and not an alias.
+
+Java names the certificates of a key's chain by their subjects. Aliases are in lower case.
+"""
 _BLOCK: Final = re.compile(r"-----BEGIN ([A-Z ]+)-----(.*?)-----END \1-----", re.DOTALL)
 _DIGEST_BYTES: Final = 20
 _UNREADABLE: Final = "its password is wrong or missing, or it is damaged"
 
 
 class Store(NamedTuple):
+    """The content of a key store or trust store, as PEM."""
+
     certificates: str
     """The certificates in PEM. The key's own certificate comes first."""
     key: str = ""
     has_other_keys: bool = False
     """Whether the store has further keys after `key`."""
     fits_password: bool = True
-    """Whether the given password fits the checksum of a JKS file. Reading needs neither."""
+    """Whether the given password matches the checksum of a JKS file.
+
+    The certificates can be read even if it does not.
+    """
 
 
 def is_store(path: str) -> bool:
@@ -57,7 +65,7 @@ def is_store(path: str) -> bool:
 
 
 def present(context: ssl.SSLContext, store: Store, name: str) -> None:
-    """Let `context` present the store's certificate.
+    """Load the store's certificate and key into `context`.
 
     Raises a ConfigError that begins with `name`.
     """
@@ -129,32 +137,38 @@ def _from_pkcs12(data: bytes, password: str, wants_key: bool) -> Store:
     """Read PKCS #12. As in Java, a trust store does not trust the authorities in a key's chain."""
     from cryptography.hazmat.primitives.serialization import Encoding, pkcs12
 
-    found = pkcs12.load_pkcs12(data, password.encode() or None)
-    others = found.additional_certs
-    if found.cert is None:
-        chosen = [one.certificate for one in others]
+    store = pkcs12.load_pkcs12(data, password.encode() or None)
+    others = store.additional_certs
+    if store.cert is None:
+        chosen = [entry.certificate for entry in others]
     elif wants_key:
-        chosen = _chain(found.cert.certificate, [one.certificate for one in others])
+        chosen = _chain(store.cert.certificate, [entry.certificate for entry in others])
     else:
         named = [
-            one for one in others if one.friendly_name and not _SUBJECT.match(one.friendly_name)
+            entry
+            for entry in others
+            if entry.friendly_name and not _SUBJECT.match(entry.friendly_name)
         ]
-        chosen = [one.certificate for one in (found.cert, *named)]
+        chosen = [entry.certificate for entry in (store.cert, *named)]
     return Store(
-        "".join(one.public_bytes(Encoding.PEM).decode() for one in chosen),
-        _key_text(found.key) if found.key and wants_key else "",
+        "".join(certificate.public_bytes(Encoding.PEM).decode() for certificate in chosen),
+        _key_text(store.key) if store.key and wants_key else "",
         has_other_keys=data.count(_KEY_BAG) > 1,
     )
 
 
-def _chain(own: Certificate, others: list[Certificate]) -> list[Certificate]:
-    """Return `own` and the authorities above it. `others` may also belong to other entries."""
-    chain = [own]
+def _chain(leaf: Certificate, others: list[Certificate]) -> list[Certificate]:
+    """Return `leaf` and the authorities above it. `others` may also belong to other entries."""
+    chain = [leaf]
     while chain[-1].issuer != chain[-1].subject:
-        above = [one for one in others if one.subject == chain[-1].issuer and one not in chain]
-        if not above:
+        issuers = [
+            candidate
+            for candidate in others
+            if candidate.subject == chain[-1].issuer and candidate not in chain
+        ]
+        if not issuers:
             break
-        chain.append(above[0])
+        chain.append(issuers[0])
     return chain
 
 
@@ -172,29 +186,29 @@ def _from_jks(data: bytes, password: str, key_password: str | None) -> Store:
     """
     stream = io.BytesIO(data[len(_JKS) :])
 
-    def take(size: int) -> bytes:
-        if len(taken := stream.read(size)) < size:
+    def read_bytes(size: int) -> bytes:
+        if len(chunk := stream.read(size)) < size:
             raise ValueError("the file ends early")
-        return taken
+        return chunk
 
-    def number(size: int) -> int:
-        return int.from_bytes(take(size))
+    def read_int(size: int) -> int:
+        return int.from_bytes(read_bytes(size))
 
-    def certificate() -> str:
-        take(number(2))  # "X.509"
-        return _pem("CERTIFICATE", take(number(4)))
+    def read_certificate() -> str:
+        read_bytes(read_int(2))  # "X.509"
+        return _pem("CERTIFICATE", read_bytes(read_int(4)))
 
     trusted, keys = "", []
-    for _ in range(number(4)):
-        has_key = number(4) == 1
-        take(number(2) + 8)
-        encrypted = take(number(4)) if has_key else b""
-        chain = [certificate() for _ in range(number(4) if has_key else 1)]
+    for _ in range(read_int(4)):
+        has_key = read_int(4) == 1
+        read_bytes(read_int(2) + 8)
+        encrypted = read_bytes(read_int(4)) if has_key else b""
+        chain = [read_certificate() for _ in range(read_int(4) if has_key else 1)]
         if has_key:
             keys.append(("".join(chain), encrypted))
         trusted += chain[0]
     signed = password.encode("utf-16-be") + _JKS_SALT + data[: len(_JKS) + stream.tell()]
-    fits_password = not password or hashlib.sha1(signed).digest() == take(_DIGEST_BYTES)
+    fits_password = not password or hashlib.sha1(signed).digest() == read_bytes(_DIGEST_BYTES)
     if key_password is None or not keys:
         return Store(trusted, fits_password=fits_password)
     certificates, encrypted = keys[0]
@@ -220,7 +234,7 @@ def _jks_key(der: bytes, password: str) -> bytes:
     while len(mask) < len(body):
         digest = hashlib.sha1(secret + digest).digest()
         mask += digest
-    key = bytes(one ^ other for one, other in zip(body, mask, strict=False))
+    key = bytes(byte ^ mask_byte for byte, mask_byte in zip(body, mask, strict=False))
     if hashlib.sha1(secret + key).digest() != sealed[-_DIGEST_BYTES:]:
         raise ValueError("wrong password")
     return key

@@ -43,7 +43,9 @@ def pair_fault(
             return f"{name}: {path} {_other_format(contents[-1], label, tool)}"
     reason = getattr(error, "reason", None)
     if reason in ("KEY_VALUES_MISMATCH", "KEY_TYPE_MISMATCH", "NO_CERTIFICATE_ASSIGNED"):
-        if any(_fits(one, key, password) for one in _CERTIFICATE.findall(contents[0])[1:]):
+        if any(
+            _fits(candidate, key, password) for candidate in _CERTIFICATE.findall(contents[0])[1:]
+        ):
             return (
                 f"{names[0]}: {certificate} has the wrong order; put the certificate of the key "
                 "first, and the authorities after it"

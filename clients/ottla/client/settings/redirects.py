@@ -1,4 +1,6 @@
-"""The test clusters that replace the regular cluster of this process. The latest one applies.
+"""Tracks the test clusters that replace the regular cluster of this process.
+
+Each replacement is a *redirect*, and the latest redirect applies.
 
 `ottla.testing.redirection` adds them, and apps follow them. The state is here so that neither
 package has to import the other.
@@ -33,12 +35,14 @@ class Redirect:
 
     def applied_to(self, config: Mapping[str, Any]) -> dict[str, Any]:
         """Return an app's settings of librdkafka, with the address and the identity replaced."""
-        kept = {name: one for name, one in config.items() if not name.startswith(_OF_A_CLUSTER)}
+        kept = {name: value for name, value in config.items() if not name.startswith(_OF_A_CLUSTER)}
         # With a protocol in the settings, the app ignores the users that variables name.
         return {**kept, "security.protocol": "PLAINTEXT", **self.access}
 
 
 class Follower(Protocol):
+    """An app that switches its cluster when a test begins or ends."""
+
     def _follow_redirect(self) -> None:
         """Use `current()` from now on. Any thread may call this, and it may block."""
 
@@ -57,15 +61,16 @@ def current() -> Redirect | None:
 
 
 def regular_variables() -> dict[str, str]:
-    """Return the environment without the changes of redirects, for apps with an address of their
-    own.
+    """Return the environment variables as they would be without a test's redirect.
+
+    Apps with an address of their own use these.
     """
-    found: dict[str, str | None] = dict(os.environ)
+    variables: dict[str, str | None] = dict(os.environ)
     if (redirect := current()) is not None:
         for name, value in redirect.variables.items():
-            if found.get(name) == value:
-                found[name] = _regular.get(name)
-    return {name: value for name, value in found.items() if value is not None}
+            if variables.get(name) == value:
+                variables[name] = _regular.get(name)
+    return {name: value for name, value in variables.items() if value is not None}
 
 
 def watch(follower: Follower) -> None:

@@ -1,4 +1,4 @@
-"""Which cluster a command or an `ottla.app.App` connects to, and as which user.
+"""Chooses the cluster to which a command or an `ottla.app.App` connects, and the user.
 
 The first of these that is present chooses the cluster:
 
@@ -39,7 +39,10 @@ STATE_FILE = "cluster.json"
 DEFAULT_BOOTSTRAP = discovery.DEFAULT_ADDRESSES[0]
 
 typed: ClusterSettings = {}
-"""The connection options of the command line. One process runs one command."""
+"""The connection options that the user typed on the command line.
+
+They are global, since one process runs one command.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,8 +97,8 @@ def find_target(
 def default_bootstrap(security: Security | None, *, only_shows: bool = False) -> str:
     """Return the addresses to use if nothing names a cluster."""
     first = discovery.DEFAULT_ADDRESSES[0]
-    found = discovery.discover(discovery.DEFAULT_ADDRESSES, security)
-    if found is None:
+    discovered = discovery.discover(discovery.DEFAULT_ADDRESSES, security)
+    if discovered is None:
         address = next(filter(discovery.accepts_connections, discovery.DEFAULT_ADDRESSES), first)
         if address != first:
             warn_once(
@@ -103,13 +106,13 @@ def default_bootstrap(security: Security | None, *, only_shows: bool = False) ->
                 f"client; if it is your broker, --bootstrap {address} shows why"
             )
         return first
-    if found.owns_first:
-        return found.bootstrap
+    if discovered.owns_first:
+        return discovered.bootstrap
     warn_once(
-        f"nothing listens at {first}, and the cluster at {found.bootstrap} has no broker there; "
-        + _how_to_use(found, is_shown=only_shows)
+        f"nothing listens at {first}, and the cluster at {discovered.bootstrap} has no broker there; "
+        + _how_to_use(discovered, is_shown=only_shows)
     )
-    return found.bootstrap if only_shows else first
+    return discovered.bootstrap if only_shows else first
 
 
 def _replacement(folder: Path, settings: ClusterSettings) -> Target | None:
@@ -122,19 +125,19 @@ def _replacement(folder: Path, settings: ClusterSettings) -> Target | None:
     if not any(map(discovery.accepts_connections, addresses)) or _has_locked_node(folder):
         return None
     security = _security(settings)
-    found = discovery.discover(addresses, security)
-    if found is None:
+    discovered = discovery.discover(addresses, security)
+    if discovered is None:
         return None
     warn_once(
         f"the cluster in {folder} is stopped, and another one responds; "
-        + _how_to_use(found, is_shown=True)
+        + _how_to_use(discovered, is_shown=True)
     )
-    return Target(found.bootstrap, security)
+    return Target(discovered.bootstrap, security)
 
 
-def _how_to_use(found: discovery.Discovered, *, is_shown: bool) -> str:
+def _how_to_use(discovered: discovery.Discovered, *, is_shown: bool) -> str:
     purpose = "this command shows it. For other commands" if is_shown else "to use it"
-    return f"{purpose}, set OTTLA_BOOTSTRAP={found.bootstrap}"
+    return f"{purpose}, set OTTLA_BOOTSTRAP={discovered.bootstrap}"
 
 
 def _security(settings: ClusterSettings) -> Security | None:

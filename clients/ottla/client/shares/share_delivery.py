@@ -19,7 +19,10 @@ _REFUSALS = frozenset(
         ErrorCode.INVALID_REQUEST,
     }
 )
-"""Errors that the next acknowledgement would receive too. All others concern only this delivery."""
+"""The errors that the next acknowledgement would receive too.
+
+All other errors concern only this delivery.
+"""
 
 
 class Delivery:
@@ -80,7 +83,9 @@ class Delivery:
         if not reports:
             return failed
         try:
-            results = self._session.acknowledge({self._ids[p]: some for p, some in reports.items()})
+            results = self._session.acknowledge(
+                {self._ids[p]: acknowledgements for p, acknowledgements in reports.items()}
+            )
         except OttlaError as error:
             self._report(error)
             return failed

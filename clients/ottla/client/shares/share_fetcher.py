@@ -25,7 +25,7 @@ ROUND_MS_MAX: Final = 300
 
 
 class ShareFetcher:
-    """The sessions of one member."""
+    """Acquires records through one member's share sessions, one session for each leader."""
 
     def __init__(self, cluster: Cluster, group_id: str, membership: ShareMembership) -> None:
         self._cluster = cluster
@@ -51,7 +51,9 @@ class ShareFetcher:
             self._sessions.pop(leader_id).close()
         round_ms = min(wait_ms, ROUND_MS_MAX)
         each_ms = -(-round_ms // len(leaders)) if self._is_idle and leaders else 0
-        for leader_id in sorted(leaders, key=lambda one: (one <= self._last_leader_id, one)):
+        for leader_id in sorted(
+            leaders, key=lambda node_id: (node_id <= self._last_leader_id, node_id)
+        ):
             self._last_leader_id = leader_id
             try:
                 delivery = self._fetch(leader_id, leaders[leader_id], max_records, each_ms)

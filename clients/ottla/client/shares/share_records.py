@@ -1,4 +1,4 @@
-"""The records that a ShareFetch response has acquired, and their acknowledgements. Pure.
+"""Extracts the records that a ShareFetch response has acquired, and merges acknowledgements.
 
 A response contains whole batches, and separately the ranges of offsets that the member has
 acquired. Other records of these batches belong to other members. An acquired offset may have no
@@ -87,13 +87,17 @@ def acquired_records(
 
 def merged(acknowledgements: Iterable[Acknowledgement]) -> list[Acknowledgement]:
     """Sort by offset, as brokers require, and join neighbours of the same type."""
-    found: list[Acknowledgement] = []
-    for one in sorted(acknowledgements):
-        if found and found[-1].type is one.type and found[-1].last_offset + 1 == one.first_offset:
-            found[-1] = found[-1]._replace(last_offset=one.last_offset)
+    joined: list[Acknowledgement] = []
+    for acknowledgement in sorted(acknowledgements):
+        if (
+            joined
+            and joined[-1].type is acknowledgement.type
+            and joined[-1].last_offset + 1 == acknowledgement.first_offset
+        ):
+            joined[-1] = joined[-1]._replace(last_offset=acknowledgement.last_offset)
         else:
-            found.append(one)
-    return found
+            joined.append(acknowledgement)
+    return joined
 
 
 def _records_in(partition: TopicPartition, data: memoryview) -> Iterator[Record]:

@@ -42,7 +42,9 @@ _RECORD_LIMIT: Final = 1
 
 
 class ShareSession:
-    """A fetch with epoch 0 opens the session, and each further request has the next epoch.
+    """The share session of one member with one partition leader.
+
+    A fetch with epoch 0 opens the session, and each further request has the next epoch.
 
     The session ends with its connection, and the leader then releases the member's records. After
     an error of a whole request the epoch is in doubt, so the client closes the connection and opens
@@ -100,7 +102,9 @@ class ShareSession:
             partitions = [AcknowledgePartition(i, _batches(reports[topic_id, i])) for i in indexes]
             request.topics.append(AcknowledgeTopic(topic_id, partitions))
         request.is_renew_ack = any(
-            one.type is AcknowledgeType.RENEW for some in reports.values() for one in some
+            acknowledgement.type is AcknowledgeType.RENEW
+            for acknowledgements in reports.values()
+            for acknowledgement in acknowledgements
         )
         response = self._request(ApiKey.SHARE_ACKNOWLEDGE, request, ShareAcknowledgeResponse)
         return {
@@ -147,8 +151,10 @@ class ShareSession:
 
 def _batches(acknowledgements: Iterable[Acknowledgement]) -> list[AcknowledgementBatch]:
     return [
-        AcknowledgementBatch(one.first_offset, one.last_offset, [one.type])
-        for one in merged(acknowledgements)
+        AcknowledgementBatch(
+            acknowledgement.first_offset, acknowledgement.last_offset, [acknowledgement.type]
+        )
+        for acknowledgement in merged(acknowledgements)
     ]
 
 
