@@ -34,8 +34,8 @@ CALL_SECONDS_MAX for that many.
 """
 _DELETIONS_AT_ONCE: Final = 16
 
-_STATUS: Final = re.compile(r"(?:status code:|[Ss]tatus|\(code:) (\d{3})")
-_CODE: Final = re.compile(r"(?:<Code>|\(code: )([A-Za-z][A-Za-z0-9]{0,59})[<)]")
+_STATUS: Final = re.compile(r"(?:status code:|[Ss]tatus|\(code:) (?P<status>\d{3})")
+_CODE: Final = re.compile(r"(?:<Code>|\(code: )(?P<code>[A-Za-z][A-Za-z0-9]{0,59})[<)]")
 _LOCKED: Final = re.compile(
     r"Retention ?Policy|is immutable|BlobImmutable|ObjectLocked|by object lock|WORM protected"
     r"|(Legal|Active) ?Hold",
@@ -288,12 +288,12 @@ async def _joined(parts: Sequence[Buffer]) -> bytes:
 
 def _status(error: BaseException) -> str | None:
     found = _STATUS.search(str(error))
-    return found and found[1]
+    return found and found["status"]
 
 
 def _code(error: BaseException) -> str | None:
     found = _CODE.search(str(error))
-    return found and found[1]
+    return found and found["code"]
 
 
 def _is_missing(error: BaseException) -> bool:

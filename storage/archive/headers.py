@@ -61,7 +61,8 @@ def iter_runs(data: Buffer, offset: int) -> Iterator[Run]:
     position, size, unpack = 0, len(data), _OFFSETS.unpack_from
     while position < size:
         start, step_end = position, step_end_from(data, position)
-        base_offset = end_offset = unpack(data, position)[0]
+        base_offset, *_ = unpack(data, position)
+        end_offset = base_offset
         if base_offset < offset:
             step_end = position + 1
         batch_count = record_count = 0

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator
-from typing import Final, TypeVar
+from typing import Final, NamedTuple, TypeVar
 
 from crc32c import crc32c
 from google.protobuf.message import DecodeError, Message
@@ -66,15 +66,29 @@ async def cluster_ids(store: Store) -> list[str]:
     return sorted([key.removeprefix(layout.MEMBERS) async for key, _ in store.list(layout.MEMBERS)])
 
 
+class StoredManifest(NamedTuple):
+    """An archive manifest, and the key of its object."""
+
+    key: str
+    manifest: Manifest
+
+
+class _ListedKey(NamedTuple):
+    """The key of a head or a manifest, and the generation in its name."""
+
+    generation: int
+    key: str
+
+
 async def highest_head(store: Store, cluster_id: str) -> int:
     """Return the generation of the newest head, or 0 if there is no head."""
     heads = await _newest_first(store, layout.heads_prefix(cluster_id))
-    return heads[0][0] if heads else 0
+    return heads[0].generation if heads else 0
 
 
 async def latest_manifest(
     store: Store, cluster_id: str, faults: list[DamagedObject] | None = None
-) -> tuple[str, Manifest] | None:
+) -> StoredManifest | None:
     """Return the key and content of the newest readable manifest, or None.
 
     `faults` receives the reason why each newer manifest cannot be read. If no head leads to a
@@ -97,7 +111,7 @@ async def latest_manifest(
     for _, head in heads:
         try:
             key = (await read_message(store, Head, head)).manifest_key
-            return key, await read_message(store, Manifest, key)
+            return StoredManifest(key, await read_message(store, Manifest, key))
         except DamagedObject as error:
             faults.append(error)
     for generation, key in await _newest_first(store, prefix):
@@ -105,10 +119,10 @@ async def latest_manifest(
             manifest = await read_message(store, Manifest, key)
             if not faults and generation > 1:
                 faults.append(MissingObject(layout.head_key(cluster_id, generation)))
-            return key, manifest
+            return StoredManifest(key, manifest)
     return None
 
 
-async def _newest_first(store: Store, prefix: str) -> list[tuple[int, str]]:
-    found = [(layout.generation_of(key) or 0, key) async for key, _ in store.list(prefix)]
-    return sorted((one for one in found if one[0]), reverse=True)
+async def _newest_first(store: Store, prefix: str) -> list[_ListedKey]:
+    found = [_ListedKey(layout.generation_of(key) or 0, key) async for key, _ in store.list(prefix)]
+    return sorted((listed for listed in found if listed.generation), reverse=True)

@@ -118,8 +118,11 @@ class Scanner:
             opened = self._open.pop(producer_id, None)
             marker = read_marker(batches, position, header)
             if opened and marker and marker.control_type is ControlRecordType.ABORT:
+                _, first_offset = opened
                 extent.aborted.add(
-                    producer_id=producer_id, first_offset=opened[1], last_offset=header.last_offset
+                    producer_id=producer_id,
+                    first_offset=first_offset,
+                    last_offset=header.last_offset,
                 )
         elif header.record_count:  # compaction keeps empty batches, and may remove their markers
             _, first_offset = self._open.get(producer_id, (0, header.base_offset))
@@ -169,10 +172,15 @@ def without_deleted(extent: Extent, batches: bytes, start_offset: int) -> bytes:
     """
     if extent.base_offset >= start_offset:
         return batches
-    kept = [one for one in paced(iter_headers(batches)) if one[1].next_offset > start_offset]
+    kept = [
+        (position, header)
+        for position, header in paced(iter_headers(batches))
+        if header.next_offset > start_offset
+    ]
     if not kept:  # the start lies in a gap at its end, and an extent needs a batch
         return batches
-    batches = batches[kept[0][0] :]
+    first_position, _ = kept[0]
+    batches = batches[first_position:]
     extent.base_offset, extent.records_bytes = start_offset, len(batches)
     extent.max_timestamp = max(header.max_timestamp for _, header in kept)
     return batches

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable
-from typing import Final
+from typing import Final, NamedTuple
 
 from storage.archive import layout
 from storage.archive.manifests import cluster_ids, latest_manifest, read_page
@@ -87,15 +87,20 @@ def unknown_point(store: Store, point: str) -> ArchiveError:
     return ArchiveError(f"{store.url} has no restore point '{point}'; see 'ottla backup list'")
 
 
-async def list_points(
-    store: Store, cluster_id: str | None = None
-) -> list[tuple[str, list[RestorePoint]]]:
+class ClusterPoints(NamedTuple):
+    """The restore points that the archive keeps for one cluster, oldest first."""
+
+    cluster_id: str
+    points: list[RestorePoint]
+
+
+async def list_points(store: Store, cluster_id: str | None = None) -> list[ClusterPoints]:
     """Each cluster's id and its kept points, oldest first."""
     found = []
     faults: list[DamagedObject] = []
     for one in await chosen_clusters(store, cluster_id):
         latest = await latest_manifest(store, one, faults)
-        found.append((one, [] if latest is None else list(latest[1].points)))
+        found.append(ClusterPoints(one, [] if latest is None else list(latest.manifest.points)))
     if faults and not any(points for _, points in found):
         raise faults[0]
     return found

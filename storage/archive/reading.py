@@ -183,7 +183,7 @@ class ArchivedRecords:
         # The timestamp of an entry is only an upper bound, since it may be a deleted record's.
         candidates = _within(entries, self._start_offset, self._end_offset)
         for entry in sorted(candidates, key=lambda entry: -entry.max_timestamp):
-            if _rank((entry.max_timestamp, entry.base_offset, -1)) <= _rank(best):
+            if _rank(Found(entry.max_timestamp, entry.base_offset, -1)) <= _rank(best):
                 break
             if entry.is_page:
                 best = self._newest(self._page(entry), best)

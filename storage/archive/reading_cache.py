@@ -36,6 +36,7 @@ logger = logging.getLogger(__name__)
 
 T = TypeVar("T")
 _Key: TypeAlias = tuple[str, int, int]
+"""Identifies a part of an object in the cache."""
 
 DOWNLOADS_MAX: Final = 8
 QUEUED_MAX: Final = 1_024
@@ -224,8 +225,11 @@ class DownloadCache(Generic[T]):
 
     def _spend_idle(self) -> None:
         since_ms = self._clock.now_ms() - IDLE_MS
-        while self._fresh and (oldest := next(iter(self._fresh.items())))[1].used_ms < since_ms:
-            self._spend(oldest[0])
+        while self._fresh:
+            key, oldest = next(iter(self._fresh.items()))
+            if oldest.used_ms >= since_ms:
+                return
+            self._spend(key)
 
     def _spend(self, key: _Key) -> None:
         if (part := self._fresh.pop(key, None)) is not None:

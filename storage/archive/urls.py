@@ -8,7 +8,9 @@ from typing import Final, NamedTuple
 from storage.archive.store import ArchiveError
 
 _SCHEME: Final = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*:")
-_BUCKET: Final = re.compile(r"(s3|gs|az)://([A-Za-z0-9][\w.-]*)((?:/[\w.=+-]+)*)/?", re.ASCII)
+_BUCKET: Final = re.compile(
+    r"(?P<scheme>s3|gs|az)://(?P<name>[A-Za-z0-9][\w.-]*)(?P<prefix>(?:/[\w.=+-]+)*)/?", re.ASCII
+)
 _CONNECTION_STRING: Final = re.compile(r"AccountKey=|SharedAccessSignature=", re.IGNORECASE)
 
 
@@ -33,12 +35,12 @@ def parse_url(url: str) -> Bucket | str:
     if url and not has_scheme:
         return url
     found = _BUCKET.fullmatch(url)
-    if found is None or {".", ".."} & set(found[3].split("/")):
+    if found is None or {".", ".."} & set(found["prefix"].split("/")):
         raise ArchiveError(
             "an archive is a folder, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or "
             "az://CONTAINER/PREFIX; a prefix is optional, and has letters, digits and . _ - + = /"
         )
-    return Bucket(found[1], found[2], found[3].removeprefix("/"))
+    return Bucket(found["scheme"], found["name"], found["prefix"].removeprefix("/"))
 
 
 def check_key(key: str) -> None:

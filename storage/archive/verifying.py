@@ -11,10 +11,16 @@ import asyncio
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import groupby
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeAlias
 
 from ottla.core.errors import DecodeError
-from storage.archive.manifests import latest_manifest, read_location, read_message, read_page
+from storage.archive.manifests import (
+    StoredManifest,
+    latest_manifest,
+    read_location,
+    read_message,
+    read_page,
+)
 from storage.archive.packing import Scanner
 from storage.archive.points import (
     chosen_clusters,
@@ -118,7 +124,8 @@ class _Finding(NamedTuple):
     """A point whose partition starts here or later is not affected."""
 
 
-_Identity = tuple[str, int, int, int, int, int]
+_Identity: TypeAlias = tuple[str, int, int, int, int, int]
+"""The key, position, size and CRC of an extent's location, and its base and end offset."""
 
 
 def _identity(extent: Extent) -> _Identity:
@@ -197,7 +204,7 @@ class _ClusterCheck:
         """Choose the points, and add their bytes to the total."""
         latest = await self._latest()
         if latest is not None and point is not None:
-            self.points = [one for one in [find_point(latest[1], point)] if one is not None]
+            self.points = [one for one in [find_point(latest.manifest, point)] if one is not None]
         elif latest is not None:
             self.points = _all_points(*latest)
         before = Manifest()
@@ -217,7 +224,7 @@ class _ClusterCheck:
         if self._affected and (latest := await self._latest()) is not None:
             kept = set(map(_role, _all_points(*latest)))
             if self.points[-1].name == LATEST and _role(self.points[-1]) not in kept:
-                self.points.append(RestorePoint(name=LATEST, manifest_key=latest[0]))
+                self.points.append(RestorePoint(name=LATEST, manifest_key=latest.key))
                 kept.add(_role(self.points[-1]))
                 await self._check(len(self.points) - 1)
         faults = list(self._head_faults)
@@ -230,7 +237,7 @@ class _ClusterCheck:
                 faults.append(Fault(key, message, tuple(labels)))
         return faults
 
-    async def _latest(self) -> tuple[str, Manifest] | None:
+    async def _latest(self) -> StoredManifest | None:
         """Return the newest readable manifest, and record a fault for each newer manifest."""
         faults: list[DamagedObject] = []
         latest = await latest_manifest(self._store, self._cluster_id, faults)

@@ -65,7 +65,10 @@ _SETTLED_MS: Final = 10
 
 
 class NotRepaired(NotDownloaded):
-    """A look-up needs a damaged range. `damage` is None if it only waits for a thread."""
+    """A look-up needs a damaged range.
+
+    `damage` is None if the look-up only waits for a background check.
+    """
 
     def __init__(
         self, message: str, waiters: Waiters, wait_ms: int, damage: Damage | None = None
@@ -90,7 +93,7 @@ class _Facts(Protocol):
 
 
 class _Snapshots(Protocol):
-    def ask(self) -> None: ...
+    def request_snapshot(self) -> None: ...
     def replayer_at(self, offset: int) -> Replayer: ...
 
 
@@ -157,7 +160,7 @@ class DamageWork:
 
 
 class LogDamage:
-    """What one log knows about its damage."""
+    """Tracks the damaged ranges of one log, and runs the jobs that examine them."""
 
     def __init__(self, log: DamagedLog, work: DamageWork, clock: Clock, manifest: Manifest) -> None:
         self.ranges: list[Damage] = []
@@ -199,7 +202,9 @@ class LogDamage:
             _run_now(self._do.examine(log, offset, offset + 1))
         self.note_unreplayed(unreplayed)
         if replay_offset is not None:
-            self.replay_offset = min([replay_offset, *(one.base_offset for one in unreplayed)])
+            self.replay_offset = min(
+                [replay_offset, *(skipped.base_offset for skipped in unreplayed)]
+            )
             _run_now(self._do.replay(log))
         _run_now(self._do.rebuild_at_start(log))
         for segment in log.segments:
@@ -217,6 +222,7 @@ class LogDamage:
     # Reading
 
     def at(self, offset: int) -> Damage | None:
+        """Return the damaged range that contains `offset`, or None."""
         return next((d for d in self.ranges if d.base_offset <= offset < d.end_offset), None)
 
     @property
@@ -265,7 +271,7 @@ class LogDamage:
             return
         cause = None
         if not self._is_replay_due:
-            first = next(one for one in self.unreplayed if one.open_offset is not None)
+            first = next(skipped for skipped in self.unreplayed if skipped.open_offset is not None)
             cause = self.at(first.end_offset - 1)
         raise self.error(f"the transactions from offset {offset} on depend on a repair", cause)
 
@@ -295,9 +301,7 @@ class LogDamage:
         self._add(key, examine)
 
     def suspect_look_up(self, offset: int) -> None:
-        """Queue an examination after a look-up near `offset` has failed because of a batch or an
-        index.
-        """
+        """Queue an examination after a batch or an index has made a look-up near `offset` fail."""
         if (log := self._log) is not None:
             segment = log.segment_at(offset)
             job = partial(self._do.examine_look_up, log, segment, segment.changes, offset)
@@ -312,7 +316,9 @@ class LogDamage:
             self._add(("aborted", segment), partial(self._do.rebuild_transactions, log, segment))
 
     def learn_contents(self) -> None:
-        if (log := self._log) is not None and any(one.content is None for one in log.segments):
+        if (log := self._log) is not None and any(
+            segment.content is None for segment in log.segments
+        ):
             self._add("contents", partial(self._do.learn_contents, log))
 
     # Changes
@@ -323,12 +329,12 @@ class LogDamage:
             self._log.directory.damage_count += 1
 
     def note_unreplayed(self, found: Iterable[Unreplayed], *, is_local: bool = True) -> None:
-        for one in found:
-            if one not in self.unreplayed:
-                self.unreplayed.append(one)
+        for skipped in found:
+            if skipped not in self.unreplayed:
+                self.unreplayed.append(skipped)
                 self._unreplayed_timestamp_ms = client_timestamp_ms(self.clock)
-            if self.replay_offset is None or one.base_offset < self.replay_offset:
-                self.replay_offset = one.base_offset
+            if self.replay_offset is None or skipped.base_offset < self.replay_offset:
+                self.replay_offset = skipped.base_offset
         self.refresh(is_local=is_local)
 
     def refresh(self, *, is_local: bool = True) -> None:
@@ -341,7 +347,9 @@ class LogDamage:
         before = self.ranges
         ranges = [d for segment in log.segments for d in segment.damage]
         known = set(before)
-        for new in (one for one in ranges if one not in known and not self.at(one.base_offset)):
+        for new in (
+            damage for damage in ranges if damage not in known and not self.at(damage.base_offset)
+        ):
             first, last = new.base_offset, new.end_offset - 1
             logger.error(
                 "%s: offsets %d to %d are damaged: %s", self._name, first, last, new.reason
@@ -351,9 +359,11 @@ class LogDamage:
             log.directory.damage_count += is_local and new.base_offset not in self._recorded[0]
         self.ranges = ranges
         is_due = self._is_replay_due
-        offsets = [one.open_offset for one in self.unreplayed]
+        offsets = [skipped.open_offset for skipped in self.unreplayed]
         offsets.append(self.replay_offset if is_due and self.unreplayed else None)
-        self.uncertain_offset = min((one for one in offsets if one is not None), default=None)
+        self.uncertain_offset = min(
+            (offset for offset in offsets if offset is not None), default=None
+        )
         if not self.is_opening:
             self._save(partial(log.facts.record, is_hint=True))
         if is_due and self.unreplayed:
@@ -370,17 +380,18 @@ class LogDamage:
         log = self._log
         if log is None:
             return False
-        for one in self.unreplayed:
+        for skipped in self.unreplayed:
             is_still_damaged = any(
-                damage.base_offset <= one.base_offset and one.end_offset <= damage.end_offset
-                for damage in log.segment_at(one.base_offset).damage
+                damage.base_offset <= skipped.base_offset
+                and skipped.end_offset <= damage.end_offset
+                for damage in log.segment_at(skipped.base_offset).damage
             )
             if not is_still_damaged:
                 return True
         return False
 
     def _save(self, record: Callable[[Edit], None]) -> None:
-        offsets = tuple(one.base_offset for one in self.ranges[:REMEMBERED_MAX])
+        offsets = tuple(damage.base_offset for damage in self.ranges[:REMEMBERED_MAX])
         if (offsets, self.replay_offset) != self._recorded:
             self._recorded = offsets, self.replay_offset
             record(
@@ -399,7 +410,7 @@ class LogDamage:
         return work() if self._is_inline else await asyncio.to_thread(work)
 
     def note_loop(self) -> None:
-        """Remember the event loop, for the reports of threads."""
+        """Remember the running event loop, so that other threads can report damage to it."""
         self.loop = _running_loop()
 
     def _on_loop(self, call: Callable[[], None]) -> None:

@@ -31,20 +31,18 @@ async def advance(replayer: Replayer, log: DamagedLog, end_offset: int) -> bool:
         segment = log.segment_at(replayer.offset)
         changes, stop = segment.changes, min(end_offset, segment.next_offset)
         read = partial(replayer.read, segment, segment.batches(), stop)
-        found = await log.damage.in_thread(read)
+        new_damage = await log.damage.in_thread(read)
         log.health.check_readable()
         close_surplus_files(log)
         if log.rewrites.count != rewrites or not segment.is_unchanged(changes):
             return False
-        if segment.add_damage(found):
+        if segment.add_damage(new_damage):
             log.damage.refresh()
     return True
 
 
 async def replay(log: DamagedLog) -> None:
-    """Derive the provisional producers and transactions again, after an unreplayed range has
-    changed.
-    """
+    """Rebuild the producer state and the aborted transactions after a skipped range has changed."""
     damage = log.damage
     while (offset := damage.replay_offset) is not None:
         replayer = log.snapshots.replayer_at(offset)
@@ -68,7 +66,7 @@ async def replay(log: DamagedLog) -> None:
             if not damage.unreplayed:
                 damage.replay_offset, damage.knows_producers = None, False
                 damage.refresh()
-                log.snapshots.ask()
+                log.snapshots.request_snapshot()
         return
 
 
@@ -161,16 +159,19 @@ async def _has_no_abort_marker(log: DamagedLog, segment: Segment) -> bool:
 def transactions_before(log: DamagedLog, segment: Segment) -> Replayer:
     """Return a replayer that begins before every transaction that reaches into `segment`."""
     index, offset = segment.transactions, segment.base_offset
-    named = [] if index.is_checked or index.is_damaged else index.unchecked_entries()
-    lowest = min((min(one.first_offset, one.last_stable_offset) for one in named), default=-1)
+    entries = [] if index.is_checked or index.is_damaged else index.unchecked_entries()
+    lowest = min(
+        (min(transaction.first_offset, transaction.last_stable_offset) for transaction in entries),
+        default=-1,
+    )
     provisional, margin_bytes = log.damage.replay_offset, 0
-    for before in reversed([one for one in log.segments if one.base_offset < offset]):
-        last = before.transactions.last_checked()
+    for previous in reversed([earlier for earlier in log.segments if earlier.base_offset < offset]):
+        last = previous.transactions.last_checked()
         if last is not None and (provisional is None or last.last_offset < provisional):
             offset = last.last_stable_offset
             break
-        offset = before.base_offset
-        margin_bytes += before.size if before.next_offset <= lowest else 0
+        offset = previous.base_offset
+        margin_bytes += previous.size if previous.next_offset <= lowest else 0
         if margin_bytes >= MARGIN_BYTES:
             break
     return Replayer(offset, ProducerState(), 0)

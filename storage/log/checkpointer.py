@@ -1,4 +1,4 @@
-"""Hands the state of a log over to the checkpoints, and unlinks the files that wait for that.
+"""Saves a log's offsets and leader epochs in the checkpoints, and then unlinks its removed files.
 
 The checkpoints never hold a recovery point above what the files hold. They receive a higher one
 after the flush, and a lower one before the truncation.
@@ -52,7 +52,7 @@ class Checkpointer:
         self._checkpoints.note_manifest(log.key, cached)
 
     def commit(self) -> None:
-        """Make what is noted durable. Blocks. Raises OSError."""
+        """Commit the noted state of all logs to the checkpoints on disk. Blocks. Raises OSError."""
         self._checkpoints.commit()
 
     def may_be_noted_above(self, offset: int) -> bool:

@@ -5,7 +5,7 @@
 - The *index point*: segments that end at or below it have their indexes saved and synced. It lags
   behind the recovery point, and may lie within a segment: the entries below it are then saved.
 
-A flush syncs the files, then their names, then the manifest, and then raises the points.
+A flush syncs the files, then the folder, then the manifest, and then raises the points.
 
 `flush` runs in a worker thread, and all other methods run in the event loop's thread.
 """
@@ -53,9 +53,9 @@ class Durability:
         return any(segment.dirty for segment in self._log.segment_list.rolled())
 
     def take_recovery_snapshot(self, producers: bytes | None = None) -> Callable[[], None]:
-        """Let a start after a crash begin at the present log end (replay_limit.py).
+        """Snapshot the log, so that recovery can begin at the present log end (replay_limit.py).
 
-        `producers` is their encoded state. Returns the part of the work that blocks.
+        `producers` is the encoded producer state. Returns a function with the work that blocks.
         """
         log = self._log
         active, end_offset = log.segment_list.active, log.log_end_offset
@@ -107,19 +107,23 @@ class Durability:
             log_end_offset = log.log_end_offset
             segments = log.segments
             log.write_queued()
-            start = segments[-1].base_offset  # of the active segment
+            active_base_offset = segments[-1].base_offset  # of the active segment
             for segment in segments if everything else segments[:-1]:
-                growing = segment is segments[-1]  # only the active segment has unsaved indexes
-                if (segment.dirty or (closing and growing)) and segment.flush(closing=closing):
+                is_active = segment is segments[-1]  # only the active segment has unsaved indexes
+                if (segment.dirty or (closing and is_active)) and segment.flush(closing=closing):
                     self.names_dirty = True
             if self.names_dirty or closing or self._recorder.is_dirty:
-                tail = segments[-1].entry if closing else self._recorder.tail_entry(start)
+                tail = (
+                    segments[-1].entry if closing else self._recorder.tail_entry(active_base_offset)
+                )
                 self._sync_and_record(segments, tail, truncations)
             else:
                 self._sync_names()
-            target = log_end_offset if everything else start
+            synced_offset = log_end_offset if everything else active_base_offset
             self._offsets.raise_recovery_point(
-                target, index_point=target if closing else start, truncations=truncations
+                synced_offset,
+                index_point=synced_offset if closing else active_base_offset,
+                truncations=truncations,
             )
 
     def _save_indexes(self, segment: Segment, entry: SegmentEntry, truncations: int) -> None:
@@ -133,7 +137,7 @@ class Durability:
                 self.names_dirty = True
             segments = log.segments
             log.write_queued()
-            if segment is segments[-1] and not any(one.dirty for one in segments[:-1]):
+            if segment is segments[-1] and not any(rolled.dirty for rolled in segments[:-1]):
                 self._sync_and_record(segments, entry, truncations)
             else:
                 self._sync_names()
@@ -160,9 +164,9 @@ class Durability:
             raise IndexesNotSaved(error.errno, error.strerror, self._folder) from error
 
     def _sync_names(self) -> None:
-        also = self.sync_also
-        if also is not None:
-            self._vfs.fsync_dir(also)
+        other_folder = self.sync_also
+        if other_folder is not None:
+            self._vfs.fsync_dir(other_folder)
             self.sync_also = None
         if self._identity_dirty:
             path = os.path.join(self._folder, names.PARTITION_METADATA)
@@ -177,5 +181,5 @@ class Durability:
                 self.names_dirty = True
                 raise
         self._identity_dirty = False
-        if (used := self._log.directory.used_logs) is not None:
-            used.note_synced((self._log.key.topic_id, self._log.key.partition))
+        if (used_logs := self._log.directory.used_logs) is not None:
+            used_logs.note_synced((self._log.key.topic_id, self._log.key.partition))

@@ -26,7 +26,7 @@ logger = logging.getLogger(__name__)
 
 
 def time_of(log: Log, segment: Segment, timestamp: int | None) -> int | None:
-    """The time on this node's clock from which a record of `segment` with `timestamp` ages.
+    """Return the time on this node's clock from which the age of a record in `segment` counts.
 
     A record without a timestamp is as old as the last write to its segment, if that is known.
     """
@@ -55,7 +55,7 @@ def roll_deadline_ms(log: Log) -> int:
     if not active.size:
         return NEVER
     times = time_of(log, active, active.first_timestamp), active.created_ms, active.modified_ms
-    first_ms = min((one for one in times if one is not None), default=NEVER)
+    first_ms = min((time_ms for time_ms in times if time_ms is not None), default=NEVER)
     arrived_ms = first_ms if active.created_ms is None else active.created_ms
     compaction_ms = first_ms + config.max_compaction_lag_ms if config.compacts else NEVER
     return min(arrived_ms + age_ms_max(active, config, log.key), compaction_ms)
@@ -69,7 +69,7 @@ def roll_if_old(log: Log) -> None:
 
 
 def retention_deadline_ms(log: Log, hold: Hold) -> int:
-    """The wall time up to which retention deletes nothing, unless the log changes.
+    """Return the wall time up to which retention deletes nothing, unless the log changes.
 
     It is 0 if only the high watermark or the archive can prevent a deletion, since a log
     does not report their changes.
@@ -96,7 +96,10 @@ def delete_old_segments(
     Nothing at or above `high_watermark` is deleted, since those records are not committed yet.
     """
     log.health.check_usable()
-    ages = [SegmentAge(one.size, one.next_offset, _newest_ms(log, one)) for one in log.segments]
+    ages = [
+        SegmentAge(segment.size, segment.next_offset, _newest_ms(log, segment))
+        for segment in log.segments
+    ]
     # An empty file that replaces removed segments is newer than they were.
     if len(ages) > 1 and not ages[0].size:
         ages[0] = SegmentAge(0, ages[0].next_offset, ages[1].timestamp_ms)

@@ -1,6 +1,6 @@
-"""What an open log records about itself in its manifest, apart from its segments.
+"""Updates the fields of a log's manifest other than its segments, such as its start offset.
 
-A fact changes in memory at once. The change of the manifest is a step of the log's queue, so it
+A field changes in memory at once. The change of the manifest is a step of the log's queue, so it
 reaches the disk in order with the appends.
 """
 
@@ -21,6 +21,8 @@ from storage.segments.segment import Segment
 
 
 class LogFacts:
+    """Queues the changes of one log's manifest that concern the log as a whole."""
+
     def __init__(self, log: SharedState, manifest: Manifest) -> None:
         self._log: SharedState = weakref.proxy(log)
         self.standing = manifest.standing

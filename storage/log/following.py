@@ -29,7 +29,7 @@ from storage.vfs import Buffer
 
 
 class Follower(SharedState, Protocol):
-    """A log with the steps of its appends."""
+    """The members of `Log` that this module uses to append another log's batches."""
 
     name: str
     writes: WriteQueue
@@ -73,7 +73,8 @@ def append_first(log: Follower, data: memoryview, timestamp_ms: int | None) -> N
         return
     start_offset, deleted_below = log.log_start_offset, log.deleted_below
     log.reserve_space(len(data))
-    _begin_with(log, batches[0][1])
+    _, first, _ = batches[0]
+    _begin_with(log, first)
     try:
         _append_copies(log, data, batches, timestamp_ms)
     finally:  # `_begin_with` may have reset the log
@@ -95,7 +96,7 @@ def _record_gap(log: Follower, gap_offset: int) -> None:
 
 
 def append_runs(log: Follower, data: memoryview, timestamp_ms: int) -> None:
-    """Append batches that a checksum has proved, a run at a time (segments/runs.py)."""
+    """Append batches that a checksum has verified, many at a time (segments/runs.py)."""
     config = log.config
     gap = min(config.index_interval_bytes, checksums.BLOCK_BYTES)
     while data:
@@ -107,14 +108,14 @@ def append_runs(log: Follower, data: memoryview, timestamp_ms: int) -> None:
         active = log.segment_list.active
         rolls = must_roll(active, first, config, log.key, timestamp_ms)
         size, base_offset = (0, active.next_offset) if rolls else (active.size, active.base_offset)
-        ends = log.log_end_offset, log.epochs.newest_epoch
-        run, of_producers = check_run(
-            data, *ends, log.name, size_max=config.segment_bytes - size, gap=gap
+        expected = log.log_end_offset, log.epochs.newest_epoch
+        run, producer_batches = check_run(
+            data, *expected, log.name, size_max=config.segment_bytes - size, gap=gap
         )
         if run.last.last_offset - base_offset > RELATIVE_OFFSET_MAX:  # after vast gaps
             append_batches(log, run.batches, timestamp_ms)
         else:
-            _write_run(log, run, first, of_producers, timestamp_ms)
+            _write_run(log, run, first, producer_batches, timestamp_ms)
         data = data[len(run.batches) :]
 
 
@@ -122,7 +123,7 @@ def _write_run(
     log: Follower,
     run: Run,
     first: BatchHeader,
-    of_producers: Sequence[CheckedBatch],
+    producer_batches: Sequence[CheckedBatch],
     timestamp_ms: int,
 ) -> None:
     """Queue a run that fits into one segment and note it in memory, like `Log.write_checked`."""
@@ -136,7 +137,7 @@ def _write_run(
     active.note_run(run, log.config.index_interval_bytes)
     if first.leader_epoch != log.epochs.newest_epoch and first.leader_epoch >= 0:
         log.epochs.assign(first.leader_epoch, first.base_offset)
-    for _, header, marker in of_producers:
+    for _, header, marker in producer_batches:
         if header.attributes & (TRANSACTIONAL_BIT | CONTROL_BIT):
             log.note_transactional(header, marker, timestamp_ms)
         else:

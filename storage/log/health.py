@@ -1,4 +1,4 @@
-"""Whether a log can be used, and what each kind of error means for it.
+"""Tracks whether a log can be used, and decides what each kind of error means for it.
 
 | error | consequence |
 |---|---|

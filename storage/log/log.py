@@ -41,7 +41,6 @@ import weakref
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any
 
 from ottla.core import checked
 from ottla.core.clock import Clock
@@ -67,7 +66,7 @@ from storage.log.facts import LogFacts
 from storage.log.health import LogHealth
 from storage.log.message_rules import Prepared, apply_rules
 from storage.log.offsets import LogOffsets
-from storage.log.reader import Found, LogReader
+from storage.log.reader import LogReader
 from storage.log.refusals import is_excused, overloaded
 from storage.log.replay_limit import BYTES_PER_BATCH, Replay
 from storage.log.rewrites import Rewrites
@@ -90,6 +89,7 @@ from storage.segments.cut_files import CutFile
 from storage.segments.indexes import RELATIVE_OFFSET_MAX
 from storage.segments.locating import boundary_at, load_first_timestamp
 from storage.segments.rolling import append_limits, must_roll
+from storage.segments.search import Found
 from storage.segments.segment import Segment
 from storage.segments.segment_list import Segments
 from storage.segments.slices import FRESH_MS, LogSlice
@@ -141,7 +141,7 @@ class Log(LogOffsets):
     ) -> None:
         self.name = f"{topic}-{partition}"
         self.directory = directory
-        self.on_change: Callable[[Any], object] = lambda _: None
+        self.on_change: Callable[[Log], object] = lambda _: None
         """Receives this log, in any thread, after a change that housekeeping has to look at."""
         self.health = LogHealth(directory, self.name, partial(_note_changed, weakref.ref(self)))
         self.topic = topic
@@ -150,11 +150,11 @@ class Log(LogOffsets):
         self.directory_id = directory.directory_id
         self.folder = folder
         self.config = config
-        self.on_configured: Callable[[Any], object] = lambda _: None
+        self.on_configured: Callable[[Log], object] = lambda _: None
         """Receives this log after its settings have changed."""
-        self.appended: dict[Any, str] = {}
-        """Where an append reports this log and its file to housekeeping (manager/agenda.py)."""
-        self.high_watermarks: dict[Any, int] = {}
+        self.appended: dict[Log, str] = {}
+        """Logs with new appends, and their files. Housekeeping reads it (manager/agenda.py)."""
+        self.high_watermarks: dict[Log, int] = {}
         """The high watermarks that the checkpoints lack, by log. The open logs share one
         dictionary.
         """
@@ -201,7 +201,7 @@ class Log(LogOffsets):
         self.scanned_bytes = loaded.scanned_bytes
         self.cut_files = recovered.cut_files
         self.replay = Replay(int(self.log_end_offset > loaded.index_point))
-        """What a start after a crash would have to read."""
+        """How much of this log recovery would have to read after a crash."""
         self.facts = LogFacts(self, manifest)
         self.snapshots = LogSnapshots(self, ProducerSnapshots(checkpoints, self.key))
         self.durability = Durability(self, offsets=self, snapshots=self.snapshots)
@@ -231,13 +231,13 @@ class Log(LogOffsets):
 
     @property
     def cut_files(self) -> list[CutFile]:
-        """The files that keep what was cut off this log."""
+        """The files with the bytes that recovery has cut off this log."""
         return self._cut_files
 
     @cut_files.setter
     def cut_files(self, files: list[CutFile]) -> None:
         self._cut_files = files
-        self.directory.cut_paths.update({one.path: None for one in files if not one.is_torn})
+        self.directory.cut_paths.update({file.path: None for file in files if not file.is_torn})
 
     def configure(self, config: LogConfig) -> None:
         """Apply new settings."""
@@ -311,7 +311,7 @@ class Log(LogOffsets):
     def offset_for_timestamp(
         self, timestamp_ms: int, end_offset: int, start_offset: int = 0
     ) -> Found | None:
-        """Return (timestamp, offset, leader epoch) of the first record at or after `timestamp_ms`.
+        """Return the first record at or after `timestamp_ms`.
 
         Returns None if there is no such record in [`start_offset`, `end_offset`).
         """
@@ -319,7 +319,7 @@ class Log(LogOffsets):
         return self.reader.find_timestamp(timestamp_ms, start_offset, end_offset)
 
     def max_timestamp_offset(self, end_offset: int) -> Found | None:
-        """Return (timestamp, offset, leader epoch) of the first record with the largest timestamp.
+        """Return the first record with the largest timestamp.
 
         Returns None if no record below `end_offset` (exclusive) has a timestamp.
         """
@@ -348,10 +348,10 @@ class Log(LogOffsets):
         unconfirmed, self._unconfirmed_epochs = self._unconfirmed_epochs, []
         if not unconfirmed:
             return
-        wrong = [entry for entry in self.epochs.entries if entry[0] > leader_epoch]
-        if wrong and {*wrong} <= {*unconfirmed}:
+        too_high = [entry for entry in self.epochs.entries if entry.leader_epoch > leader_epoch]
+        if too_high and {*too_high} <= {*unconfirmed}:
             self.epochs.lower_to(leader_epoch)
-            self.damage.suspect(wrong[0][1], self.log_end_offset)
+            self.damage.suspect(too_high[0].start_offset, self.log_end_offset)
             self.on_change(self)
 
     def forget_empty_epoch(self) -> None:
@@ -388,15 +388,15 @@ class Log(LogOffsets):
         if header.attributes & CONTROL_BIT:
             return self._append_marker(batch, header, leader_epoch, timestamp_ms)
         try:
-            known = self.producers.check(header, is_coordinators=internal)
+            duplicate = self.producers.check(header, is_coordinators=internal)
         except ProtocolError as error:
             if not is_excused(self, header, error):
                 raise
-            known = None
-        if known is not None:
+            duplicate = None
+        if duplicate is not None:
             is_stamped = config.timestamp_type is TimestampType.LOG_APPEND_TIME
-            append_time = known.timestamp if is_stamped else -1
-            return Append(known.base_offset, known.last_offset, append_time, True)
+            append_time = duplicate.timestamp if is_stamped else -1
+            return Append(duplicate.base_offset, duplicate.last_offset, append_time, True)
         if prepared:
             batch = prepared.result()
         elif not internal and needs_records(header, config, timestamp_ms):
@@ -491,7 +491,7 @@ class Log(LogOffsets):
         self, data: Buffer, batches: Sequence[CheckedBatch], timestamp_ms: int
     ) -> None:
         """Append checked batches, as a leader or as a follower."""
-        active, last = self.segment_list.active, batches[-1][1]
+        active, (_, first, _), (_, last, _) = self.segment_list.active, batches[0], batches[-1]
         end_offset = last.base_offset + last.last_offset_delta + 1
         if checked.is_on and active.limits is not None:
             checked.compare(self.name, active.limits, append_limits(active, self.config, self.key))
@@ -499,7 +499,7 @@ class Log(LogOffsets):
             (limits := active.limits) is not None
             and active.size + len(data) <= limits.size
             and end_offset <= limits.end_offset
-            and 0 <= batches[0][1].max_timestamp <= limits.timestamp
+            and 0 <= first.max_timestamp <= limits.timestamp
         ):
             self.write_checked(limits.file, data, batches, end_offset, timestamp_ms)
         else:
@@ -545,9 +545,9 @@ class Log(LogOffsets):
         return self.segment_list.active
 
     def _queue_first_use(self, offset: int) -> None:
-        """Have the directory record that this log has records, before the batch is written."""
-        if (used := self.directory.used_logs) is not None and used.is_enabled:
-            note = partial(used.note_first_batch, (self.topic_id, self.partition), offset)
+        """Record in the directory that this log has records, before its first batch is written."""
+        if (used_logs := self.directory.used_logs) is not None and used_logs.is_enabled:
+            note = partial(used_logs.note_first_batch, (self.topic_id, self.partition), offset)
             self.writes.add(note, may_repeat=True)
 
     def write_checked(
@@ -558,10 +558,10 @@ class Log(LogOffsets):
         end_offset: int,
         timestamp_ms: int,
     ) -> None:
-        """Queue batches for `file`, the active segment's, and note them in the memory."""
+        """Queue batches for the active segment's `file`, and update the state in memory."""
         # Queue first and raise the log end last: a flush in another thread relies on this order.
         self.writes.append(file, self.segment_list.active.size, data, end_offset)
-        start = batches[0][0]
+        start, _, _ = batches[0]
         for position, header, marker in batches:
             batch = data[position - start : position - start + header.size]
             self.segment_list.active.note(header, batch, self.config.index_interval_bytes)
@@ -607,7 +607,7 @@ class Log(LogOffsets):
             self.roll_empty(self.clock.timestamp_ms())
 
     def roll(self, timestamp_ms: int) -> None:
-        """Seal the active segment and begin another, for a batch that follows."""
+        """Seal the active segment and begin another. The next append creates its file."""
         sealed = self.segment_list.roll(timestamp_ms)
         self.note_names_changed()
         if sealed:
@@ -615,7 +615,7 @@ class Log(LogOffsets):
             self.snapshots.take()
 
     def roll_empty(self, timestamp_ms: int) -> None:
-        """Roll although no batch follows."""
+        """Begin a new segment and create its file, although no batch is about to be appended."""
         self.roll(timestamp_ms)
         self.segment_list.create_active()
         self.submit()
@@ -623,7 +623,7 @@ class Log(LogOffsets):
     # The queue
 
     def queue_change(self, step: Callable[[], object]) -> None:
-        """Queue a change of the files that may be repeated."""
+        """Queue a change of the files, and submit the queue. `step` must be safe to repeat."""
         self.writes.add(step, may_repeat=True)
         self.submit()
 
@@ -796,7 +796,7 @@ class Log(LogOffsets):
         self.on_rewritten()
         self.snapshots.rebuild_producers()
         self.damage.refresh()
-        self.snapshots.ask()
+        self.snapshots.request_snapshot()
 
     @property
     def unlink_ms(self) -> int:
@@ -816,7 +816,7 @@ class Log(LogOffsets):
         self.durability.flush(everything=False)
 
     def close(self) -> None:
-        """Flush, note what a clean start needs, and accept no more appends. Blocks."""
+        """Flush the log, note its state in the checkpoints, and reject further requests. Blocks."""
         if self.health.fault is None:
             if self.log_start_offset and self.directory.has_manifests:
                 self.recorder.note_start(self.log_start_offset, self.deleted_below)

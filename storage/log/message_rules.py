@@ -68,7 +68,7 @@ much as in the walk."""
 
 @dataclass(slots=True)
 class Prepared:
-    """A client's batch that is validated, and what `apply_rules` returned or raised for it."""
+    """A client's validated batch, with the result or the error of `apply_rules` for it."""
 
     header: BatchHeader
     outcome: memoryview | ProtocolError
@@ -130,7 +130,7 @@ def apply_rules(
 
 
 def too_large(error: TooLarge) -> ProtocolError:
-    """The error for records that exceed `decompressed_bytes_max`."""
+    """Return the error for records that exceed `decompressed_bytes_max`."""
     return ProtocolError(
         ErrorCode.MESSAGE_TOO_LARGE,
         f"{error}, the limit that follows from max.message.bytes; send smaller batches",
@@ -145,19 +145,19 @@ def _check_records(
     timestamp_ms: int,
     pace: Pace,
 ) -> memoryview:
-    create_time = config.timestamp_type is TimestampType.CREATE_TIME
-    if create_time and header.max_timestamp - timestamp_ms > config.timestamp_after_max_ms:
+    is_create_time = config.timestamp_type is TimestampType.CREATE_TIME
+    if is_create_time and header.max_timestamp - timestamp_ms > config.timestamp_after_max_ms:
         raise _refused(data, header, config, timestamp_ms, pace)
     walk = walk_records(data, header, pace.step)
-    untimely = (
-        create_time
+    has_invalid_timestamp = (
+        is_create_time
         and walk.min_timestamp != NO_TIMESTAMP
         and (
             _time_fault(walk.min_timestamp, config, timestamp_ms)
             or _time_fault(walk.max_timestamp, config, timestamp_ms)
         )
     )
-    if untimely or (walk.without_key and config.compacts):
+    if has_invalid_timestamp or (walk.without_key and config.compacts):
         raise _refused(data, header, config, timestamp_ms, pace)
     codec = config.codec
     sent_timestamp = header.max_timestamp
@@ -168,7 +168,7 @@ def _check_records(
         except RewriteError as error:
             header.max_timestamp = sent_timestamp
             _log_once(str(error), minute=timestamp_ms // 60_000)
-    if create_time and sent_timestamp != walk.max_timestamp:
+    if is_create_time and sent_timestamp != walk.max_timestamp:
         patch_max_timestamp(batch, 0, header, walk.max_timestamp)
     return batch
 

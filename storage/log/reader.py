@@ -9,7 +9,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable
 from functools import partial
-from typing import NamedTuple, NoReturn, TypeAlias, TypeVar, TypeVarTuple
+from typing import NamedTuple, NoReturn, TypeVar, TypeVarTuple
 
 from ottla.core.errors import DecodeError, ProtocolError
 from storage.damage.log_damage import LogDamage
@@ -19,14 +19,13 @@ from storage.segments import search
 from storage.segments.checked_batches import KnownDamage, Suspicion
 from storage.segments.epochs import LeaderEpochCache
 from storage.segments.open_segments import OpenSegments
+from storage.segments.search import Found
 from storage.segments.segment_list import Segments
 from storage.segments.slices import LogSlice
 from storage.segments.transaction_index import AbortedTransaction
 
 T = TypeVar("T")
 Arguments = TypeVarTuple("Arguments")
-Found: TypeAlias = tuple[int, int, int]
-"""The timestamp, offset and leader epoch of a record."""
 
 
 class LogEndSample(NamedTuple):
@@ -75,9 +74,11 @@ class LogReader:
             self._segments.find_slice, offset, max_bytes, end_offset, at_least_one
         )
         if found is not None:
-            for first, end in damage.reported:
-                if first < found.end_offset and offset < end:
-                    raise damage.error(f"offsets {first} to {end - 1} are being examined")
+            for first_offset, reported_end in damage.reported:
+                if first_offset < found.end_offset and offset < reported_end:
+                    raise damage.error(
+                        f"offsets {first_offset} to {reported_end - 1} are being examined"
+                    )
             if damage.loop is None:
                 damage.note_loop()
             found.origin, found.epochs = damage, self._epochs.entries
@@ -113,7 +114,7 @@ class LogReader:
             if not self._look_up(self._segments.may_be_transactional, offset, end_offset):
                 return []
             segments = self._segments.with_aborts(offset)
-            unchecked = next(one for one in segments if not one.transactions.is_checked)
+            unchecked = next(segment for segment in segments if not segment.transactions.is_checked)
             self._damage.rebuild_transactions(unchecked)
             raise self._damage.error(error) from None
         except OSError as error:

@@ -69,12 +69,11 @@ def plan_rewrite(
         _start_by_time(log, segment, clock, retention.age_ms), high_watermark, hold.end_offset
     )
     by_size = min(_start_by_size(log, segment, retention.size), high_watermark, hold.end_offset)
-    start_offset, reason = max(
-        (log.log_start_offset, f"the log start offset is {log.log_start_offset}"),
-        (by_time, retention.by_age),
-        (by_size, retention.by_size),
-        key=lambda found: found[0],
-    )
+    start_offset, reason = log.log_start_offset, f"the log start offset is {log.log_start_offset}"
+    if by_time > start_offset:
+        start_offset, reason = by_time, retention.by_age
+    if by_size > start_offset:
+        start_offset, reason = by_size, retention.by_size
     if not segment.base_offset < start_offset < segment.next_offset:
         return None
     position, first = locate(segment, start_offset - 1)
@@ -98,7 +97,7 @@ def is_worth_rewriting(position: int, size: int, free_bytes: int) -> bool:
 
 
 def _start_by_time(log: Log, segment: Segment, clock: Clock, retention_ms: int | None) -> int:
-    """The offset of the first record in `segment` that `retention_ms` keeps."""
+    """Return the offset of the first record in `segment` that `retention_ms` keeps."""
     if retention_ms is None:
         return segment.base_offset
     newest_ms = time_of(log, segment, segment.max_timestamp)
@@ -111,14 +110,14 @@ def _start_by_time(log: Log, segment: Segment, clock: Clock, retention_ms: int |
     found = search.find_timestamp(
         [segment], oldest_kept_ms, log.log_start_offset, segment.next_offset, is_exact=False
     )
-    return segment.base_offset if found is None else found[1]
+    return segment.base_offset if found is None else found.offset
 
 
 def _start_by_size(log: Log, segment: Segment, retention_bytes: int | None) -> int:
-    """The last offset in `segment` from which on the log still has `retention_bytes`."""
+    """Return the highest start offset in `segment` that leaves the log `retention_bytes`."""
     if retention_bytes is None or log.size_bytes <= retention_bytes:
         return segment.base_offset
-    return boundary_before(segment, log.size_bytes - retention_bytes)[1]
+    return boundary_before(segment, log.size_bytes - retention_bytes).offset
 
 
 def write_copy(vfs: Vfs, log: Log, rewrite: Rewrite) -> SegmentEntry:

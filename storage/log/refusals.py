@@ -29,11 +29,13 @@ def _is_gap_unreplayed(log: SharedState, header: BatchHeader) -> bool:
     producer = log.producers.get(header.producer_id)
     if producer is None:
         return False
-    seen = producer.batches[-1].last_offset if producer.batches else -1
-    ranges = (one for one in log.damage.unreplayed if one.end_offset > seen)
-    last = producer.last_sequence if producer.producer_epoch == header.producer_epoch else -1
-    skipped = (header.base_sequence - last - 1) & 0x7FFFFFFF
-    return 0 < skipped <= sum(one.end_offset - one.base_offset for one in ranges)
+    last_offset = producer.batches[-1].last_offset if producer.batches else -1
+    ranges = (gap for gap in log.damage.unreplayed if gap.end_offset > last_offset)
+    last_sequence = (
+        producer.last_sequence if producer.producer_epoch == header.producer_epoch else -1
+    )
+    skipped = (header.base_sequence - last_sequence - 1) & 0x7FFFFFFF
+    return 0 < skipped <= sum(gap.end_offset - gap.base_offset for gap in ranges)
 
 
 def overloaded(directory: LogDirectory) -> ProtocolError:

@@ -1,6 +1,6 @@
-"""Decides which logs are synced so that a start after a crash has little to read. Pure.
+"""Decides which logs are synced so that recovery after a crash has little to read. Pure.
 
-Such a start replays each log from its last *recovery snapshot*: a snapshot of the producers, up to
+Recovery replays each log from its last *recovery snapshot*: a snapshot of the producers, up to
 which batches and indexes are synced. The work is counted in batches, and `BYTES_PER_BATCH` bytes
 cost as much as one more batch.
 """
@@ -18,19 +18,19 @@ from storage.log.health import LogHealth
 T = TypeVar("T")
 
 WORK_MAX: Final = 200_000
-"""The most work that a start should replay, for all logs of a broker together."""
+"""The most work that recovery should replay, for all logs of a broker together."""
 BYTES_PER_BATCH: Final = 8192
 AGE_MS_MAX: Final = 600_000
 """The longest time that an append waits for a recovery snapshot.
 
-A start cannot know when each replayed batch arrived, and this limit bounds its error.
+Recovery cannot know when each replayed batch arrived, and this limit bounds its error.
 """
 LOGS_PER_ROUND_MAX: Final = 50
 
 
 @dataclass(slots=True)
 class Replay:
-    """What a start would replay of one log."""
+    """How much of one log recovery would replay after a crash. `work` counts batches."""
 
     work: int = 0
     since_ms: int = 0
@@ -44,7 +44,9 @@ def choose_due(replays: Mapping[T, Replay], work_max: int, timestamp_ms: int) ->
     excess = sum(replay.work for replay in replays.values()) - work_max
     due: dict[T, None] = {}
     if excess > 0:
-        for log in heapq.nlargest(LOGS_PER_ROUND_MAX, replays, key=lambda one: replays[one].work):
+        for log in heapq.nlargest(
+            LOGS_PER_ROUND_MAX, replays, key=lambda candidate: replays[candidate].work
+        ):
             if excess > 0:
                 due[log] = None
                 excess -= replays[log].work
@@ -67,7 +69,7 @@ LogT = TypeVar("LogT", bound=Replayed)
 
 
 class Backlog(Generic[LogT]):
-    """The logs that a start may have to replay. They are summed up again only after `add`."""
+    """The logs that recovery may have to replay. Their totals are cached until the next `add`."""
 
     def __init__(self) -> None:
         self._logs: dict[LogT, object] = {}

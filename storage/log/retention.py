@@ -54,7 +54,7 @@ class Retention:
 
     @property
     def by_age(self) -> str:
-        """The reason for a deletion, for the node's log."""
+        """The text that explains a deletion by age in the node's log."""
         return f"{self.name}.ms is {self.age_ms}"
 
     @property
@@ -101,9 +101,9 @@ def decide_deletable(
             break
         if number == len(segments) - 1 and not segment.size:
             break
-        too_old = _is_too_old(segment, retention, timestamp_ms)
-        too_much = excess is not None and excess >= segment.size
-        is_expired = (too_old or too_much) and segment.next_offset <= hold.end_offset
+        is_too_old = _is_too_old(segment, retention, timestamp_ms)
+        is_over_size = excess is not None and excess >= segment.size
+        is_expired = (is_too_old or is_over_size) and segment.next_offset <= hold.end_offset
         if not (is_expired or segment.next_offset <= log_start_offset):
             break
         if excess is not None:

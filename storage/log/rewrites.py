@@ -21,7 +21,7 @@ from storage.segments.segment import Expected, Segment
 
 
 class Rewrites:
-    """The rewrites of one log, and how far compaction has come."""
+    """Swaps rewritten segments into one log, and tracks the offset that compaction has reached."""
 
     def __init__(self, log: SharedState, checkpoints: Checkpoints) -> None:
         self._log: SharedState = weakref.proxy(log)

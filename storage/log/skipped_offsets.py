@@ -1,4 +1,4 @@
-"""Finds the last markers and aborted records of a log that is opened, for the lag of groups."""
+"""Finds the last markers and aborted records when a log opens. They are no consumer lag."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from storage.segments.scan import NEAR_WINDOW
 from storage.segments.segment import Segment
 
 READ_OFFSETS: Final = 100
-"""How many offsets back a start reads. More would delay a broker with thousands of logs by seconds.
+"""How many of the last offsets are read. More would delay the start of a large broker by seconds.
 """
 
 
@@ -29,7 +29,7 @@ def load_skipped(segments: Sequence[Segment], producers: ProducerState) -> Skipp
     """
     skipped = SkippedOffsets()
     with contextlib.suppress(DecodeError, OSError):
-        last = next((one for one in reversed(segments) if one.size), segments[-1])
+        last = next((segment for segment in reversed(segments) if segment.size), segments[-1])
         if _has_transactions(last, producers):
             first_offset = segments[-1].next_offset - READ_OFFSETS
             for segment in segments:

@@ -1,4 +1,4 @@
-"""Takes the producer snapshots of an open log, and derives its producers from them again.
+"""Takes the producer snapshots of an open log, and rebuilds its producer state from them.
 
 producers/snapshots.py stores the snapshots, and says when one is taken and how long it is kept.
 """
@@ -15,6 +15,8 @@ from storage.producers.snapshots import ProducerSnapshots
 
 
 class LogSnapshots:
+    """The producer snapshots of one open log."""
+
     def __init__(self, log: SharedState, stored: ProducerSnapshots) -> None:
         self._log: SharedState = weakref.proxy(log)
         self.stored = stored
@@ -31,7 +33,7 @@ class LogSnapshots:
         if is_certain and self.stored.maybe_take(log.producers, log.log_end_offset):
             self.stored.drop_old(log.recovery_point, log.segment_list.base_offsets)
 
-    def ask(self) -> None:
+    def request_snapshot(self) -> None:
         """Make a recovery snapshot due at once (replay_limit.py)."""
         log = self._log
         log.replay = Replay(log.replay.work + 1)
@@ -40,7 +42,7 @@ class LogSnapshots:
     def expire_producers(self, timestamp_ms: int, expiration_ms: int) -> None:
         """Forget producers that were not seen for `expiration_ms`, unless in a transaction."""
         if self._log.producers.expire(timestamp_ms, expiration_ms):
-            self.ask()
+            self.request_snapshot()
 
     def rebuild_producers(self) -> None:
         """Rebuild the producer state after a truncation, from a snapshot and the batches

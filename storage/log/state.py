@@ -1,4 +1,7 @@
-"""What the parts of a log share. `Log` and `LogOffsets` document the members."""
+"""The interface through which the parts of a log use it.
+
+`Log` and `LogOffsets` document the members. The offsets are read-only here.
+"""
 
 from __future__ import annotations
 

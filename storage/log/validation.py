@@ -124,8 +124,8 @@ def _check_without_sequence(header: BatchHeader, *, internal: bool) -> None:
             )
         return
     # The transactional batches of a coordinator belong to no producer, and have no sequence.
-    needs_none = header.is_control or (internal and header.is_transactional)
-    if header.producer_epoch < 0 or not needs_none:
+    may_lack_sequence = header.is_control or (internal and header.is_transactional)
+    if header.producer_epoch < 0 or not may_lack_sequence:
         raise ProtocolError(
             ErrorCode.INVALID_RECORD,
             f"producer {header.producer_id} sent sequence {header.base_sequence} "
@@ -254,12 +254,12 @@ def check_run(
         check_replicated(batches[: read_header(batches).size], expected_offset, leader_epoch, name)
         if run.last.next_offset <= expected_offset:  # the sender's fault must not stop this log
             raise DecodeError(f"a run from offset {expected_offset} on ends below its start")
-        of_producers: list[CheckedBatch] = []
+        producer_batches: list[CheckedBatch] = []
         for position in run.of_producers:
             header = read_header(batches, position)
             is_control = header.attributes & CONTROL_BIT
             marker = read_marker(batches, position, header) if is_control else None
-            of_producers.append((position, header, marker))
+            producer_batches.append((position, header, marker))
     except DecodeError as error:
         raise ProtocolError(ErrorCode.CORRUPT_MESSAGE, f"{name}: {error}") from error
-    return run, of_producers
+    return run, producer_batches

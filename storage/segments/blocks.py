@@ -22,11 +22,11 @@ from crc32c import crc32c
 from storage.vfs import Buffer
 
 KEEP_LOCK: Final = 0
-"""The `gil_release_mode` of crc32c."""
+"""The `gil_release_mode` with which crc32c does not release the GIL."""
 UNKNOWN_TIMESTAMP: Final = -2
 """The timestamp of a first block that replaces blocks which are lost, or were never saved."""
 _CELLS: Final = 4
-_POSITION, _OFFSET = 0, 1
+_POSITION_COLUMN, _OFFSET_COLUMN = 0, 1
 _BOUNDARY_BYTES: Final = 8 * _CELLS
 _CRC_BYTES: Final = 4
 
@@ -74,7 +74,7 @@ class Blocks:
 
     def up_to(self, position: int) -> Blocks:
         """Return a copy without the boundaries after `position`."""
-        copy = Blocks(self._cells[_OFFSET])
+        copy = Blocks(self._cells[_OFFSET_COLUMN])
         copy.add_from(self, position)
         return copy
 
@@ -84,20 +84,20 @@ class Blocks:
 
     def floor_offset(self, offset: int) -> Boundary:
         """The start of the block with `offset`, or the nearest boundary."""
-        return self._boundary(max(self._floor(offset, _OFFSET), 0))
+        return self._boundary(max(self._floor(offset, _OFFSET_COLUMN), 0))
 
     def ceiling(self, position: int) -> Boundary | None:
         """The first boundary at or after `position`."""
-        starts = range(_POSITION, len(self._cells), _CELLS)
+        starts = range(_POSITION_COLUMN, len(self._cells), _CELLS)
         number = bisect_left(starts, position, key=self._cells.__getitem__)
         return self._boundary(number) if number < len(starts) else None
 
     def within(self, position: int, size: int) -> tuple[Boundary, Boundary] | None:
-        """The first and the last boundary of the whole blocks in these bytes, if there are any."""
+        """Return the outer boundaries of the whole blocks in these bytes, if there are any."""
         first, last = self.ceiling(position), self.floor(position + size)
         return None if first is None or first.position >= last.position else (first, last)
 
-    def _floor(self, value: int, column: int = _POSITION) -> int:
+    def _floor(self, value: int, column: int = _POSITION_COLUMN) -> int:
         cells = range(column, len(self._cells), _CELLS)
         return bisect_right(cells, value, key=self._cells.__getitem__) - 1
 

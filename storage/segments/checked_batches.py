@@ -25,7 +25,7 @@ from dataclasses import dataclass
 from functools import partial
 from itertools import islice
 from operator import itemgetter
-from typing import Final, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 
 from crc32c import crc32c
 
@@ -42,7 +42,7 @@ from ottla.record.batch import (
 from storage.names import final_path
 from storage.process.slicing import AT_ONCE, Pace
 from storage.process.threads import read_bytes
-from storage.segments.indexes import RELATIVE_OFFSET_MAX
+from storage.segments.indexes import RELATIVE_OFFSET_MAX, OffsetEntry
 from storage.segments.scan import FAR_WINDOW, read_pages
 from storage.vfs import VfsFile
 
@@ -58,11 +58,12 @@ _MAGIC: Final = re.compile(rb"\x02(?<=\x00.{16})(?=.{4}\x00)", re.DOTALL)
 
 Epochs: TypeAlias = Sequence[tuple[int, int]]
 """Pairs of leader epoch and start offset, oldest first."""
+_START_OFFSET_OF: Final = itemgetter(1)
 
 
 @dataclass(frozen=True, slots=True)
 class Damage:
-    """The offsets between two intact batches, and their bytes in the segment's file."""
+    """A damaged range: the offsets between two intact batches, and their bytes in the file."""
 
     base_offset: int
     end_offset: int
@@ -80,10 +81,11 @@ class Damage:
 
 
 Walk: TypeAlias = Iterator[tuple[int, BatchHeader | Damage]]
+"""Yields the byte position of each batch with its header, or of each damaged range."""
 
 
 class Suspicion(DecodeError):
-    """A batch or an index entry near `offset` is wrong. Finding out more may take long."""
+    """Raised if a batch or index entry near `offset` is wrong, and the extent is not yet known."""
 
     def __init__(self, message: str, offset: int) -> None:
         super().__init__(message)
@@ -91,7 +93,7 @@ class Suspicion(DecodeError):
 
 
 class KnownDamage(DecodeError):
-    """The result of a look-up lies in `damage`."""
+    """Raised if the result of a look-up lies in the damaged range `damage`."""
 
     def __init__(self, damage: Damage) -> None:
         super().__init__(f"offsets {damage.base_offset} to {damage.end_offset - 1} are damaged")
@@ -108,19 +110,26 @@ class NoFile:
         return b""
 
 
-def epoch_span(epochs: Epochs, offset: int) -> tuple[int | None, int]:
-    """Return the leader epoch of `offset` (None if unknown), and the start offset of the next
-    epoch.
-    """
-    begun = bisect_right(epochs, offset, key=itemgetter(1))
-    return (
-        epochs[begun - 1][0] if begun else None,
-        epochs[begun][1] if begun < len(epochs) else _OFFSET_MAX,
-    )
+class EpochSpan(NamedTuple):
+    """The leader epoch of an offset (None if unknown), and the start offset of the next epoch."""
+
+    leader_epoch: int | None
+    end_offset: int
+
+
+def epoch_span(epochs: Epochs, offset: int) -> EpochSpan:
+    """Return the leader epoch of `offset`, and where that epoch ends."""
+    begun = bisect_right(epochs, offset, key=_START_OFFSET_OF)
+    leader_epoch, _ = epochs[begun - 1] if begun else (None, 0)
+    _, end_offset = epochs[begun] if begun < len(epochs) else (None, _OFFSET_MAX)
+    return EpochSpan(leader_epoch, end_offset)
 
 
 def fits_epochs(epochs: Epochs, leader_epoch: int, base_offset: int) -> bool:
-    return leader_epoch == -1 or epoch_span(epochs, base_offset)[0] in (None, leader_epoch)
+    return leader_epoch == -1 or epoch_span(epochs, base_offset).leader_epoch in (
+        None,
+        leader_epoch,
+    )
 
 
 def _longest_rising(values: Sequence[int], lowest: int) -> int:
@@ -134,7 +143,9 @@ def _longest_rising(values: Sequence[int], lowest: int) -> int:
 
 
 class Batches:
-    """The first `size` bytes of a segment's file, for one walk at a time, in any thread.
+    """Reads and checks the batches in the first `size` bytes of a segment's file.
+
+    Any thread may use it, for one walk at a time.
 
     `end_offset` is None if it is unknown. `known` is damage that is not read again, ascending.
     `compacts` means that gaps between batches are expected.
@@ -159,7 +170,7 @@ class Batches:
         self.end_offset = end_offset
         self.known = known
         self.pace: Pace = AT_ONCE
-        self.indexed: Callable[[int], tuple[int, int] | None] = lambda _: None
+        self.indexed: Callable[[int], OffsetEntry | None] = lambda _: None
         """Returns the offset index's last entry at or before a position (`floor_position`)."""
         self.following: BatchHeader | None = None
         """The first header of the next segment, for the check of leader epochs by neighbours."""
@@ -201,10 +212,10 @@ class Batches:
         if end_offset is None:
             end_offset = self.base_offset + RELATIVE_OFFSET_MAX + 1
         unpack = HEADER.unpack_from
-        for known in (*(one for one in self.known if one.end_offset > offset), None):
+        for known in (*(damage for damage in self.known if damage.end_offset > offset), None):
             limit = self._limit = known.position if known else self.size
             offset_limit = self._offset_limit = known.base_offset if known else end_offset
-            usual_epoch, usual_end = None, 0
+            expected_epoch, epoch_end = None, 0
             while offset < offset_limit and (position < limit or self.end_offset is not None):
                 # The usual batch is in the window, and continues the one before in all respects.
                 window, start = self._window, position - self._window_start
@@ -213,8 +224,8 @@ class Batches:
                     size = header.size = header.size + LENGTH_OVERHEAD
                     next_offset = offset + header.last_offset_delta + 1
                     if (
-                        header.base_offset == offset < next_offset <= usual_end
-                        and header.leader_epoch == usual_epoch
+                        header.base_offset == offset < next_offset <= epoch_end
+                        and header.leader_epoch == expected_epoch
                         and header.magic == MAGIC
                         and HEADER_SIZE <= size <= len(window) - start
                         and crc32c(window[start + ATTRIBUTES_POSITION : start + size]) == header.crc
@@ -226,9 +237,10 @@ class Batches:
                 self._checked_window = None
                 found = self._checked(position, offset, leader_epoch, is_quick=is_quick)
                 if isinstance(found, BatchHeader):
-                    usual_epoch = found.leader_epoch
-                    usual_end = min(offset_limit, epoch_span(self._epochs, found.base_offset)[1])
-                    leader_epoch = None if leader_epoch is None else usual_epoch
+                    expected_epoch = found.leader_epoch
+                    span = epoch_span(self._epochs, found.base_offset)
+                    epoch_end = min(offset_limit, span.end_offset)
+                    leader_epoch = None if leader_epoch is None else expected_epoch
                     item: BatchHeader | Damage = found
                 else:
                     reason = f"the batch at byte {position} of {final_path(self.file.path)} {found}"
@@ -310,7 +322,7 @@ class Batches:
     def _checked(
         self, position: int, offset: int, leader_epoch: int | None, *, is_quick: bool = False
     ) -> BatchHeader | str:
-        """Return the header of an intact batch at or above `offset`, or what is wrong."""
+        """Return the header of an intact batch at or above `offset`, or a text with its fault."""
         header = self._header_at(position)
         if header is None:
             return "has no valid header" if self.read(position, 1) else "is missing"
@@ -340,40 +352,50 @@ class Batches:
         """Whether compaction explains that the batch begins above `offset`."""
         # The next batch may be damaged too. Its offset counts even if its header is not valid.
         end = position + header.size
-        if after := self.fields_at(end) if end < self._limit else None:
-            if offset + header.last_offset_delta < after.base_offset < header.next_offset:
+        if next_header := self.fields_at(end) if end < self._limit else None:
+            if offset + header.last_offset_delta < next_header.base_offset < header.next_offset:
                 return False
             if header.next_offset in (self.end_offset, self.recovery_point):
                 return True  # a power cut may have left zeros or truncated batches after it
-            if not (self._compacts or header.next_offset <= after.base_offset < self._offset_limit):
+            if not (
+                self._compacts or header.next_offset <= next_header.base_offset < self._offset_limit
+            ):
                 return False
-        after = self._header_at(end)
-        if self._compacts or not after or after.base_offset != header.next_offset:
+        next_header = self._header_at(end)
+        if self._compacts or not next_header or next_header.base_offset != header.next_offset:
             return True
         # A misdirected write can leave whole batches, after which the offsets fall back.
         end = position + _MISDIRECTED_BYTES_MAX
-        while after is not None and after.base_offset == header.next_offset and position < end:
-            position, header = position + header.size, after
-            after = self._header_at(position + header.size)
-        return not (after and self._falls_back(position + header.size, header, after))
+        while (
+            next_header is not None
+            and next_header.base_offset == header.next_offset
+            and position < end
+        ):
+            position, header = position + header.size, next_header
+            next_header = self._header_at(position + header.size)
+        return not (next_header and self._falls_back(position + header.size, header, next_header))
 
-    def _falls_back(self, position: int, before: BatchHeader, header: BatchHeader) -> bool:
+    def _falls_back(self, position: int, previous: BatchHeader, header: BatchHeader) -> bool:
         return (
-            header.base_offset < before.next_offset
+            header.base_offset < previous.next_offset
             and self._offset_at(position + header.size) == header.next_offset
         )
 
-    def _is_next_epoch(self, end: int, header: BatchHeader, before: int) -> bool:
-        if header.leader_epoch <= before:
-            return header.leader_epoch == before
+    def _is_next_epoch(self, end: int, header: BatchHeader, previous_epoch: int) -> bool:
+        if header.leader_epoch <= previous_epoch:
+            return header.leader_epoch == previous_epoch
         # The next batches may be damaged too. Believe what needs the fewest wrong epochs.
-        claimed, later = header.leader_epoch, list[int]()
+        claimed, later_epochs = header.leader_epoch, list[int]()
         for leader_epoch in islice(self._epochs_from(end), _EPOCH_WITNESSES):
-            later.append(leader_epoch)
-            if later == [claimed, claimed]:
+            later_epochs.append(leader_epoch)
+            if later_epochs == [claimed, claimed]:
                 return True
-        lead = 1 + _longest_rising(later, claimed) - _longest_rising(later, before)
-        return lead > 0 or (lead == 0 and claimed in later)
+        lead = (
+            1
+            + _longest_rising(later_epochs, claimed)
+            - _longest_rising(later_epochs, previous_epoch)
+        )
+        return lead > 0 or (lead == 0 and claimed in later_epochs)
 
     def _epochs_from(self, position: int) -> Iterator[int]:
         while position < self._limit and (header := self.fields_at(position)):
@@ -411,36 +433,39 @@ class Batches:
 
     def _damage(self, start: int, offset: int, leader_epoch: int | None, reason: str) -> Damage:
         position, may_hold_marker = start, start >= self._limit
-        after: BatchHeader | None = None
-        counted = offset
-        while after is None and position < self._limit:
+        next_header: BatchHeader | None = None
+        counted_offset = offset
+        while next_header is None and position < self._limit:
             header, size = self.fields_at(position), self.size_at(position)
             if header is None or size is None:
-                position, after = self._search(position, offset + 1, leader_epoch)
+                position, next_header = self._search(position, offset + 1, leader_epoch)
                 may_hold_marker = True
                 break
             may_hold_marker |= size == MARKER_BYTES or header.is_control or not header.record_count
             position += size
-            counted += max(header.last_offset_delta, 0) + 1
-            lowest = counted if self._offset_at(position) == counted else offset + 1
+            counted_offset += max(header.last_offset_delta, 0) + 1
+            lowest = counted_offset if self._offset_at(position) == counted_offset else offset + 1
             found = self._checked(position, lowest, leader_epoch)
             # If two batches overlap, either may be the wrong one.
             if isinstance(found, BatchHeader) and (
                 found.base_offset >= header.next_offset
                 or self._offset_at(position + found.size) == found.next_offset
-                or (found.base_offset == counted and not self._compacts)
+                or (found.base_offset == counted_offset and not self._compacts)
                 or not offset <= header.base_offset < header.next_offset <= self._offset_limit
                 or not self._has_crc(position - size, size, header.crc)
             ):
-                after = found
+                next_header = found
         end_offset = offset if self.end_offset is None else self._offset_limit
-        end_offset = after.base_offset if after else end_offset
+        end_offset = next_header.base_offset if next_header else end_offset
         return Damage(offset, end_offset, start, position - start, reason, may_hold_marker)
 
     def _search(
         self, start: int, offset: int, leader_epoch: int | None
     ) -> tuple[int, BatchHeader | None]:
-        """Find the first intact batch after the byte `start`, or else the limit."""
+        """Return the position and header of the first intact batch after the byte `start`.
+
+        If there is none, this returns the end of the searched bytes and None.
+        """
         torn = self._header_at(start) if self.end_offset is None else None
         if torn and start + torn.size <= self.size:
             torn = None
@@ -466,7 +491,10 @@ class Batches:
         return self._limit, None
 
     def _broken_run(self, position: int, header: BatchHeader) -> int | None:
-        """Follow the batches from here. Return the last one's position if they may be a value."""
+        """Follow the batches from `position` on, to see whether they lie inside a record's value.
+
+        Returns the position of the last one if they may, and None if they are batches of the log.
+        """
         reach, is_continued = position + self._batch_bytes_max, True
         while position <= reach:
             with contextlib.suppress(DecodeError):
@@ -476,14 +504,16 @@ class Batches:
             if size is None:
                 return position
             end = position + size
-            after = self.fields_at(end)
-            is_torn = self.end_offset is None and (not after or end + after.size > self.size)
+            next_header = self.fields_at(end)
+            is_torn = self.end_offset is None and (
+                not next_header or end + next_header.size > self.size
+            )
             if end == self._limit or (
                 is_torn and int.from_bytes(self.read(end, 8)) == header.next_offset
             ):
                 return None
-            if after is None or (is_continued and self._falls_back(end, header, after)):
+            if next_header is None or (is_continued and self._falls_back(end, header, next_header)):
                 return position
-            is_continued = after.base_offset == header.next_offset
-            position, header = end, after
+            is_continued = next_header.base_offset == header.next_offset
+            position, header = end, next_header
         return None

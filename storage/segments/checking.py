@@ -39,13 +39,17 @@ class CheckedSlice(LogSlice):
 
     __slots__ = ("_checked_ms",)
 
-    def __init__(self, found: LogSlice, checked_ms: int) -> None:
+    def __init__(self, log_slice: LogSlice, checked_ms: int) -> None:
         super().__init__(
-            found.file, found.position, found.size, found.base_offset, found.end_offset
+            log_slice.file,
+            log_slice.position,
+            log_slice.size,
+            log_slice.base_offset,
+            log_slice.end_offset,
         )
-        self.origin, self.epochs, self._checked_ms = found.origin, found.epochs, checked_ms
-        self.ends_segment, self.first_batch = found.ends_segment, found.first_batch
-        self.blocks = found.blocks
+        self.origin, self.epochs, self._checked_ms = log_slice.origin, log_slice.epochs, checked_ms
+        self.ends_segment, self.first_batch = log_slice.ends_segment, log_slice.first_batch
+        self.blocks = log_slice.blocks
 
     @property
     def is_fresh(self) -> bool:
@@ -64,15 +68,15 @@ def needs_check(records: object) -> bool:
 class SliceCheck:
     """The check of one slice. The methods raise DamagedBatch, and report the damage to the log."""
 
-    __slots__ = ("_end", "_found", "_offset", "began_ms", "checked_bytes", "piece_bytes")
+    __slots__ = ("_end", "_offset", "_slice", "began_ms", "checked_bytes", "piece_bytes")
 
-    def __init__(self, found: LogSlice, size: int | None = None) -> None:
+    def __init__(self, log_slice: LogSlice, size: int | None = None) -> None:
         """With `size`, only the batches that begin within so many bytes are checked."""
-        self.began_ms = _now_ms(found)
+        self.began_ms = _now_ms(log_slice)
         self.checked_bytes = 0
-        self._found = found
-        self._end = found.size if size is None else min(size, found.size)
-        self._offset = found.base_offset
+        self._slice = log_slice
+        self._end = log_slice.size if size is None else min(size, log_slice.size)
+        self._offset = log_slice.base_offset
         self.piece_bytes = self._end if self._end <= PIECE_BYTES else HEADER_SIZE
         """The size of the next piece. A large slice begins with its first header alone."""
 
@@ -82,13 +86,13 @@ class SliceCheck:
 
     def add(self, piece: Buffer) -> memoryview:
         """Check the next piece, and return its whole batches."""
-        found, start, view = self._found, self.checked_bytes, memoryview(piece)
-        end, self._offset = found.check(view, start, self._offset)
+        log_slice, start, view = self._slice, self.checked_bytes, memoryview(piece)
+        end, self._offset = log_slice.check(view, start, self._offset)
         if len(view) < self.piece_bytes:
-            if found.origin is not None:
-                found.origin.report(found.base_offset, found.end_offset)
+            if log_slice.origin is not None:
+                log_slice.origin.report(log_slice.base_offset, log_slice.end_offset)
             raise DamagedBatch(
-                f"{final_path(found.file.path)} is cut short at offset {self._offset}"
+                f"{final_path(log_slice.file.path)} is cut short at offset {self._offset}"
             )
         # A piece ends with a header. If batches have equal sizes, nothing else is read twice.
         size = min(PIECE_BYTES, self._end - end)
@@ -97,14 +101,14 @@ class SliceCheck:
         elif len(rest := view[end - start :]) >= HEADER_SIZE:
             batch_bytes = int.from_bytes(rest[8:LENGTH_OVERHEAD]) + LENGTH_OVERHEAD
             size = max(size // batch_bytes, 1) * batch_bytes
-        self.checked_bytes, self.piece_bytes = end, min(size + HEADER_SIZE, found.size - end)
+        self.checked_bytes, self.piece_bytes = end, min(size + HEADER_SIZE, log_slice.size - end)
         return view[: end - start]
 
     def _whole_blocks(self, start: int) -> int:
         """Return the size of a piece from `start` on that ends with a block, or at most 0 if there
         is none.
         """
-        position, blocks = self._found.position + start, self._found.blocks
+        position, blocks = self._slice.position + start, self._slice.blocks
         return 0 if blocks is None else blocks.floor(position + PIECE_BYTES).position - position
 
     def add_cached(self) -> memoryview | None:
@@ -115,9 +119,9 @@ class SliceCheck:
         """
         if self.piece_bytes > LOOP_BYTES_MAX:
             return None
-        file, piece = self._found.file, _scratch()[: self.piece_bytes]
+        file, piece = self._slice.file, _scratch()[: self.piece_bytes]
         try:
-            count = read_cached_into(file, piece, self._found.position + self.checked_bytes)
+            count = read_cached_into(file, piece, self._slice.position + self.checked_bytes)
         except OSError:
             return None  # the thread distinguishes bad sectors from a failed disk
         try:
@@ -133,40 +137,40 @@ class SliceCheck:
 
         Blocks, or raises NotCached inside `from_cache`.
         """
-        file, position = self._found.file, self._found.position + self.checked_bytes
+        file, position = self._slice.file, self._slice.position + self.checked_bytes
         self._check_file()
         return self.add(read_pages(file, self.piece_bytes, position))
 
     def _check_file(self) -> None:
         if not self.checked_bytes:
-            self._found.check_file()
+            self._slice.check_file()
 
     def load(self) -> None:
         """Check a piece in a thread, and ask the kernel for the following ones."""
-        found = self._found
+        log_slice = self._slice
         size = min(self._end - self.checked_bytes, _AHEAD_BYTES)
         with contextlib.suppress(OSError):
-            read_ahead(found.fileno(), found.position + self.checked_bytes, size)
+            read_ahead(log_slice.fileno(), log_slice.position + self.checked_bytes, size)
         self.add_read()
 
 
-def checked(found: LogSlice) -> CheckedSlice:
+def checked(log_slice: LogSlice) -> CheckedSlice:
     """Check a slice, with pauses. Raises DamagedBatch and OSError.
 
     Outside a `Work`, this raises TooLong instead of waiting for a thread.
     """
-    check = SliceCheck(found)
+    check = SliceCheck(log_slice)
     while not check.is_done:
         pause(FREE_STEPS)
         if check.add_cached() is None:
             if current_work() is None:
                 raise TooLong
             wait(asyncio.get_running_loop().run_in_executor(readers, check.load))
-    return CheckedSlice(found, check.began_ms)
+    return CheckedSlice(log_slice, check.began_ms)
 
 
-def _now_ms(found: LogSlice) -> int:
-    return 0 if found.origin is None else found.origin.clock.now_ms()
+def _now_ms(log_slice: LogSlice) -> int:
+    return 0 if log_slice.origin is None else log_slice.origin.clock.now_ms()
 
 
 @cache

@@ -1,14 +1,15 @@
-"""What a segment's file should hold: its content for the manifest, and its blocks.
+"""Computes and stores a segment's checksums: the digest for the manifest, and one for each block.
 
-Sums are computed only from checked batches in memory. `N.checksums` has the blocks of a segment
-that is larger than one. It is written in place with the indexes. If it is lost, torn or outdated,
-readers walk over the batches, and the next scrub writes it again.
+Checksums are computed only from checked batches in memory. `N.checksums` has the blocks of a
+segment that is larger than one block. It is written in place with the indexes. If it is lost, torn
+or outdated, readers walk over the batches, and the next scrub writes it again.
 """
 
 from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable
+from typing import NamedTuple
 
 from crc32c import crc32c
 
@@ -123,7 +124,7 @@ class Sums:
             self.end_block()
 
     def end_block(self) -> None:
-        """Make the end a boundary. Only then can a manifest with this content anchor the blocks."""
+        """End the current block, so that a manifest with this digest can verify all blocks."""
         self._block_end = self.size + BLOCK_BYTES
         if self.blocks is not None and self.blocks.last.position < self.size:
             self.blocks.add(
@@ -131,8 +132,22 @@ class Sums:
             )
 
 
+class _StoredContent(NamedTuple):
+    """A segment's content and end offset, from which its sums can be loaded."""
+
+    content: Content
+    end_offset: int
+
+
+class _SavedBlocks(NamedTuple):
+    """The blocks that were saved, and how many of them the file has."""
+
+    blocks: Blocks
+    block_count: int
+
+
 class Checksums:
-    """The sums of one segment. `save` runs in a worker thread, the rest in the log's thread."""
+    """The checksums of one segment. `save` runs in a worker thread, the rest on the event loop."""
 
     __slots__ = ("_base_offset", "_files", "_saved", "_stored", "_sums")
 
@@ -140,17 +155,16 @@ class Checksums:
         self._files = files
         self._base_offset = base_offset
         self._sums: Sums | None = None
-        self._stored: tuple[Content, int] | None = None
-        """The content and its end offset, for as long as `_sums` is not loaded."""
-        self._saved: tuple[Blocks, int] | None = None
-        """The blocks that were saved, and how many of them the file has."""
+        self._stored: _StoredContent | None = None
+        """It describes the segment for as long as `_sums` is not loaded."""
+        self._saved: _SavedBlocks | None = None
 
     @property
     def content(self) -> Content | None:
         """What the segment's file should hold, or None if that is unknown."""
         if (sums := self._sums) is not None:
             return sums.content
-        return None if (stored := self._stored) is None else stored[0]
+        return None if (stored := self._stored) is None else stored.content
 
     @property
     def sums(self) -> Sums | None:
@@ -164,7 +178,7 @@ class Checksums:
                 path = self._files.path_of(names.CHECKSUMS_SUFFIX)
                 offsets = self._base_offset, end_offset
                 blocks = load_blocks(self._files.vfs, path, *offsets, content.size, content.digest)
-                self._saved = blocks, len(blocks)
+                self._saved = _SavedBlocks(blocks, len(blocks))
             self._sums = Sums(content, blocks)
         return self._sums
 
@@ -180,7 +194,7 @@ class Checksums:
     def expect(self, content: Content | None, end_offset: int) -> None:
         """Use the content that a manifest records, even if the sums of the batches differ."""
         if content != self.content:
-            self._stored = None if content is None else (content, end_offset)
+            self._stored = None if content is None else _StoredContent(content, end_offset)
             self._sums = None
         self.end_block()
 
@@ -197,7 +211,7 @@ class Checksums:
         sums = self._sums
         if sums is None or sums.blocks is None or self._is_saved(sums):
             return
-        saved, data = (sums.blocks, len(sums.blocks)), sums.blocks.encode()
+        saved, data = _SavedBlocks(sums.blocks, len(sums.blocks)), sums.blocks.encode()
         path = self._files.path_of(names.CHECKSUMS_SUFFIX)
         try:
             with contextlib.closing(self._files.vfs.open(path, OpenMode.CREATE)) as file:
@@ -227,7 +241,7 @@ class Checksums:
         if sums is not None and sums.blocks is not None and self._is_saved(sums):
             end = sums.blocks.last
             if end.position == sums.size:
-                self._stored = sums.content, end.offset
+                self._stored = _StoredContent(sums.content, end.offset)
                 self._sums = self._saved = None
 
     def _is_saved(self, sums: Sums) -> bool:

@@ -1,7 +1,7 @@
-"""Keeps the bytes that a start cuts off a log, and those of a range that is given up.
+"""Saves in separate files the bytes that recovery cuts off a log, or that the operator gives up.
 
     TIMESTAMP-OFFSET.torn       what a crash left unfinished
-    TIMESTAMP-OFFSET.cut        anything else that a start cut off; it may hold acknowledged records
+    TIMESTAMP-OFFSET.cut        anything else that recovery cut off, maybe acknowledged records
     TIMESTAMP-OFFSET.given-up   a range that the operator gave up
     TIMESTAMP-OFFSET.replaced   a file that was not the segment that its name claimed
 
@@ -32,19 +32,22 @@ _NAME: Final = re.compile(rf"(\d+)-\d+(\{names.CUT_SUFFIX}|\{names.TORN_SUFFIX})
 
 @dataclass(frozen=True, slots=True)
 class CutFile:
+    """A .cut or .torn file with bytes that recovery has removed from a log."""
+
     path: str
     size: int
     timestamp_ms: int
     is_torn: bool
 
 
-def find_cut_files(vfs: Vfs, folder: str, found: Iterable[str]) -> list[CutFile]:
-    """Return the .cut and .torn files among the names `found`. Blocks."""
+def find_cut_files(vfs: Vfs, folder: str, file_names: Iterable[str]) -> list[CutFile]:
+    """Return the .cut and .torn files among `file_names`. Blocks."""
     files = []
-    for match in filter(None, map(_NAME.fullmatch, found)):
-        path = os.path.join(folder, match[0])
+    for match in filter(None, map(_NAME.fullmatch, file_names)):
+        path = os.path.join(folder, match.group())
         size = vfs.open(path, OpenMode.READ).size()
-        files.append(CutFile(path, size, int(match[1]), match[2] == names.TORN_SUFFIX))
+        timestamp_ms, suffix = match.groups()
+        files.append(CutFile(path, size, int(timestamp_ms), suffix == names.TORN_SUFFIX))
     return files
 
 
@@ -58,13 +61,13 @@ def copy_bytes(source: VfsFile, start: int, end: int, target: VfsFile) -> None:
 
 
 class Keeper:
-    """Keeps the bytes of one event. All methods block, and raise OSError."""
+    """Saves the bytes that one recovery or repair removes. All methods block, and raise OSError."""
 
-    def __init__(self, vfs: Vfs, folder: str, timestamp_ms: int, found: Iterable[str]) -> None:
+    def __init__(self, vfs: Vfs, folder: str, timestamp_ms: int, file_names: Iterable[str]) -> None:
         self._vfs = vfs
         self._folder = folder
-        self.files = find_cut_files(vfs, folder, found)
-        self._timestamp_ms = max([timestamp_ms, *(one.timestamp_ms + 1 for one in self.files)])
+        self.files = find_cut_files(vfs, folder, file_names)
+        self._timestamp_ms = max([timestamp_ms, *(file.timestamp_ms + 1 for file in self.files)])
 
     def copy(self, source: VfsFile, start: int, end: int, offset: int, suffix: str) -> None:
         """Copy bytes durably. `offset` is the record offset that was expected at `start`."""
@@ -90,9 +93,9 @@ class Keeper:
             return
         is_torn = suffix == names.TORN_SUFFIX
         self.files.append(CutFile(path, size, self._timestamp_ms, is_torn))
-        alike = [one for one in self.files if one.is_torn == is_torn]
-        newest = sorted({one.timestamp_ms for one in alike})[-EVENTS_MAX:]
-        for old in (one for one in alike if one.timestamp_ms not in newest):
+        same_kind = [file for file in self.files if file.is_torn == is_torn]
+        newest = sorted({file.timestamp_ms for file in same_kind})[-EVENTS_MAX:]
+        for old in (file for file in same_kind if file.timestamp_ms not in newest):
             logger.warning("removing %s: a log keeps %d such copies", old.path, EVENTS_MAX)
             self._vfs.unlink(old.path)
             self.files.remove(old)

@@ -23,7 +23,7 @@ DIGEST_MASK: Final = 0xFFFFFFFF
 
 
 def digest_of(header: BatchHeader) -> int:
-    """The share of one batch in a digest of headers."""
+    """Return the CRC of a batch's header fields, which is added to a digest of headers."""
     return crc32c(
         DIGEST_FIELDS.pack(header.base_offset, header.size, header.leader_epoch, header.crc)
     )
@@ -32,7 +32,7 @@ def digest_of(header: BatchHeader) -> int:
 class Content(NamedTuple):
     """Identifies the batches in the first `size` bytes of a segment.
 
-    A start compares the first and the last batch. Whoever reads all batches compares the digest.
+    Recovery compares the first and the last batch. A read of all batches compares the digest.
     """
 
     size: int = 0

@@ -12,8 +12,23 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Iterable
+from typing import NamedTuple
 
 from ottla.core.checks import check
+
+
+class EpochEntry(NamedTuple):
+    """A leader epoch, and the offset at which its records begin."""
+
+    leader_epoch: int
+    start_offset: int
+
+
+class EpochEnd(NamedTuple):
+    """A leader epoch, and the offset after its records (exclusive)."""
+
+    leader_epoch: int
+    end_offset: int
 
 
 class LeaderEpochCache:
@@ -22,8 +37,8 @@ class LeaderEpochCache:
     __slots__ = ("entries", "newest_epoch", "newest_offset")
 
     def __init__(self, entries: Iterable[tuple[int, int]] = ()) -> None:
-        self.entries: tuple[tuple[int, int], ...] = ()
-        """Pairs of leader epoch and start offset, oldest first. A thread may keep this value."""
+        self.entries: tuple[EpochEntry, ...] = ()
+        """The entries, oldest first. A thread may keep this value."""
         self.newest_epoch = self.newest_offset = -1
         """The values of the last entry, for appends to compare with. Both are -1 if there is no
         entry.
@@ -31,7 +46,7 @@ class LeaderEpochCache:
         for leader_epoch, start_offset in entries:
             self.assign(leader_epoch, start_offset)
 
-    def _set(self, entries: tuple[tuple[int, int], ...]) -> None:
+    def _set(self, entries: tuple[EpochEntry, ...]) -> None:
         self.entries = entries
         self.newest_epoch, self.newest_offset = entries[-1] if entries else (-1, -1)
 
@@ -54,7 +69,7 @@ class LeaderEpochCache:
             )
             if start_offset == newest_start:
                 self._set(self.entries[:-1])
-        self._set((*self.entries, (leader_epoch, start_offset)))
+        self._set((*self.entries, EpochEntry(leader_epoch, start_offset)))
 
     def correct(self, leader_epoch: int, base_offset: int, end_offset: int) -> None:
         """Note the epoch of a repaired batch. It lies between those of the intact neighbours."""
@@ -70,50 +85,52 @@ class LeaderEpochCache:
 
         Each becomes the lowest fitting epoch that differs by one bit, or else the previous epoch.
         """
-        wrong = [entry for entry in self.entries if entry[0] > leader_epoch_max]
-        self._set(self.entries[: len(self.entries) - len(wrong)])
-        for claimed, start_offset in wrong:
+        too_high = [entry for entry in self.entries if entry.leader_epoch > leader_epoch_max]
+        self._set(self.entries[: len(self.entries) - len(too_high)])
+        for claimed, start_offset in too_high:
             lowest = self.latest() or 0
-            near = (claimed ^ 1 << bit for bit in range(31))
-            fitting = (one for one in near if lowest <= one <= leader_epoch_max)
+            one_bit_off = (claimed ^ 1 << bit for bit in range(31))
+            fitting = (
+                candidate for candidate in one_bit_off if lowest <= candidate <= leader_epoch_max
+            )
             self.assign(min(fitting, default=lowest), start_offset)
 
     def latest(self) -> int | None:
         """Return the newest epoch, even if it has no records, or None if there is no entry."""
-        return self.entries[-1][0] if self.entries else None
+        return self.entries[-1].leader_epoch if self.entries else None
 
     def epoch_at(self, offset: int) -> int | None:
         """Return the epoch that `offset` belongs to, or None if it is below the first entry."""
         entries = self.entries
-        count = bisect_right(entries, offset, key=lambda entry: entry[1])
-        return entries[count - 1][0] if count else None
+        count = bisect_right(entries, offset, key=lambda entry: entry.start_offset)
+        return entries[count - 1].leader_epoch if count else None
 
-    def end_offset_for(self, leader_epoch: int, log_end_offset: int) -> tuple[int, int] | None:
+    def end_offset_for(self, leader_epoch: int, log_end_offset: int) -> EpochEnd | None:
         """Return (epoch, end offset) of the largest epoch at or below `leader_epoch`.
 
         The end offset is exclusive. If `leader_epoch` is below the first known epoch, this returns
         (`leader_epoch`, start of the first epoch). If it is above the newest known epoch, this
         returns None, since the log knows nothing about it.
         """
-        if not self.entries or leader_epoch < 0 or leader_epoch > self.entries[-1][0]:
+        if not self.entries or leader_epoch < 0 or leader_epoch > self.entries[-1].leader_epoch:
             return None
-        if leader_epoch == self.entries[-1][0]:
-            return leader_epoch, log_end_offset
+        if leader_epoch == self.entries[-1].leader_epoch:
+            return EpochEnd(leader_epoch, log_end_offset)
         floor: int | None = None
         for entry_epoch, start_offset in self.entries:
             if entry_epoch > leader_epoch:
-                return (leader_epoch if floor is None else floor), start_offset
+                return EpochEnd(leader_epoch if floor is None else floor, start_offset)
             floor = entry_epoch
         return None
 
     def truncate_to(self, offset: int) -> None:
         """Drop the entries that start at or above `offset`, which is the new log end."""
-        while self.entries and self.entries[-1][1] >= offset:
+        while self.entries and self.entries[-1].start_offset >= offset:
             self._set(self.entries[:-1])
 
     def forget_below(self, log_start_offset: int) -> None:
         """Drop the epochs that end at or below `log_start_offset`, but never the newest one."""
-        while len(self.entries) > 1 and self.entries[1][1] <= log_start_offset:
+        while len(self.entries) > 1 and self.entries[1].start_offset <= log_start_offset:
             self._set(self.entries[1:])
 
     def clear(self) -> None:

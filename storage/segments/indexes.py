@@ -20,6 +20,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Callable
 from operator import lt
 from struct import Struct
+from typing import NamedTuple, TypeAlias
 
 from ottla.core.errors import DecodeError
 from storage.segments.scan import read_pages
@@ -31,7 +32,23 @@ RELATIVE_OFFSET_MAX = 2**31 - 1
 
 _OFFSET_ENTRY = Struct(">ii")
 _TIME_ENTRY = Struct(">qi")
+_RawEntry: TypeAlias = tuple[int, int]
+"""The two fields of an entry as the file has them. The offset is relative."""
 _LITTLE_ENDIAN = sys.byteorder == "little"
+
+
+class OffsetEntry(NamedTuple):
+    """An entry of an offset index: the batch at `position` ends with `last_offset`."""
+
+    last_offset: int
+    position: int
+
+
+class TimeEntry(NamedTuple):
+    """The largest timestamp so far, and the last offset of the first batch that has it."""
+
+    timestamp: int
+    last_offset: int
 
 
 class OffsetIndex:
@@ -82,15 +99,15 @@ class OffsetIndex:
         self._offsets.append(last_offset - self.base_offset)
         self._positions.append(position)
 
-    def floor(self, offset: int) -> tuple[int, int] | None:
-        """Return (last offset, position) of the last entry at or below `offset`."""
+    def floor(self, offset: int) -> OffsetEntry | None:
+        """Return the last entry at or below `offset`."""
         return self._entry(bisect_right(self._offsets, offset - self.base_offset) - 1)
 
-    def floor_position(self, position: int) -> tuple[int, int] | None:
-        """Return (last offset, position) of the last entry at or before a file position."""
+    def floor_position(self, position: int) -> OffsetEntry | None:
+        """Return the last entry at or before a file position."""
         return self._entry(bisect_right(self._positions, position) - 1)
 
-    def between(self, offset: int, end_offset: int) -> list[tuple[int, int]]:
+    def between(self, offset: int, end_offset: int) -> list[OffsetEntry]:
         """Return the entries whose offset is in [`offset`, `end_offset`)."""
         first = bisect_left(self._offsets, offset - self.base_offset)
         end = min(bisect_left(self._offsets, end_offset - self.base_offset), self.count)
@@ -102,13 +119,13 @@ class OffsetIndex:
         del self._offsets[keep:]
         del self._positions[keep:]
 
-    def last(self) -> tuple[int, int] | None:
+    def last(self) -> OffsetEntry | None:
         return self._entry(len(self._positions) - 1)
 
-    def _entry(self, number: int) -> tuple[int, int] | None:
+    def _entry(self, number: int) -> OffsetEntry | None:
         if number < 0:
             return None
-        return self.base_offset + self._offsets[number], self._positions[number]
+        return OffsetEntry(self.base_offset + self._offsets[number], self._positions[number])
 
 
 class TimeIndex:
@@ -163,15 +180,15 @@ class TimeIndex:
         self._offsets.append(last_offset - self.base_offset)
         return True
 
-    def floor(self, timestamp: int) -> tuple[int, int] | None:
-        """Return (timestamp, last offset) of the last entry at or before `timestamp`."""
+    def floor(self, timestamp: int) -> TimeEntry | None:
+        """Return the last entry at or before `timestamp`."""
         return self._entry(bisect_right(self._timestamps, timestamp) - 1)
 
-    def floor_offset(self, offset: int) -> tuple[int, int] | None:
-        """Return (timestamp, last offset) of the last entry at or below `offset`."""
+    def floor_offset(self, offset: int) -> TimeEntry | None:
+        """Return the last entry at or below `offset`."""
         return self._entry(bisect_right(self._offsets, offset - self.base_offset) - 1)
 
-    def between(self, offset: int, end_offset: int) -> list[tuple[int, int]]:
+    def between(self, offset: int, end_offset: int) -> list[TimeEntry]:
         """Return the entries whose offset is in [`offset`, `end_offset`)."""
         first = bisect_left(self._offsets, offset - self.base_offset)
         end = min(bisect_left(self._offsets, end_offset - self.base_offset), self.count)
@@ -185,13 +202,13 @@ class TimeIndex:
         del self._offsets[keep:]
         del self._timestamps[keep:]
 
-    def last(self) -> tuple[int, int] | None:
+    def last(self) -> TimeEntry | None:
         return self._entry(len(self._offsets) - 1)
 
-    def _entry(self, number: int) -> tuple[int, int] | None:
+    def _entry(self, number: int) -> TimeEntry | None:
         if number < 0:
             return None
-        return self._timestamps[number], self.base_offset + self._offsets[number]
+        return TimeEntry(self._timestamps[number], self.base_offset + self._offsets[number])
 
 
 class StoredOffsetIndex:
@@ -204,17 +221,17 @@ class StoredOffsetIndex:
         self.base_offset = base_offset
         self.count = file.size() // OFFSET_ENTRY_SIZE
 
-    def floor(self, offset: int) -> tuple[int, int] | None:
+    def floor(self, offset: int) -> OffsetEntry | None:
         relative = offset - self.base_offset
         return self._entry(bisect_right(range(self.count), relative, key=self._offset) - 1)
 
-    def floor_position(self, position: int) -> tuple[int, int] | None:
+    def floor_position(self, position: int) -> OffsetEntry | None:
         return self._entry(bisect_right(range(self.count), position, key=self._position) - 1)
 
-    def last(self) -> tuple[int, int] | None:
+    def last(self) -> OffsetEntry | None:
         return self._entry(self.count - 1)
 
-    def between(self, offset: int, end_offset: int) -> list[tuple[int, int]]:
+    def between(self, offset: int, end_offset: int) -> list[OffsetEntry]:
         """Return the entries whose offset is in [`offset`, `end_offset`)."""
         first = bisect_left(range(self.count), offset - self.base_offset, key=self._offset)
         end = bisect_left(range(self.count), end_offset - self.base_offset, first, key=self._offset)
@@ -225,19 +242,21 @@ class StoredOffsetIndex:
         """Load the whole index into memory. Raises DecodeError if it is damaged."""
         return OffsetIndex.decode(read_pages(self._file, self._file.size(), 0), self.base_offset)
 
-    def _entry(self, number: int) -> tuple[int, int] | None:
+    def _entry(self, number: int) -> OffsetEntry | None:
         if number < 0:
             return None
         relative, position = self._read(number)
-        return self.base_offset + relative, position
+        return OffsetEntry(self.base_offset + relative, position)
 
     def _offset(self, number: int) -> int:
-        return self._read(number)[0]
+        relative, _ = self._read(number)
+        return relative
 
     def _position(self, number: int) -> int:
-        return self._read(number)[1]
+        _, position = self._read(number)
+        return position
 
-    def _read(self, number: int) -> tuple[int, int]:
+    def _read(self, number: int) -> _RawEntry:
         return _read_entry(self._file, _OFFSET_ENTRY, number)
 
 
@@ -251,17 +270,17 @@ class StoredTimeIndex:
         self.base_offset = base_offset
         self.count = file.size() // TIME_ENTRY_SIZE
 
-    def floor(self, timestamp: int) -> tuple[int, int] | None:
+    def floor(self, timestamp: int) -> TimeEntry | None:
         return self._entry(bisect_right(range(self.count), timestamp, key=self._timestamp) - 1)
 
-    def floor_offset(self, offset: int) -> tuple[int, int] | None:
+    def floor_offset(self, offset: int) -> TimeEntry | None:
         relative = offset - self.base_offset
         return self._entry(bisect_right(range(self.count), relative, key=self._offset) - 1)
 
-    def last(self) -> tuple[int, int] | None:
+    def last(self) -> TimeEntry | None:
         return self._entry(self.count - 1)
 
-    def between(self, offset: int, end_offset: int) -> list[tuple[int, int]]:
+    def between(self, offset: int, end_offset: int) -> list[TimeEntry]:
         """Return the entries whose offset is in [`offset`, `end_offset`)."""
         first = bisect_left(range(self.count), offset - self.base_offset, key=self._offset)
         end = bisect_left(range(self.count), end_offset - self.base_offset, first, key=self._offset)
@@ -272,19 +291,21 @@ class StoredTimeIndex:
         """Load the whole index into memory. Raises DecodeError if it is damaged."""
         return TimeIndex.decode(read_pages(self._file, self._file.size(), 0), self.base_offset)
 
-    def _entry(self, number: int) -> tuple[int, int] | None:
+    def _entry(self, number: int) -> TimeEntry | None:
         if number < 0:
             return None
         timestamp, relative = self._read(number)
-        return timestamp, self.base_offset + relative
+        return TimeEntry(timestamp, self.base_offset + relative)
 
     def _timestamp(self, number: int) -> int:
-        return self._read(number)[0]
+        timestamp, _ = self._read(number)
+        return timestamp
 
     def _offset(self, number: int) -> int:
-        return self._read(number)[1]
+        _, relative = self._read(number)
+        return relative
 
-    def _read(self, number: int) -> tuple[int, int]:
+    def _read(self, number: int) -> _RawEntry:
         return _read_entry(self._file, _TIME_ENTRY, number)
 
 
@@ -309,7 +330,7 @@ def save_entries(
     return saved_count + len(data) // entry_size
 
 
-def _read_entry(file: VfsFile, entry: Struct, number: int) -> tuple[int, int]:
+def _read_entry(file: VfsFile, entry: Struct, number: int) -> _RawEntry:
     data = read_pages(file, entry.size, number * entry.size)
     if len(data) < entry.size:
         raise DecodeError(f"{file.path} ends before its entry number {number}")

@@ -20,8 +20,9 @@ from ottla.record.batch import HEADER_SIZE, BatchHeader
 from storage import names
 from storage.segments.checked_batches import CHUNK_BYTES, Batches, Damage
 from storage.segments.entries import NO_BATCHES
+from storage.segments.indexes import OffsetEntry, TimeEntry
 from storage.segments.locating import start_at, walk_from, wrong_index
-from storage.segments.scan import NEAR_WINDOW
+from storage.segments.scan import NEAR_WINDOW, LocatedHeader
 from storage.segments.segment import Segment
 from storage.vfs import VfsFile, waiting_for_disk
 
@@ -30,18 +31,18 @@ logger = logging.getLogger(__name__)
 
 @dataclass(slots=True)
 class Walked:
-    """The intact batches from the last entry of an offset index on. Later checks of a start use
+    """The intact batches from the last entry of an offset index on. Later checks of recovery use
     them instead of reading them again."""
 
     first: BatchHeader | None = None
     last: BatchHeader | None = None
-    newest: tuple[int, int] | None = None
+    newest: TimeEntry | None = None
     """The largest timestamp, and the last offset of the first batch that has it."""
 
     def add(self, header: BatchHeader) -> None:
         self.first, self.last = self.first or header, header
-        if header.max_timestamp > (self.newest[0] if self.newest else -1):
-            self.newest = header.max_timestamp, header.last_offset
+        if header.max_timestamp > (self.newest.timestamp if self.newest else -1):
+            self.newest = TimeEntry(header.max_timestamp, header.last_offset)
 
 
 @waiting_for_disk()
@@ -53,7 +54,7 @@ def rebuild_indexes(segment: Segment, index_interval_bytes: int) -> None:
 
 
 def index_anew(segment: Segment, batches: Batches, index_interval_bytes: int) -> Segment:
-    """Return a twin of `segment` with new indexes. This changes nothing, and runs in any thread."""
+    """Return a copy of `segment` with new indexes. This changes nothing, and runs in any thread."""
     built = segment.empty_twin()
     built.checksums.expect(NO_BATCHES, built.base_offset)
     for position, item in batches.walk(resolves=True):
@@ -92,7 +93,7 @@ def check_index_files(segment: Segment, reopen: Callable[[VfsFile], VfsFile]) ->
     if is_final:
         last_time = segment.indexes.times.last()
         _check_last_entries(segment, segment.indexes.offsets.last(), last_time)
-        if (last_time or (-1,))[0] != segment.max_timestamp:
+        if (last_time.timestamp if last_time else -1) != segment.max_timestamp:
             raise wrong_index(segment, segment.next_offset)
 
 
@@ -124,7 +125,7 @@ def resume_indexes(segment: Segment, size: int, index_point: int) -> Walked:
     try:
         offset_index, time_index = segment.indexes.load()
         last = offset_index.floor(index_point - 1)
-        start = 0 if last is None else last[1]
+        start = 0 if last is None else last.position
         for position, header in _walk_unnoted(segment, last, size):
             walked.add(header)
             segment.size, segment.next_offset = position + header.size, header.next_offset
@@ -169,18 +170,18 @@ def adopt_indexes(segment: Segment, index_interval_bytes: int) -> None:
 
 
 def _walk_unnoted(
-    segment: Segment, entry: tuple[int, int] | None, size: int
-) -> Iterator[tuple[int, BatchHeader]]:
+    segment: Segment, entry: OffsetEntry | None, size: int
+) -> Iterator[LocatedHeader]:
     """Walk over the batches from an offset index entry on. Raises Suspicion at damage."""
     batches = Batches(segment.file, size, segment.base_offset, None, window_bytes=NEAR_WINDOW)
     start = start_at(segment, batches, entry)
     if start is None:
         raise DecodeError(f"the offset index of {segment.path}.log points elsewhere")
-    return cast("Iterator[tuple[int, BatchHeader]]", batches.walk(*start, is_quick=True))
+    return cast("Iterator[LocatedHeader]", batches.walk(*start, is_quick=True))
 
 
 def _adopt_max_timestamp(
-    segment: Segment, last_entry: tuple[int, int] | None, walked_newest: tuple[int, int] | None
+    segment: Segment, last_entry: TimeEntry | None, walked_newest: TimeEntry | None
 ) -> None:
     # If the index was saved on sealing or closing, its last entry has the largest timestamp.
     segment.max_timestamp, segment.max_timestamp_offset = last_entry or (-1, segment.base_offset)
@@ -193,13 +194,14 @@ def _adopt_max_timestamp(
 
 
 def _is_newest_right(segment: Segment, *, is_quick: bool) -> bool:
-    timestamp, at = segment.newest
-    for offset in {at, segment.next_offset - 1}:
+    timestamp, newest_offset = segment.newest
+    for offset in {newest_offset, segment.next_offset - 1}:
         for _, item in walk_from(segment, offset, is_quick=is_quick):
             if not isinstance(item, Damage):
-                is_named = timestamp >= 0 and offset == at < item.next_offset
+                is_named = timestamp >= 0 and offset == newest_offset < item.next_offset
                 if item.max_timestamp > timestamp or (
-                    is_named and (item.max_timestamp, item.last_offset) != (timestamp, at)
+                    is_named
+                    and (item.max_timestamp, item.last_offset) != (timestamp, newest_offset)
                 ):
                     return False
             if item.next_offset > offset:
@@ -208,7 +210,7 @@ def _is_newest_right(segment: Segment, *, is_quick: bool) -> bool:
 
 
 def _check_last_entries(
-    segment: Segment, last: tuple[int, int] | None, last_time: tuple[int, int] | None
+    segment: Segment, last: OffsetEntry | None, last_time: TimeEntry | None
 ) -> None:
     if last is not None:
         offset, position = last

@@ -10,18 +10,36 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable
 from itertools import islice
+from typing import NamedTuple
 
 from ottla.core.errors import DecodeError
 from ottla.record.batch import HEADER_SIZE, MAGIC, BatchHeader
 from storage.segments.checked_batches import Batches, Damage, KnownDamage, Suspicion, Walk
-from storage.segments.scan import FAR_WINDOW, NEAR_WINDOW
+from storage.segments.indexes import OffsetEntry
+from storage.segments.scan import FAR_WINDOW, NEAR_WINDOW, LocatedHeader
 from storage.segments.segment import Segment
 
 _STEPS_BACK_MAX = 256
 _LOOK_UP_BATCHES_MAX = 2_000
 
 
-def locate(segment: Segment, offset: int) -> tuple[int, BatchHeader]:
+class BatchBoundary(NamedTuple):
+    """A byte position between two batches of a segment, and the offset that belongs to it."""
+
+    position: int
+    offset: int
+
+
+class TimeFloor(NamedTuple):
+    """Where a search by timestamp begins in a segment."""
+
+    start_offset: int
+    """The offset at which the walk begins: one index entry before `entry_offset`."""
+    entry_offset: int
+    """No result lies before the batch of this offset, if its index entry is right."""
+
+
+def locate(segment: Segment, offset: int) -> LocatedHeader:
     """Return (position, header) of the first batch that ends above `offset`.
 
     The batch contains `offset`, unless compaction removed that record. Its offsets, size and
@@ -35,45 +53,46 @@ def locate(segment: Segment, offset: int) -> tuple[int, BatchHeader]:
     raise DecodeError(f"offset {offset} is not in {segment.path}.log")
 
 
-def boundary_before(segment: Segment, limit: int) -> tuple[int, int]:
-    """Return (position, base offset) of the batch with the byte `limit`, or of the end.
+def boundary_before(segment: Segment, limit: int) -> BatchBoundary:
+    """Return the start of the batch that contains the byte `limit`, or the segment's end.
 
     Raises Suspicion.
     """
     for position, header in _look_up(segment, segment.indexes.offsets.floor_position, limit):
         if position + header.size > limit:
-            return position, header.base_offset
-    return segment.size, segment.next_offset
+            return BatchBoundary(position, header.base_offset)
+    return BatchBoundary(segment.size, segment.next_offset)
 
 
-def boundary_at(segment: Segment, offset: int) -> tuple[int, int]:
-    """Return (position, end offset) after the batches and ranges wholly below `offset`."""
+def boundary_at(segment: Segment, offset: int) -> BatchBoundary:
+    """Return the boundary after the batches and ranges wholly below `offset`."""
     end, end_offset = 0, segment.base_offset
     for position, item in walk_from(segment, offset - 1, is_quick=True):
         if item.next_offset > offset:
-            return position, item.base_offset if isinstance(item, Damage) else end_offset
+            return BatchBoundary(
+                position, item.base_offset if isinstance(item, Damage) else end_offset
+            )
         end, end_offset = position + item.size, item.next_offset
         if end_offset == offset:  # the batches after this point may be damaged
             break
-    return end, end_offset
+    return BatchBoundary(end, end_offset)
 
 
-def time_floor(segment: Segment, timestamp: int | None, end_offset: int) -> tuple[int, int]:
-    """Return two offsets for a search of `timestamp`, or of the largest timestamp below
-    `end_offset`.
+def time_floor(segment: Segment, timestamp: int | None, end_offset: int) -> TimeFloor:
+    """Return where a search for `timestamp` begins. With None, the search is for the largest
+    timestamp below `end_offset`.
 
-    No result lies before the batch of the second offset, if its index entry is right. A batch
-    cannot prove that, so the search begins at the first offset, one entry earlier. Raises
-    Suspicion.
+    A batch cannot prove that its index entry is right, so the search begins one entry earlier.
+    Raises Suspicion.
     """
     index = segment.indexes.times
     try:
         entry = index.floor_offset(end_offset - 1) if timestamp is None else index.floor(timestamp)
-        before = index.floor(entry[0] - 1) if entry else None
+        before = index.floor(entry.timestamp - 1) if entry else None
     except DecodeError:
         raise wrong_index(segment, 0) from None
     if entry is None:
-        return segment.base_offset, segment.base_offset
+        return TimeFloor(segment.base_offset, segment.base_offset)
     entry_timestamp, entry_offset = entry
     with contextlib.suppress(KnownDamage):
         if not segment.base_offset <= entry_offset < segment.next_offset:
@@ -81,8 +100,8 @@ def time_floor(segment: Segment, timestamp: int | None, end_offset: int) -> tupl
         _, header = locate(segment, entry_offset)
         if header.max_timestamp != entry_timestamp:
             raise wrong_index(segment, entry_offset)
-    previous_offset = before[1] if before else 0
-    return max(segment.base_offset, min(previous_offset, entry_offset)), entry_offset
+    previous_offset = before.last_offset if before else 0
+    return TimeFloor(max(segment.base_offset, min(previous_offset, entry_offset)), entry_offset)
 
 
 def walk_from(segment: Segment, offset: int, *, is_quick: bool = False) -> Walk:
@@ -107,33 +126,34 @@ def load_first_timestamp(segment: Segment) -> int | None:
     return segment.first_timestamp
 
 
-def start_for(segment: Segment, batches: Batches, offset: int) -> tuple[int, int]:
-    """Return (position, offset) of a boundary at or below `offset`, whatever is damaged."""
+def start_for(segment: Segment, batches: Batches, offset: int) -> BatchBoundary:
+    """Return a boundary at or below `offset`, whatever is damaged."""
     with contextlib.suppress(DecodeError):
         for _ in range(_STEPS_BACK_MAX if offset > segment.base_offset else 0):
             entry = segment.indexes.offsets.floor(offset)
             if (start := start_at(segment, batches, entry)) is not None:
                 return start
-            offset = entry[0] - 1 if entry else -1
-    return 0, segment.base_offset
+            offset = entry.last_offset - 1 if entry else -1
+    return BatchBoundary(0, segment.base_offset)
 
 
-def start_at(
-    segment: Segment, batches: Batches, entry: tuple[int, int] | None
-) -> tuple[int, int] | None:
-    """Return (position, offset) for an offset index entry, or None if its batch contradicts it."""
+def start_at(segment: Segment, batches: Batches, entry: OffsetEntry | None) -> BatchBoundary | None:
+    """Return the start of an index entry's batch, or None if the batch contradicts the entry."""
     if entry is None:
-        return 0, segment.base_offset
+        return BatchBoundary(0, segment.base_offset)
     for damage in batches.known:
-        if damage.position <= entry[1] and damage.base_offset <= entry[0] < damage.end_offset:
-            return damage.position, damage.base_offset
-    header = batches.fields_at(entry[1])
-    if header is None or header.magic != MAGIC or header.last_offset != entry[0]:
+        if (
+            damage.position <= entry.position
+            and damage.base_offset <= entry.last_offset < damage.end_offset
+        ):
+            return BatchBoundary(damage.position, damage.base_offset)
+    header = batches.fields_at(entry.position)
+    if header is None or header.magic != MAGIC or header.last_offset != entry.last_offset:
         return None
-    return entry[1], header.base_offset
+    return BatchBoundary(entry.position, header.base_offset)
 
 
-def _look_up(segment: Segment, floor: Callable[[int], tuple[int, int] | None], key: int) -> Walk:
+def _look_up(segment: Segment, floor: Callable[[int], OffsetEntry | None], key: int) -> Walk:
     """Walk briefly from the index entry `floor(key)` on. Raises Suspicion."""
     batches, entry, start = segment.batches(NEAR_WINDOW), None, None
     with contextlib.suppress(DecodeError):
@@ -145,7 +165,7 @@ def _look_up(segment: Segment, floor: Callable[[int], tuple[int, int] | None], k
         yield from islice(walk, _LOOK_UP_BATCHES_MAX + interval // HEADER_SIZE)
         if next(walk, None) is None:
             return
-    raise wrong_index(segment, entry[0] if entry else 0)
+    raise wrong_index(segment, entry.last_offset if entry else 0)
 
 
 def wrong_index(segment: Segment, offset: int) -> Suspicion:

@@ -34,7 +34,7 @@ class OpenSegments:
         return len(self._closers) > self.count_max
 
     def add(self, path: str, close: Callable[[], bool]) -> None:
-        """Note a segment, in any thread. `close` returns False if its files must stay open."""
+        """Add an open segment, in any thread. `close` returns False if its files must stay open."""
         with self._lock:
             self._closers[path] = close
             self._closers.move_to_end(path)

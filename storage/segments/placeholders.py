@@ -1,4 +1,4 @@
-"""Batches without records that stand for offsets whose records a replica lacks. Pure."""
+"""Builds the empty batches that fill the offsets whose records a replica lacks. Pure."""
 
 from __future__ import annotations
 

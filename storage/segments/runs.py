@@ -1,6 +1,6 @@
-"""Finds what a log must know of many checked batches, without an object for each. Pure.
+"""Scans many verified batches at once for a follower's append, without an object for each. Pure.
 
-A *run* is whole batches of one leader epoch whose bytes a checksum has proved. One pass over their
+A *run* is whole batches of one leader epoch whose bytes a checksum has checked. One pass over their
 headers finds the few that matter: those for the sparse indexes, the last ones of each producer, and
 the first batch and the marker of each transaction. So a copy derives its indexes and producers from
 the same bytes that it writes, and they are right after every append. A crash or a new leader finds
@@ -41,6 +41,8 @@ largest timestamp of the run so far, and the last offset of that timestamp's bat
 
 @dataclass(frozen=True, slots=True)
 class Run:
+    """Consecutive batches of one leader epoch, with the positions of those that need work."""
+
     batches: memoryview
     count: int
     marks: list[Mark]
@@ -56,49 +58,52 @@ class Run:
         return read_header(self.batches, position)
 
 
-def read_run(data: memoryview, size_max: int, gap: int, kept: int) -> Run:
+def read_run(data: memoryview, size_max: int, gap: int, batches_kept: int) -> Run:
     """Return the run at the start of `data`: its first batch, and more up to `size_max` bytes.
 
-    A batch is marked if it begins more than `gap` bytes after the last marked one. The last `kept`
-    batches of a producer matter. Raises DecodeError if the first batch or a header is incomplete.
+    A batch is marked if it begins more than `gap` bytes after the last marked one. The last
+    `batches_kept` batches of each producer determine its state. Raises DecodeError if the first
+    batch or a header is incomplete.
     """
     first = read_header(data)
     if first.size > len(data):
         raise DecodeError("a batch is incomplete")
     size_max = min(max(size_max, first.size), len(data))
     try:
-        return _read_run(data, size_max, first.leader_epoch, gap, kept)
+        return _read_run(data, size_max, first.leader_epoch, gap, batches_kept)
     except struct_error:
         raise DecodeError("a batch has an incomplete header") from None
 
 
-def _read_run(data: memoryview, size_max: int, run_epoch: int, gap: int, kept: int) -> Run:
+def _read_run(data: memoryview, size_max: int, run_epoch: int, gap: int, batches_kept: int) -> Run:
     unpack = _FIELDS.unpack_from
     by_producer: defaultdict[int, list[int]] = defaultdict(list)
     transactions = _Transactions()
     marks: list[Mark] = []
-    newest, newest_position = -1, 0
+    max_timestamp, max_timestamp_position = -1, 0
     position, last, mark_after = 0, 0, gap
     while position < size_max:
         length, leader_epoch, attributes, timestamp, producer_id = unpack(data, position)
         end = position + length + LENGTH_OVERHEAD
         if end > size_max or leader_epoch != run_epoch:
             break
-        if timestamp > newest:
-            newest, newest_position = timestamp, position
+        if timestamp > max_timestamp:
+            max_timestamp, max_timestamp_position = timestamp, position
         if not attributes & _OF_TRANSACTIONS or transactions.note(
             position, producer_id, attributes
         ):
             by_producer[producer_id].append(position)
         if position > mark_after:
-            marks.append(_mark(data, position, end, newest, newest_position))
+            marks.append(_mark(data, position, end, max_timestamp, max_timestamp_position))
             mark_after = position + gap
         last, position = position, end
     if mark_after != last + gap or not marks:
-        marks.append(_mark(data, last, position, newest, newest_position))
+        marks.append(_mark(data, last, position, max_timestamp, max_timestamp_position))
     count = transactions.marker_count + sum(map(len, by_producer.values()))
-    last_ones = (at for key, found in by_producer.items() if key >= 0 for at in found[-kept:])
-    positions = {*last_ones, *transactions.ends, *transactions.recent}
+    latest_positions = (
+        at for key, found in by_producer.items() if key >= 0 for at in found[-batches_kept:]
+    )
+    positions = {*latest_positions, *transactions.ends, *transactions.recent}
     return Run(data[:position], count, marks, sorted(positions))
 
 

@@ -17,7 +17,7 @@ import contextlib
 from bisect import bisect_left
 from collections.abc import Iterator
 from struct import Struct
-from typing import Final
+from typing import Final, TypeAlias
 
 from crc32c import crc32c
 
@@ -29,6 +29,10 @@ _FIELDS: Final = Struct(">II")
 _ENTRY: Final = Struct(">III")
 _TRAILER: Final = Struct(">Iq")
 _CHUNK_BYTES: Final = 4096 * _ENTRY.size
+
+
+SavedEntry: TypeAlias = tuple[int, int, int]
+"""The position of a batch, its relative base offset, and the check."""
 
 
 class OffsetsWriter:
@@ -75,8 +79,8 @@ class SavedOffsets:
         self._vfs = vfs
         self._path = path
         self._batches = batches
-        self._entries: Iterator[tuple[int, ...]] | None = None
-        self._entry: tuple[int, ...] | None = None
+        self._entries: Iterator[SavedEntry] | None = None
+        self._entry: SavedEntry | None = None
         self._next_offset = batches.base_offset
 
     def offset_of(self, position: int, header: BatchHeader) -> int:
@@ -86,23 +90,34 @@ class SavedOffsets:
             self._entry = next(self._entries, None)
             if position:  # the end of the batch before is unknown
                 self._next_offset = header.base_offset
-        while self._entry is not None and self._entry[0] < position:
-            self._entry = next(self._entries, None)
         offset, count = header.base_offset, header.last_offset_delta + 1
-        if self._entry is not None and self._entry[0] == position:
-            _, relative, check = self._entry
+        if (entry := self._entry_at(position, self._entries)) is not None:
+            _, relative, check = entry
             saved = self._batches.base_offset + relative
             if saved != offset and crc32c(_FIELDS.pack(position, relative), header.crc) == check:
-                after = self._batches.fields_at(position + header.size)
+                next_header = self._batches.fields_at(position + header.size)
                 end = saved + count
-                fits = end <= after.base_offset if after else end == self._batches.end_offset
+                fits = (
+                    end <= next_header.base_offset
+                    if next_header
+                    else end == self._batches.end_offset
+                )
                 if fits and saved >= self._next_offset:
                     offset = saved
         self._next_offset = offset + count
         return offset
 
+    def _entry_at(self, position: int, entries: Iterator[SavedEntry]) -> SavedEntry | None:
+        """Skip the entries before `position`, and return the entry at it, if there is one."""
+        while self._entry is not None:
+            entry_position, _, _ = self._entry
+            if entry_position >= position:
+                return self._entry if entry_position == position else None
+            self._entry = next(entries, None)
+        return None
 
-def read_entries(vfs: Vfs, path: str, batches: Batches, position: int) -> Iterator[tuple[int, ...]]:
+
+def read_entries(vfs: Vfs, path: str, batches: Batches, position: int) -> Iterator[SavedEntry]:
     """Yield the file's entries from the segment's byte `position` on.
 
     This is not a method, because the reference cycle would keep the files open after the walk.

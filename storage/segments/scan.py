@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 from collections.abc import Iterator
 from struct import Struct
+from typing import TypeAlias
 
 from ottla.core.errors import DecodeError
 from ottla.record.batch import HEADER_SIZE, LENGTH_OVERHEAD, BatchHeader, read_header
@@ -18,6 +19,10 @@ UNREADABLE_PAGES_MAX = 16
 _PAGE_BYTES = 4096
 _LENGTH = Struct(">8xI")
 _UNREADABLE = b"\xa5"  # not zero, which may be the right content
+
+
+LocatedHeader: TypeAlias = tuple[int, BatchHeader]
+"""The byte position of a batch in its file, and its header."""
 
 
 def read_pages(file: VfsFile, size: int, position: int) -> bytes:
@@ -44,7 +49,7 @@ def read_pages(file: VfsFile, size: int, position: int) -> bytes:
 
 def walk_headers(
     file: VfsFile, position: int, end: int, window_size: int = FAR_WINDOW
-) -> Iterator[tuple[int, BatchHeader]]:
+) -> Iterator[LocatedHeader]:
     """Yield (position, header) of each batch from `position` up to `end`, without a CRC check.
 
     Raises DecodeError where no batch begins, or where a batch reaches beyond `end`.
@@ -64,9 +69,10 @@ def walk_headers(
 
 
 def last_header(batches: memoryview) -> BatchHeader:
-    """The header of the last of one or more whole batches."""
+    """Return the header of the last batch. `batches` must hold one or more whole batches."""
     position = last = 0
     while position < len(batches):
         last = position
-        position += _LENGTH.unpack_from(batches, position)[0] + LENGTH_OVERHEAD
+        (length,) = _LENGTH.unpack_from(batches, position)
+        position += length + LENGTH_OVERHEAD
     return read_header(batches, last)

@@ -13,7 +13,7 @@ from collections import OrderedDict
 from collections.abc import Hashable, Iterable, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final, NamedTuple
 
 from ottla.core.errors import DecodeError
 from ottla.record.batch import HEADER_SIZE, BatchHeader
@@ -23,7 +23,9 @@ from storage.lookups import computed
 from storage.process.slicing import SLICED, Pace
 from storage.process.threads import unpacked
 from storage.segments.checked_batches import Batches, Damage, KnownDamage, Walk
+from storage.segments.indexes import TimeEntry
 from storage.segments.locating import (
+    BatchBoundary,
     boundary_before,
     load_first_timestamp,
     locate,
@@ -31,12 +33,18 @@ from storage.segments.locating import (
     time_floor,
 )
 from storage.segments.scan import NEAR_WINDOW
-from storage.segments.segment import Segment
+from storage.segments.segment import Segment, SliceEnd
 from storage.segments.slices import LogSlice
 from storage.segments.transaction_index import AbortedTransaction
 
-Found: TypeAlias = tuple[int, int, int]
-"""The timestamp, offset and leader epoch of a record."""
+
+class Found(NamedTuple):
+    """The record that a search by timestamp has found."""
+
+    timestamp: int
+    offset: int
+    leader_epoch: int
+
 
 REMEMBERED_MAX: Final = 4_096
 _UNUSED_SHARE: Final = 16
@@ -60,34 +68,38 @@ def find_slice(
         start, header = locate(segment, offset)
         base_offset = header.base_offset
     limit = start + max_bytes
-    end, upper = segment.size, segment.next_offset
+    end, slice_end_offset = segment.size, segment.next_offset
     for damage in reversed(segment.damage):
         if damage.base_offset > offset:
-            end, upper = damage.position, damage.base_offset
+            end, slice_end_offset = damage.position, damage.base_offset
     if end > limit:
-        end, upper = _block_end(segment, limit, max_bytes) or boundary_before(segment, limit)
-        segment.last_slice_end = upper, end, segment.changes
-    if end_offset < upper:
-        end, upper = locate(segment, end_offset)[0], end_offset
+        end, slice_end_offset = _block_end(segment, limit, max_bytes) or boundary_before(
+            segment, limit
+        )
+        segment.last_slice_end = SliceEnd(slice_end_offset, end, segment.changes)
+    if end_offset < slice_end_offset:
+        end, _ = locate(segment, end_offset)
+        slice_end_offset = end_offset
     if end <= start:
         start, header = locate(segment, offset)
         if not at_least_one or header.next_offset > end_offset:
             return None
-        end, upper = start + header.size, header.next_offset
-    found = LogSlice(segment.file, start, end - start, base_offset, upper)
-    found.ends_segment = upper == segment.next_offset
+        end, slice_end_offset = start + header.size, header.next_offset
+    found = LogSlice(segment.file, start, end - start, base_offset, slice_end_offset)
+    found.ends_segment = slice_end_offset == segment.next_offset
     return found
 
 
-def _block_end(segment: Segment, limit: int, max_bytes: int) -> tuple[int, int] | None:
-    """Return (position, offset) of the end of a block shortly before the byte `limit`, or None.
+def _block_end(segment: Segment, limit: int, max_bytes: int) -> BatchBoundary | None:
+    """Return the end of a block shortly before the byte `limit`, or None.
 
     A slice that ends there needs no index, and neither that slice nor the next needs a walk.
     """
     if (blocks := segment.checksums.loaded_blocks) is None or segment.damage:
         return None
     position, offset, _, _ = blocks.floor(limit)
-    return (position, offset) if limit - position < max_bytes // _UNUSED_SHARE else None
+    is_near = limit - position < max_bytes // _UNUSED_SHARE
+    return BatchBoundary(position, offset) if is_near else None
 
 
 def find_timestamp(
@@ -124,7 +136,7 @@ def find_timestamp(
             partial(span.first_record, timestamp, log_start_offset),
         )
         if found is not None:
-            return found if found[1] < end_offset else None
+            return found if found.offset < end_offset else None
     return None
 
 
@@ -142,28 +154,29 @@ def find_max_timestamp(
     Only offsets below `end_offset` count, in whole segments from the log start on. Returns None if
     there is no such record.
     """
-    best: tuple[int, int, Segment] | None = None
+    max_timestamp = -1
+    best: tuple[TimeEntry, Segment] | None = None
     for segment in segments:
         if segment.base_offset >= end_offset:
             break
         if segment.next_offset <= log_start_offset or not segment.size:
             continue
-        found = (segment.max_timestamp, segment.max_timestamp_offset)
+        found = segment.newest
         if is_exact and segment.has_unindexed_damage and segment.damage:
             raise KnownDamage(segment.damage[-1])
-        if found[1] >= end_offset:
+        if found.last_offset >= end_offset:
             first, lowest = time_floor(segment, None, end_offset)
             span = _Span.of_segment(segment, first, lowest, end_offset, is_exact)
             found = computed(span.key, span.max_timestamp)
-        if found[0] >= 0 and (best is None or found[0] > best[0]):
-            best = (*found, segment)
+        if found.timestamp > max_timestamp:
+            max_timestamp, best = found.timestamp, (found, segment)
     if best is None:
         return None
-    timestamp, last_offset, segment = best
+    (timestamp, last_offset), segment = best
     _, header = locate(segment, last_offset)
     found_record = find_timestamp([segment], timestamp, 0, header.next_offset, is_exact=is_exact)
     # Compaction may have removed the record, but the batch header still has its timestamp.
-    return found_record or (timestamp, header.last_offset, header.leader_epoch)
+    return found_record or Found(timestamp, header.last_offset, header.leader_epoch)
 
 
 def find_timestamp_in(batches: LogSlice, timestamp: int, first_offset: int) -> Found | None:
@@ -182,7 +195,7 @@ def find_max_timestamp_in(batches: LogSlice, first_offset: int) -> Found | None:
     timestamp, last_offset = computed(span.key, span.max_timestamp)
     if timestamp < 0:
         return None
-    return find_timestamp_in(batches, timestamp, first_offset) or (timestamp, last_offset, -1)
+    return find_timestamp_in(batches, timestamp, first_offset) or Found(timestamp, last_offset, -1)
 
 
 def find_aborted(
@@ -227,7 +240,7 @@ class _Span:
 
     name: Hashable
     batches: Batches
-    start: tuple[int, int]
+    start: BatchBoundary
     """The position and the offset of the first batch."""
     end_offset: int
     lowest: int = 0
@@ -240,9 +253,9 @@ class _Span:
     ) -> _Span:
         try:
             position, header = locate(segment, offset)
-            start = position, header.base_offset
+            start = BatchBoundary(position, header.base_offset)
         except KnownDamage as known:
-            start = known.damage.position, known.damage.base_offset
+            start = BatchBoundary(known.damage.position, known.damage.base_offset)
         name, end_offset = (segment, segment.changes), min(end_offset, segment.next_offset)
         return cls(name, segment.batches(NEAR_WINDOW), start, end_offset, lowest, is_exact)
 
@@ -250,7 +263,12 @@ class _Span:
     def of_slice(cls, found: LogSlice) -> _Span:
         offset, end = found.base_offset, found.position + found.size
         batches = Batches(found.file, end, offset, found.end_offset, window_bytes=NEAR_WINDOW)
-        return cls((found.file.path, offset), batches, (found.position, offset), found.end_offset)
+        return cls(
+            (found.file.path, offset),
+            batches,
+            BatchBoundary(found.position, offset),
+            found.end_offset,
+        )
 
     @property
     def key(self) -> Hashable:
@@ -265,7 +283,7 @@ class _Span:
             if header.max_timestamp >= timestamp and header.next_offset > first_offset:
                 found = _in_batch(self.batches, position, header, timestamp, first_offset, pace)
                 if found is not None:
-                    if damage and found[1] == header.base_offset:
+                    if damage and found.offset == header.base_offset:
                         break
                     return found
             damage = None
@@ -273,15 +291,13 @@ class _Span:
             raise KnownDamage(damage)
         return None
 
-    def max_timestamp(self, pace: Pace) -> tuple[int, int]:
-        """Return (largest timestamp, last offset of its batch), or (-1, -1) if no batch has a
-        timestamp.
-        """
-        known = -1, -1
+    def max_timestamp(self, pace: Pace) -> TimeEntry:
+        """Return the largest timestamp. Both fields are -1 if no batch has a timestamp."""
+        timestamp = last_offset = -1
         for _, header in self._walk(pace):
-            if not isinstance(header, Damage) and header.max_timestamp > known[0]:
-                known = header.max_timestamp, header.last_offset
-        return known
+            if not isinstance(header, Damage) and header.max_timestamp > timestamp:
+                timestamp, last_offset = header.max_timestamp, header.last_offset
+        return TimeEntry(timestamp, last_offset)
 
     def _walk(self, pace: Pace) -> Walk:
         self.batches.pace = pace
@@ -310,7 +326,7 @@ def _in_batch(
     """Find the first record of a batch at or after `timestamp` and at or above `first_offset`."""
     first_offset = max(header.base_offset, first_offset)
     if header.log_append_time:
-        return header.max_timestamp, first_offset, header.leader_epoch
+        return Found(header.max_timestamp, first_offset, header.leader_epoch)
     # The key describes the content, so no change of the log makes a result wrong.
     key = (
         batches.file.path,
@@ -329,7 +345,7 @@ def _in_batch(
     except DecodeError:
         # The CRC was correct, so the producer sent the batch like this. The start of the batch is a
         # safe result, because no record at or after the timestamp lies before it.
-        found = header.max_timestamp, first_offset, header.leader_epoch
+        found = Found(header.max_timestamp, first_offset, header.leader_epoch)
     if pace is SLICED:
         _remembered[key] = found
         if len(_remembered) > REMEMBERED_MAX:
@@ -342,10 +358,12 @@ def _in_records(
 ) -> Found | None:
     with unpacked(records, header.compression, DECOMPRESSED_BYTES_MAX, pace) as data:
         for _, _, offset_delta, timestamp_delta, _, _ in iter_spans(data, header):
-            found = header.base_timestamp + timestamp_delta
-            if found > _TIMESTAMP_MAX:
+            record_timestamp = header.base_timestamp + timestamp_delta
+            if record_timestamp > _TIMESTAMP_MAX:
                 raise DecodeError("a record's timestamp does not fit 64 bits")
-            if found >= timestamp and header.base_offset + offset_delta >= first_offset:
-                return found, header.base_offset + offset_delta, header.leader_epoch
+            if record_timestamp >= timestamp and header.base_offset + offset_delta >= first_offset:
+                return Found(
+                    record_timestamp, header.base_offset + offset_delta, header.leader_epoch
+                )
             pace.step(1)
     return None

@@ -19,7 +19,7 @@ from array import array
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from itertools import pairwise
-from typing import cast
+from typing import NamedTuple, cast
 
 from ottla.record.batch import BatchHeader, read_header
 from storage import names
@@ -36,6 +36,8 @@ from storage.segments.entries import NO_BATCHES, Content, SegmentEntry
 from storage.segments.epochs import LeaderEpochCache
 from storage.segments.indexes import (
     RELATIVE_OFFSET_MAX,
+    OffsetEntry,
+    TimeEntry,
 )
 from storage.segments.runs import Run
 from storage.segments.scan import FAR_WINDOW
@@ -55,7 +57,7 @@ _BOUNDARIES_MAX = 256  # 16 bytes each; above this, the older half is dropped
 
 @dataclass(slots=True)
 class Scrubbed:
-    """What the checks of consecutive pieces have read of a segment, from its first batch on."""
+    """The checksums of the part of a segment that a scrub has read, from its first batch on."""
 
     headers: Sums
     """A digest of headers. It stays behind if a piece is checked by its blocks."""
@@ -91,6 +93,18 @@ class AppendLimits:
     end_offset: int
     timestamp: int
     index_bytes: int
+
+
+class SliceEnd(NamedTuple):
+    """Where the last read of a segment ended. The next read usually begins there."""
+
+    offset: int
+    position: int
+    changes: int
+    """The value of `Segment.changes` at that read."""
+
+
+_NO_SLICE_END = SliceEnd(offset=-1, position=0, changes=0)
 
 
 class Segment:
@@ -163,7 +177,7 @@ class Segment:
         self.has_unchecked_entries = False
         self.has_unindexed_damage = False  # the time index may lack the timestamps of a range
         self.changes = 0  # rises when anything but an append changes batches, damage or indexes
-        self.last_slice_end = -1, 0, 0  # (offset, position, `changes`): the next read begins there
+        self.last_slice_end = _NO_SLICE_END
         self.indexes = SparseIndexes(vfs, self.path, ending, base_offset)
         self.transactions = TransactionIndex(vfs, self.file_path(names.TRANSACTION_INDEX_SUFFIX))
 
@@ -297,7 +311,9 @@ class Segment:
             if max_timestamp > self.max_timestamp:
                 self.max_timestamp, self.max_timestamp_offset = max_timestamp, max_timestamp_offset
             if position - indexed > index_interval_bytes:
-                indexes.append(last_offset, start + position, self.newest)
+                indexes.append(
+                    last_offset, start + position, self.max_timestamp, self.max_timestamp_offset
+                )
                 indexed = position
         indexes.unindexed_bytes = len(run.batches) - indexed
         self.size, self.next_offset = start + len(run.batches), run.last.next_offset
@@ -312,7 +328,9 @@ class Segment:
             self.checksums.replace(Sums.empty(self.base_offset, has_blocks=has_blocks))
 
     def _index_batch(self) -> None:
-        self.indexes.append(self.next_offset - 1, self.size, self.newest)
+        self.indexes.append(
+            self.next_offset - 1, self.size, self.max_timestamp, self.max_timestamp_offset
+        )
         if self.limits is not None and self.indexes.is_full(self.limits.index_bytes):
             self.limits = None
 
@@ -356,27 +374,27 @@ class Segment:
         new = {*found} - {*self.damage}
         if not new:
             return False
-        ranges = sorted([*self.damage, *new], key=lambda one: one.base_offset)
+        ranges = sorted([*self.damage, *new], key=lambda damage: damage.base_offset)
         distances = sorted(b.position - a.position - a.size for a, b in pairwise(ranges))
         joined_max = distances[-RANGES_MAX] if len(ranges) > RANGES_MAX else -1
-        kept = ranges[:1]
-        for one in ranges[1:]:
-            last = kept[-1]
-            if one.position - last.position - last.size > joined_max:
-                kept.append(one)
-            elif one.end_offset > last.end_offset:
-                size = one.position + one.size - last.position
-                kept[-1] = Damage(
-                    last.base_offset, one.end_offset, last.position, size, last.reason
+        merged = ranges[:1]
+        for damage in ranges[1:]:
+            last = merged[-1]
+            if damage.position - last.position - last.size > joined_max:
+                merged.append(damage)
+            elif damage.end_offset > last.end_offset:
+                size = damage.position + damage.size - last.position
+                merged[-1] = Damage(
+                    last.base_offset, damage.end_offset, last.position, size, last.reason
                 )
-        self.damage = tuple(kept)
+        self.damage = tuple(merged)
         self.changes += 1
         return True
 
     def note_overwritten(self, damage: Damage, end: int, rest: Damage | None) -> None:
         """Note that intact batches up to the byte `end` have replaced `damage`, except
         for `rest`."""
-        replaced = (rest if one == damage else one for one in self.damage)
+        replaced = (rest if known == damage else known for known in self.damage)
         self.damage = tuple(filter(None, replaced))
         self.changes += 1
         if not damage.position:
@@ -414,7 +432,7 @@ class Segment:
     # Reading
 
     def batches(self, window_bytes: int = FAR_WINDOW, epochs: Epochs | None = None) -> Batches:
-        """Return the batches as they are now, for a walk in any thread."""
+        """Return a walker over the segment's present batches, which any thread may use."""
         try:
             file = self.file
         except FileNotFoundError:
@@ -436,13 +454,13 @@ class Segment:
         batches.indexed = self._indexed
         return batches
 
-    def _indexed(self, position: int) -> tuple[int, int] | None:
+    def _indexed(self, position: int) -> OffsetEntry | None:
         return None if self.removed else self.indexes.offsets.floor_position(position)
 
     @property
-    def newest(self) -> tuple[int, int]:
+    def newest(self) -> TimeEntry:
         """The largest timestamp, and the last offset of its batch."""
-        return self.max_timestamp, self.max_timestamp_offset
+        return TimeEntry(self.max_timestamp, self.max_timestamp_offset)
 
     def empty_twin(self) -> Segment:
         """Return a segment with the same names and without batches, to be indexed anew."""
@@ -500,15 +518,15 @@ class Segment:
 
     def _save_all(self, *, closing: bool = False, is_growing: bool = False) -> bool:
         try:
-            made = self.transactions.save()
+            has_created_files = self.transactions.save()
             if self.sealed or closing or is_growing:
                 is_done = self.sealed
                 self.indexes.save(self.newest if closing else None, is_done=is_done)
                 if closing:
                     self.checksums.end_block()
                 self.checksums.save()
-                made = True
-            return made
+                has_created_files = True
+            return has_created_files
         except OSError as error:
             if error.errno not in DISK_FULL | NO_DESCRIPTOR:
                 raise

@@ -23,7 +23,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from itertools import takewhile
-from typing import TypeAlias
+from typing import NamedTuple, TypeAlias
 
 from storage import names
 from storage.ballast import with_ballast
@@ -39,6 +39,13 @@ from storage.segments.write_queue import WriteQueue
 from storage.vfs import Vfs
 
 Step: TypeAlias = Callable[[], object]
+
+
+class _RemovedFile(NamedTuple):
+    """A `*.deleted` file, and the earliest monotonic time at which it may be unlinked."""
+
+    unlink_ms: int
+    path: str
 
 
 class Segments:
@@ -75,7 +82,7 @@ class Segments:
         self._segments = segments
         self._summary = SegmentSummary()
         self._bases = [segment.base_offset for segment in segments]
-        self._unlinked_later: list[tuple[int, str]] = []  # (earliest `now_ms`, path)
+        self._unlinked_later: list[_RemovedFile] = []
         self._open = open_segments or OpenSegments()
         # The reference is weak, or the files of a removed log would stay open.
         self._on_open = partial(_note_open, self._open, weakref.ref(self))
@@ -158,7 +165,8 @@ class Segments:
         rolled = self.rolled()
         must_wait = self._writes.has_slow_steps  # a name may still belong to another file
         if must_wait or any(
-            one.files.is_used or one.dirty or one.files.log is not None for one in rolled
+            segment.files.is_used or segment.dirty or segment.files.log is not None
+            for segment in rolled
         ):
             self._open.note_warm(self)
         if not must_wait:
@@ -254,11 +262,11 @@ class Segments:
 
         A segment that would be empty is removed, unless it is the first one.
         """
-        kept = bisect_left(self._bases, segment.base_offset)
-        if size or not kept:
-            kept += 1
-        if kept < len(self._segments):
-            while len(self._segments) > kept:
+        kept_count = bisect_left(self._bases, segment.base_offset)
+        if size or not kept_count:
+            kept_count += 1
+        if kept_count < len(self._segments):
+            while len(self._segments) > kept_count:
                 self._take_out(self._segments.pop(), unlink_ms)
                 self._bases.pop()
             # After this sync, no removed segment can reappear beside the new records.
@@ -389,7 +397,7 @@ class Segments:
             for path in segment.files.existing():
                 work = partial(self._vfs.rename, path, path + names.DELETED_SUFFIX)
                 with_ballast(self._vfs, os.path.dirname(segment.files.folder), work)
-                self._unlinked_later.append((unlink_ms, path + names.DELETED_SUFFIX))
+                self._unlinked_later.append(_RemovedFile(unlink_ms, path + names.DELETED_SUFFIX))
 
         self._summary.clear()
         segment.removed = True
@@ -401,7 +409,8 @@ class Segments:
 
     def count_due(self, now_ms: int) -> int:
         """How many removed files may be unlinked."""
-        return sum(1 for _ in takewhile(lambda one: one[0] <= now_ms, self._unlinked_later))
+        due = takewhile(lambda file: file.unlink_ms <= now_ms, self._unlinked_later)
+        return sum(1 for _ in due)
 
     def unlink_removed(self, count: int) -> None:
         for _ in range(count):

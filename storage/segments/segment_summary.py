@@ -1,4 +1,4 @@
-"""Lets a look-up skip the segments that cannot contribute to its result."""
+"""Caches sizes, timestamps and aborts of rolled segments, so that look-ups can skip segments."""
 
 from __future__ import annotations
 
@@ -62,12 +62,12 @@ class SegmentSummary:
         """
         self._extend(segments)
         numbers = self._may_have_aborts
-        at = bisect_left(numbers, first)
-        while at < len(numbers):
-            segment = segments[numbers[at]]
+        index = bisect_left(numbers, first)
+        while index < len(numbers):
+            segment = segments[numbers[index]]
             if segment.transactions.watch_if_empty(self.clear):
-                del numbers[at]
+                del numbers[index]
             else:
                 yield segment
-                at += 1
+                index += 1
         yield segments[-1]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from struct import Struct
-from typing import Final, NamedTuple, NoReturn, Protocol, cast
+from typing import Final, NamedTuple, NoReturn, Protocol, TypeAlias, cast
 
 from crc32c import crc32c
 
@@ -14,13 +14,12 @@ from ottla.record.batch import (
     HEADER_SIZE,
     LENGTH_OVERHEAD,
     MAGIC,
-    BatchHeader,
 )
 from storage.errors import DamagedBatch
 from storage.names import final_path
 from storage.segments.blocks import Blocks, checksum
 from storage.segments.checked_batches import Epochs, epoch_span, fits_epochs
-from storage.segments.scan import NEAR_WINDOW, read_pages, walk_headers
+from storage.segments.scan import NEAR_WINDOW, LocatedHeader, read_pages, walk_headers
 from storage.vfs import Buffer, VfsFile, read_into
 
 FRESH_MS: Final = 1_000
@@ -29,8 +28,12 @@ FRESH_MS: Final = 1_000
 _CHECKED: Final = Struct(">qiibI2xi")
 
 
+CheckProgress: TypeAlias = tuple[int, int]
+"""The position within a slice of the first unchecked batch, and the offset expected there."""
+
+
 class Origin(Protocol):
-    """What a slice needs of its log (storage.damage.log_damage.LogDamage)."""
+    """The clock of a slice's log, and where damage is reported. `LogDamage` implements it."""
 
     clock: Clock
 
@@ -38,6 +41,8 @@ class Origin(Protocol):
 
 
 class FirstBatch(NamedTuple):
+    """Identifies a segment's file by its base offset and the CRC of its first batch."""
+
     segment_offset: int
     crc: int
 
@@ -90,6 +95,7 @@ class LogSlice:
 
     @property
     def is_fresh(self) -> bool:
+        """Whether the batches were appended so recently that they may be sent without a check."""
         origin, since_ms = self.origin, self.appended_ms
         if origin is None or since_ms is None:
             return False
@@ -105,7 +111,8 @@ class LogSlice:
 
     def read(self) -> bytes:
         """Return a checked copy of the bytes, in any thread. Raises DamagedBatch and OSError."""
-        return self.read_with_end()[0]
+        data, _ = self.read_with_end()
+        return data
 
     def read_with_end(self) -> tuple[bytes, int]:
         """Return a checked copy of the bytes, and the offset after the last batch.
@@ -126,12 +133,15 @@ class LogSlice:
         if (first := self.first_batch) is None:
             return
         header = read_pages(self._file, _CHECKED.size, 0)
-        if len(header) == _CHECKED.size and _CHECKED.unpack(header)[4] != first.crc:
+        if len(header) < _CHECKED.size:
+            return
+        _, _, _, _, crc, _ = _CHECKED.unpack(header)
+        if crc != first.crc:
             if self.origin is not None:
                 self.origin.report(first.segment_offset, first.segment_offset + 1)
             raise DamagedBatch(f"{final_path(self._file.path)} begins with another batch")
 
-    def check(self, data: Buffer, start: int = 0, offset: int | None = None) -> tuple[int, int]:
+    def check(self, data: Buffer, start: int = 0, offset: int | None = None) -> CheckProgress:
         """Check `data`, the bytes of the slice from the batch at `start` on. Raises DamagedBatch.
 
         Returns `start` and `offset` for the next call: the first batch that is not whole in `data`.
@@ -150,41 +160,45 @@ class LogSlice:
                 return self._walk(tail, last.position - self.position, last.offset)
         return self._walk(view, start, offset)
 
-    def _walk(self, view: memoryview, start: int, offset: int) -> tuple[int, int]:
+    def _walk(self, view: memoryview, start: int, offset: int) -> CheckProgress:
         """Check the bytes batch by batch. The result is the same as for `check`."""
-        size, left = len(view), self._size - start
+        size, remaining_bytes = len(view), self._size - start
         unpack, last_header = _CHECKED.unpack_from, size - HEADER_SIZE
-        usual_epoch, usual_end, at = None, 0, 0
-        while at <= last_header:
-            base_offset, length, leader_epoch, magic, crc, delta = unpack(view, at)
-            end = at + length + LENGTH_OVERHEAD
-            if not at + HEADER_SIZE <= end <= size:
-                if size < end <= left:
+        expected_epoch, epoch_end, position = None, 0, 0
+        while position <= last_header:
+            base_offset, length, leader_epoch, magic, crc, delta = unpack(view, position)
+            end = position + length + LENGTH_OVERHEAD
+            if not position + HEADER_SIZE <= end <= size:
+                if size < end <= remaining_bytes:
                     break
                 self._fail("has a wrong length", offset)
-            if magic != MAGIC or crc32c(view[at + ATTRIBUTES_POSITION : end]) != crc:
+            if magic != MAGIC or crc32c(view[position + ATTRIBUTES_POSITION : end]) != crc:
                 self._fail("has a wrong CRC", offset)
             next_offset = base_offset + delta + 1
-            if base_offset != offset or leader_epoch != usual_epoch or next_offset > usual_end:
+            if base_offset != offset or leader_epoch != expected_epoch or next_offset > epoch_end:
                 limit = self.end_offset
-                if base_offset > offset and end < left:  # a gap must not push it into the next one
+                if (
+                    base_offset > offset and end < remaining_bytes
+                ):  # a gap must not push it into the next one
                     after: Buffer = view[end : end + 8]
                     if len(after) < 8:
                         after = self._file.pread(8, self.position + start + end)
                     limit = min(limit, int.from_bytes(after))
                 if base_offset < offset or next_offset > limit:
                     self._fail(f"claims offset {base_offset}", offset)
-                if leader_epoch != usual_epoch or next_offset > usual_end:
+                if leader_epoch != expected_epoch or next_offset > epoch_end:
                     if not fits_epochs(self.epochs, leader_epoch, base_offset):
                         self._fail(f"claims leader epoch {leader_epoch}", offset)
-                    usual_epoch = leader_epoch
-                    usual_end = min(self.end_offset, epoch_span(self.epochs, base_offset)[1])
-            at, offset = end, next_offset
-        if 0 < left - at < HEADER_SIZE:
+                    expected_epoch = leader_epoch
+                    epoch_end = min(
+                        self.end_offset, epoch_span(self.epochs, base_offset).end_offset
+                    )
+            position, offset = end, next_offset
+        if 0 < remaining_bytes - position < HEADER_SIZE:
             self._fail("has a wrong length", offset)
-        if at == left and self.ends_segment and offset != self.end_offset:
+        if position == remaining_bytes and self.ends_segment and offset != self.end_offset:
             self._fail("is missing, or the one before has a wrong offset", offset)
-        return start + at, offset
+        return start + position, offset
 
     def _fail(self, what: str, offset: int) -> NoReturn:
         if self.origin is not None:
@@ -195,7 +209,7 @@ class LogSlice:
     def file(self) -> VfsFile:
         return self._file
 
-    def headers(self) -> Iterator[tuple[int, BatchHeader]]:
+    def headers(self) -> Iterator[LocatedHeader]:
         """Yield (position in the file, header) of each batch, unchecked. Raises DecodeError."""
         return walk_headers(self._file, self.position, self.position + self._size, NEAR_WINDOW)
 
@@ -208,7 +222,7 @@ class LogSlice:
 
 
 class _Memory:
-    """The part of a file's interface that reads."""
+    """Bytes in memory that can be read like a file."""
 
     __slots__ = ("data", "path")
 

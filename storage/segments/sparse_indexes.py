@@ -18,6 +18,7 @@ from storage.segments.indexes import (
     OffsetIndex,
     StoredOffsetIndex,
     StoredTimeIndex,
+    TimeEntry,
     TimeIndex,
     save_entries,
 )
@@ -92,17 +93,20 @@ class SparseIndexes:
         self._saved_offsets = self._saved_times = 0
         self.unindexed_bytes = 0
 
-    def append(self, last_offset: int, position: int, newest: tuple[int, int]) -> None:
+    def append(
+        self, last_offset: int, position: int, max_timestamp: int, max_timestamp_offset: int
+    ) -> None:
         """Add an entry for the batch at `position`.
 
-        `newest` is (largest timestamp so far, last offset of its batch).
+        `max_timestamp` is the largest timestamp so far, and `max_timestamp_offset` is the last
+        offset of its batch.
         """
         if self._offsets is not None and self._times is not None:
             self._offsets.append(last_offset, position)
-            self._times.maybe_append(*newest)
+            self._times.maybe_append(max_timestamp, max_timestamp_offset)
         self.unindexed_bytes = 0
 
-    def finish(self, newest: tuple[int, int]) -> None:
+    def finish(self, newest: TimeEntry) -> None:
         """End the appends. The last time entry then holds the segment's largest timestamp."""
         with self._lock:
             if self._times is not None:
@@ -169,13 +173,13 @@ class SparseIndexes:
         """
         with self._lock:
             offsets, times = self._offsets, self._times
-            counts = self._saved_offsets, self._saved_times
+            offset_count, time_count = self._saved_offsets, self._saved_times
         if offsets is None or times is None:
             offsets, times = self.load()
-            counts = offsets.count, times.count
+            offset_count, time_count = offsets.count, times.count
         for index, suffix, size in (
-            (offsets, names.INDEX_SUFFIX, counts[0] * OFFSET_ENTRY_SIZE),
-            (times, names.TIME_INDEX_SUFFIX, counts[1] * TIME_ENTRY_SIZE),
+            (offsets, names.INDEX_SUFFIX, offset_count * OFFSET_ENTRY_SIZE),
+            (times, names.TIME_INDEX_SUFFIX, time_count * TIME_ENTRY_SIZE),
         ):
             path = self._file(suffix)
             if size and (
@@ -190,7 +194,7 @@ class SparseIndexes:
         self._offsets, self._times = offsets, times
         self._saved_offsets, self._saved_times = offsets.count, times.count
 
-    def save(self, newest: tuple[int, int] | None, *, is_done: bool) -> None:
+    def save(self, newest: TimeEntry | None, *, is_done: bool) -> None:
         """Write and sync the entries that the files lack. Runs in a worker thread.
 
         `newest` is set only if the segment is closed while it still grows; `finish` describes it.
@@ -204,18 +208,18 @@ class SparseIndexes:
                 return
             if newest is not None:
                 times.maybe_append(*newest)
-            offsets_now, times_now = offsets.copy(), times.copy()
+            offsets_copy, times_copy = offsets.copy(), times.copy()
         saved_offsets = save_entries(
             self._vfs,
             self._file(names.INDEX_SUFFIX),
-            offsets_now.encode,
+            offsets_copy.encode,
             OFFSET_ENTRY_SIZE,
             saved_offsets,
         )
         saved_times = save_entries(
             self._vfs,
             self._file(names.TIME_INDEX_SUFFIX),
-            times_now.encode,
+            times_copy.encode,
             TIME_ENTRY_SIZE,
             saved_times,
         )

@@ -97,7 +97,7 @@ class TransactionIndex:
         return not (self._loaded() or self.is_checked or self.is_damaged)
 
     def note_damaged(self) -> None:
-        """Forget the entries. `replace` has to provide them."""
+        """Mark the index as damaged and drop its entries, until `replace` provides new ones."""
         self.is_checked, self.is_damaged = False, True
         self._set(bytearray(), _SOMETHING_ELSE)
 
@@ -131,7 +131,7 @@ class TransactionIndex:
             return
         self._data = None
         if self._loaded() and not self.is_checked:
-            offsets = [base_offset - 1, *(one.last_offset for one in self.unchecked_entries())]
+            offsets = [base_offset - 1, *(entry.last_offset for entry in self.unchecked_entries())]
             if offsets != sorted(offsets):
                 self.note_damaged()
         self.cut(end_offset)
@@ -144,9 +144,9 @@ class TransactionIndex:
         `is_all` means that this process has appended every other entry.
         """
         old = self.unchecked_entries()
-        new = [one for one in old if one.last_offset < offset and not is_all]
-        new += (one for one in aborted if offset <= one.last_offset < end_offset)
-        new += (one for one in old if one.last_offset >= end_offset)
+        new = [entry for entry in old if entry.last_offset < offset and not is_all]
+        new += (entry for entry in aborted if offset <= entry.last_offset < end_offset)
+        new += (entry for entry in old if entry.last_offset >= end_offset)
         if new != old or not self.is_checked:
             self._set(bytearray().join(map(_encode, new)), _SOMETHING_ELSE)
         if is_all and not self.is_checked:
@@ -186,7 +186,7 @@ class TransactionIndex:
         """
         data = self._loaded()
         part = data[_position_of(data, offset) : _position_of(data, end_offset)]
-        return {one.last_offset for one in _entries(part)} if self.is_checked else None
+        return {entry.last_offset for entry in _entries(part)} if self.is_checked else None
 
     def is_file_intact(self, reopen: Callable[[VfsFile], VfsFile]) -> bool:
         """Whether the file agrees with its checksum. Runs in any thread."""
@@ -297,18 +297,25 @@ def _read(
     return data, checksum.size == len(data)
 
 
-def _encode(one: AbortedTransaction) -> bytes:
-    offsets = one.first_offset, one.last_offset, one.last_stable_offset
-    return _ENTRY.pack(_VERSION, one.producer_id, *offsets)
+def _encode(aborted: AbortedTransaction) -> bytes:
+    offsets = aborted.first_offset, aborted.last_offset, aborted.last_stable_offset
+    return _ENTRY.pack(_VERSION, aborted.producer_id, *offsets)
 
 
 def _position_of(data: bytearray, offset: int) -> int:
     """Return where the first entry begins whose marker is at or above `offset`."""
+
+    def marker_offset(position: int) -> int:
+        last_offset: int
+        _, _, _, last_offset, _ = _ENTRY.unpack_from(data, position)
+        return last_offset
+
     positions = range(0, len(data), _ENTRY.size)
-    first = bisect_left(positions, offset, key=lambda at: _ENTRY.unpack_from(data, at)[3])
+    first = bisect_left(positions, offset, key=marker_offset)
     return first * _ENTRY.size
 
 
 def _entries(data: bytearray, start: int = 0) -> Iterator[AbortedTransaction]:
     for position in range(start, len(data), _ENTRY.size):
-        yield AbortedTransaction(*_ENTRY.unpack_from(data, position)[1:])
+        _version, *fields = _ENTRY.unpack_from(data, position)
+        yield AbortedTransaction(*fields)

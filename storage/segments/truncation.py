@@ -7,6 +7,7 @@ from ottla.record.batch import BatchHeader
 from storage.segments.checked_batches import Damage
 from storage.segments.checksums import Sums
 from storage.segments.entries import DIGEST_MASK, NO_BATCHES, Content, digest_of
+from storage.segments.indexes import TimeEntry
 from storage.segments.indexing import rebuild_indexes
 from storage.segments.locating import time_floor, walk_from
 from storage.segments.segment import Segment
@@ -35,7 +36,7 @@ def truncate(
         segment.queued(writes).truncate_later(size)
     segment.size, segment.next_offset = size, next_offset
     segment.checksums.replace(None)
-    segment.damage = tuple(one for one in segment.damage if one.base_offset < next_offset)
+    segment.damage = tuple(damage for damage in segment.damage if damage.base_offset < next_offset)
     segment.changes += 1
     if segment.max_timestamp_offset >= next_offset:
         try:
@@ -94,17 +95,17 @@ def _subtracted(segment: Segment, content: Content, size: int, next_offset: int)
     return Sums(Content(size, digest, content.first_crc, last.crc, last.size), None)
 
 
-def max_timestamp_below(segment: Segment, end_offset: int) -> tuple[int, int]:
-    """Return (largest timestamp, last offset of its batch) of the batches below `end_offset`.
+def max_timestamp_below(segment: Segment, end_offset: int) -> TimeEntry:
+    """Return the largest timestamp of the batches below `end_offset`.
 
     The timestamp is -1 if no batch has one.
     """
     timestamp, offset = -1, segment.base_offset
-    for _, header in walk_from(segment, time_floor(segment, None, end_offset)[0]):
+    for _, header in walk_from(segment, time_floor(segment, None, end_offset).start_offset):
         if header.base_offset >= end_offset:
             break
         if not isinstance(header, Damage) and header.max_timestamp > timestamp:
             timestamp, offset = header.max_timestamp, header.last_offset
     # The batch of an entry may be damaged by now.
     entry = segment.indexes.times.floor_offset(end_offset - 1)
-    return entry if entry and entry[0] > timestamp else (timestamp, offset)
+    return entry if entry and entry.timestamp > timestamp else TimeEntry(timestamp, offset)

@@ -1,7 +1,7 @@
-"""The changes of one log's files that are decided, and that the disk has yet to receive.
+"""Queues the appends and other changes of one log's files until a writer thread makes them.
 
-The event loop changes a log in memory, and queues what follows for its files. The directory's
-writer (writer.py) runs the queue in a thread. Steps run in the order of the decisions, so a crash
+The event loop changes a log in memory, and queues the matching file changes. The directory's
+writer (writer.py) runs the queue in a thread. Steps run in the order of their queueing, so a crash
 leaves what it would leave if each step had run at once, at an earlier moment.
 
     a step fails because      consequence
@@ -39,6 +39,10 @@ so would appends while ext4 reads its bitmaps.
 """
 
 
+_Unwritten: TypeAlias = tuple[int, Buffer]
+"""The position in the file and the bytes of a queued append."""
+
+
 class QueuedFile:
     """A segment's file whose changes wait in a queue. Reads see them at once.
 
@@ -71,8 +75,7 @@ class QueuedFile:
         self._create: Callable[[], VfsFile] | None = file if callable(file) else None
         self.written = size
         """The number of bytes that the file has."""
-        self.unwritten: deque[tuple[int, Buffer]] = deque()
-        """The position and the bytes of each queued append."""
+        self.unwritten: deque[_Unwritten] = deque()
         self._queue = queue
         self.written_back = size - size % WRITE_BACK_BYTES
         """The position up to which write-back was requested.
@@ -86,7 +89,7 @@ class QueuedFile:
 
     @property
     def is_behind(self) -> bool:
-        """Whether a change of this file is still to be made."""
+        """Whether the creation, a truncation or an append of this file is still queued."""
         return bool(self.unwritten) or self._is_cut or self.file is None
 
     def created(self) -> VfsFile:
@@ -101,7 +104,8 @@ class QueuedFile:
         # Copy first: the writer removes bytes from here only after the file has them.
         unwritten = [*self.unwritten] if position + size > self.written else []
         end = position + size
-        in_file = min(end, unwritten[0][0]) - position if unwritten else size
+        written_end, _ = unwritten[0] if unwritten else (end, b"")
+        in_file = min(end, written_end) - position
         data = self.file.pread(in_file, position) if self.file and in_file > 0 else b""
         if not unwritten:
             return data
@@ -185,7 +189,10 @@ _Append: TypeAlias = tuple[QueuedFile, Buffer, int]
 
 
 class WriteQueue:
-    """The event loop adds steps. `run` blocks, and may be called in any thread."""
+    """The pending changes of one log's files, in order.
+
+    The event loop adds steps. `run` blocks, and may be called in any thread.
+    """
 
     __slots__ = (
         "_is_skipping",
@@ -313,18 +320,18 @@ class WriteQueue:
                 self._lock.release()
 
     def _run(self, bytes_max: int | None) -> None:
-        left, began_bytes = len(self.steps), self.done_bytes
-        while left > 0:
+        steps_left, began_bytes = len(self.steps), self.done_bytes
+        while steps_left > 0:
             step = self.steps[0]
             if isinstance(step, _Step):
                 if step.is_slow and bytes_max is not None:
                     return
                 self._run_step(step)
-                left -= 1
+                steps_left -= 1
             elif bytes_max is not None and self.done_bytes - began_bytes >= bytes_max:
                 return
             else:
-                left -= self._write_joined(step, left)
+                steps_left -= self._write_joined(step, steps_left)
             if self.shortage is not None:
                 return
 
@@ -370,8 +377,8 @@ class WriteQueue:
         """Write or skip `data`, and remove the first step, unless a shortage prevents it."""
         if not (self.is_stopped or self._is_skipping):
             try:
-                if (taken := (queued.file or queued.created()).write(data)) < len(data):
-                    write_all(queued.created(), memoryview(data)[taken:])
+                if (written_bytes := (queued.file or queued.created()).write(data)) < len(data):
+                    write_all(queued.created(), memoryview(data)[written_bytes:])
             except OSError as error:
                 if not self._write_failed(queued, error):
                     return

@@ -36,7 +36,12 @@ from storage.archive.kafka.coordinators import (
     Transactions,
     batches_of,
 )
-from storage.archive.kafka.directories import Unconvertible, read_directories, refuse_in_use
+from storage.archive.kafka.directories import (
+    PartitionKey,
+    Unconvertible,
+    read_directories,
+    refuse_in_use,
+)
 from storage.archive.kafka.inventory import Inventory, KafkaTopic, listed
 from storage.archive.kafka.metadata import Metadata
 from storage.archive.kafka.replicas import Batch, Source
@@ -113,8 +118,8 @@ async def write_restore_point(
 
 async def _next_generation(store: Store, cluster_id: str) -> int:
     latest = await manifests.latest_manifest(store, cluster_id)
-    if latest and [point.name for point in latest[1].points] == [POINT_NAME]:
-        return latest[1].generation + 1
+    if latest and [point.name for point in latest.manifest.points] == [POINT_NAME]:
+        return latest.manifest.generation + 1
     if latest or cluster_id in await manifests.cluster_ids(store):
         raise Unconvertible(
             f"an Ottla cluster with Kafka's id {cluster_id} writes to {store.url}; "
@@ -257,7 +262,7 @@ class _Writer:
             offset = header.next_offset
             yield data, header
 
-    def _commit_markers(self, key: tuple[str, int], partition: Partition) -> list[Batch]:
+    def _commit_markers(self, key: PartitionKey, partition: Partition) -> list[Batch]:
         decided = self._transactions.commits.get(key, {})
         markers: list[Batch] = []
         for one in partition.open_transactions:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Container, Iterable, Iterator
 from itertools import islice
-from typing import Final, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 
 from ottla.core.hashing import coordinator_partition
 from ottla.protocol.messages.offset_commit_key import OffsetCommitKey
@@ -19,6 +19,7 @@ from ottla.protocol.versioned import decode_versioned, encode_versioned, peek_ve
 from ottla.record.batch import iter_records, read_header
 from ottla.record.build import build_batch
 from ottla.record.control import ControlRecordType
+from storage.archive.kafka.directories import PartitionKey
 from storage.archive.kafka.replicas import Batch
 from storage.producers.markers import read_marker
 
@@ -29,17 +30,31 @@ OFFSETS_PARTITIONS: Final = 50
 _PREPARE_COMMIT: Final = 2
 _SHARE_GROUP_KEY: Final = 11
 _BATCH_RECORDS: Final = 100
-_Key: TypeAlias = tuple[str, str, int]
-"""Group, topic and partition."""
-_Values: TypeAlias = dict[_Key, tuple[int, bytes | None]]
-"""For each key, the offset of its record and its value. The value of a tombstone is None."""
+
+
+class _Key(NamedTuple):
+    """The key of a committed offset."""
+
+    group: str
+    topic: str
+    partition: int
+
+
+class _Value(NamedTuple):
+    """The value of a key's record, and that record's offset. A tombstone has None."""
+
+    offset: int
+    value: bytes | None
+
+
+_Values: TypeAlias = dict[_Key, _Value]
 
 
 class Transactions:
     """The commits that the coordinator had decided, and whose markers may be missing."""
 
     def __init__(self) -> None:
-        self.commits: dict[tuple[str, int], dict[int, int]] = {}
+        self.commits: dict[PartitionKey, dict[int, int]] = {}
         """The producer epoch of each producer id's marker, by topic and partition."""
 
     def read(self, batches: Iterable[Batch]) -> Iterable[tuple[bytes, bytes]]:
@@ -89,9 +104,12 @@ class CommittedOffsets:
             for record in iter_records(data, 0, header):
                 if record.key and peek_version(record.key) in (0, 1):
                     key, _ = decode_versioned(OffsetCommitKey, record.key)
-                    into[key.group, key.topic, key.partition] = (record.offset, record.value)
+                    into[_Key(key.group, key.topic, key.partition)] = _Value(
+                        record.offset, record.value
+                    )
                 elif record.key and peek_version(record.key) == _SHARE_GROUP_KEY:
-                    group = decode_versioned(ShareGroupMetadataKey, record.key)[0].group_id
+                    share_key, _ = decode_versioned(ShareGroupMetadataKey, record.key)
+                    group = share_key.group_id
                     (self.share_groups.add if record.value else self.share_groups.discard)(group)
         for producer_id, values in pending.items():
             if producer_id in committing:
@@ -99,7 +117,7 @@ class CommittedOffsets:
         for name, (_, value) in latest.items():
             # If somebody added partitions to the topic, a group also has outdated offsets in its
             # former partition.
-            is_owner = coordinator_partition(name[0], self._partition_count) == index
+            is_owner = coordinator_partition(name.group, self._partition_count) == index
             if value is not None and (is_owner or name not in self._values):
                 self._values[name] = value
 
@@ -109,8 +127,8 @@ class CommittedOffsets:
         """The batches of each of Ottla's partitions, for the topics that are kept."""
         keys: list[list[_Key]] = [[] for _ in range(OFFSETS_PARTITIONS)]
         for key in self._values:
-            if is_kept(key[1]):
-                keys[coordinator_partition(key[0], OFFSETS_PARTITIONS)].append(key)
+            if is_kept(key.topic):
+                keys[coordinator_partition(key.group, OFFSETS_PARTITIONS)].append(key)
         return (self._batches(some, timestamp_ms) for some in keys)
 
     def _batches(self, keys: list[_Key], timestamp_ms: int) -> Iterator[Batch]:
@@ -133,7 +151,7 @@ def batches_of(pairs: Iterable[tuple[bytes, bytes]], timestamp_ms: int) -> Itera
 def _commit(latest: _Values, values: _Values) -> None:
     """Apply a transaction's offsets to `latest`. The later record wins, not the later commit."""
     for key, entry in values.items():
-        if key not in latest or latest[key][0] < entry[0]:
+        if key not in latest or latest[key].offset < entry.offset:
             latest[key] = entry
 
 

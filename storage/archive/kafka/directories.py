@@ -24,11 +24,13 @@ from storage.archive.store import ArchiveError
 from storage.directories.kafka_directory import CLEAN_STOP, RECOVERY_POINTS, read_checkpoint
 from storage.vfs import OsVfs
 
-Offsets: TypeAlias = Mapping[tuple[str, int], int]
+PartitionKey: TypeAlias = tuple[str, int]
+"""The name of a topic, and the index of a partition."""
+Offsets: TypeAlias = Mapping[PartitionKey, int]
 """An offset for each topic and partition."""
 
-_CLUSTER_ID: Final = re.compile(r"(?m)^cluster\.id=([\w-]+)\s*$", re.ASCII)
-_NODE_ID: Final = re.compile(r"(?m)^(?:node|broker)\.id=(\d+)\s*$", re.ASCII)
+_CLUSTER_ID: Final = re.compile(r"(?m)^cluster\.id=(?P<id>[\w-]+)\s*$", re.ASCII)
+_NODE_ID: Final = re.compile(r"(?m)^(?:node|broker)\.id=(?P<id>\d+)\s*$", re.ASCII)
 
 
 class Unconvertible(ArchiveError):
@@ -95,8 +97,8 @@ def _read(path: Path) -> Directory:
 
     return Directory(
         path,
-        cluster_id[1],
-        int(node_id[1]),
+        cluster_id["id"],
+        int(node_id["id"]),
         stopped_cleanly=(path / CLEAN_STOP).exists(),
         recovery_points=offsets(RECOVERY_POINTS),
         start_offsets=offsets("log-start-offset-checkpoint"),

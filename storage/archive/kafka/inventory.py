@@ -60,7 +60,7 @@ class Inventory:
         self._cluster_id = directories[0].cluster_id
         found: dict[str, list[Replica]] = {}
         for replica in replicas_in(directories):
-            found.setdefault(replica.key[0], []).append(replica)
+            found.setdefault(replica.topic, []).append(replica)
         copies = found.get(METADATA_TOPIC)
         self.metadata = read_metadata(choose(copies).replica) if copies else None
         found = {name: replicas for name, replicas in found.items() if name not in LEFT_OUT}
@@ -119,7 +119,7 @@ class Inventory:
     ) -> KafkaTopic:
         by_index: dict[int, list[Replica]] = {}
         for one in replicas:
-            by_index.setdefault(one.key[1], []).append(one)
+            by_index.setdefault(one.index, []).append(one)
         # Kafka notes a start below the first segment only for a tiered topic.
         is_tiered = settings.get("remote.storage.enable", "").lower() == "true" or (
             not state.partitions

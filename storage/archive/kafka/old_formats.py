@@ -87,7 +87,7 @@ def _messages(data: bytes) -> list[_Message]:
         cursor = position + _START.size
         if end < cursor or zlib.crc32(data[position + _MAGIC_POSITION : end]) != crc:
             raise DecodeError("a message of an old format has a wrong CRC")
-        timestamp = struct.unpack_from(">q", data, cursor)[0] if magic else -1
+        (timestamp,) = struct.unpack_from(">q", data, cursor) if magic else (-1,)
         key, cursor = _bytes(data, cursor + (8 if magic else 0))
         value, _ = _bytes(data, cursor)
         messages.append(_Message(offset, magic, attributes, timestamp, key, value))

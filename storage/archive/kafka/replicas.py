@@ -44,6 +44,7 @@ class Replica:
     def __init__(self, directory: Directory, path: Path, topic: str, index: int) -> None:
         self.directory = directory
         self.path = path
+        self.topic, self.index = topic, index
         self.key = (topic, index)
         self.topic_id: Uuid | None = marks.read_partition_metadata(OsVfs(), str(path))
         files = [file.name for file in path.iterdir()]
@@ -124,7 +125,8 @@ class Replica:
         try:
             with open(self._file(base).with_suffix(names.INDEX_SUFFIX), "rb") as file:
                 file.seek(-_INDEX_ENTRY.size, 2)
-                position: int = _INDEX_ENTRY.unpack(file.read())[1]
+                position: int
+                _, position = _INDEX_ENTRY.unpack(file.read())
             return position if next(read_file(self._file(base), position), None) else 0
         except (OSError, DecodeError):
             return 0
