@@ -23,7 +23,7 @@ from broker.generated import archiving_pb2 as pb
 from controller.metadata.state import ClusterState, TopicMetadata
 from ottla.core.errors import ProtocolError
 from ottla.core.health.problems import named
-from ottla.core.identifiers import Uuid
+from storage.manager.open_logs import PartitionKey
 from storage.process.slicing import Work, paced
 
 TRANSACTION_TOPIC: Final = "__transaction_state"
@@ -62,11 +62,11 @@ class Position(NamedTuple):
 @dataclass(slots=True)
 class Cut:
     timestamp_ms: int
-    positions: dict[tuple[Uuid, int], Position] = field(default_factory=dict)
+    positions: dict[PartitionKey, Position] = field(default_factory=dict)
     """The positions by topic id and index, for the partitions whose leader responded."""
     obstacle: str | None = None
     """Why the positions do not form a restore point. Each position is committed even then."""
-    refilling: dict[tuple[Uuid, int], int] = field(default_factory=dict)
+    refilling: dict[PartitionKey, int] = field(default_factory=dict)
     """The local start offset of each leader that waits for the archive, and so has no position."""
 
 

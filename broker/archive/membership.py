@@ -213,8 +213,8 @@ async def is_used(store: Store, cluster_id: str) -> bool:
 
 async def _retired_by(store: Store, cluster_id: str) -> str | None:
     for member in await cluster_ids(store):
-        latest = await latest_manifest(store, member)
-        if latest is not None and cluster_id in latest[1].retired_cluster_ids:
+        _, latest = await latest_manifest(store, member) or ("", Manifest())
+        if cluster_id in latest.retired_cluster_ids:
             return member
     return None
 

@@ -190,8 +190,10 @@ class TieredLog:
         for leader_epoch, start_offset in log.epochs.entries:
             if not entries:
                 entries.append((leader_epoch, start_offset))
-            elif leader_epoch > entries[-1][0]:
-                entries.append((leader_epoch, max(start_offset, entries[-1][1])))
+                continue
+            last_epoch, last_start_offset = entries[-1]
+            if leader_epoch > last_epoch:
+                entries.append((leader_epoch, max(start_offset, last_start_offset)))
         return LeaderEpochCache(entries)
 
     def read(
@@ -254,7 +256,8 @@ class TieredLog:
         if self.log_start_offset < log.log_start_offset:
             found = self._remote(log.log_start_offset).find_timestamp(timestamp_ms)
             if found is not None:
-                return found if found[1] < end_offset else None
+                _, offset, _ = found
+                return found if offset < end_offset else None
         return log.offset_for_timestamp(timestamp_ms, end_offset, self.log_start_offset)
 
     def max_timestamp_offset(self, end_offset: int) -> Found | None:
@@ -285,7 +288,9 @@ def _matching_end(archived: Archived, log: Log) -> int:
     end_offset = archived.end_offset
     for entry in reversed(archived.epochs):
         found = log.epochs.end_offset_for(entry.leader_epoch, log.log_end_offset)
-        if found is not None and found[0] == entry.leader_epoch:
-            return min(end_offset, found[1])
+        if found is not None:
+            leader_epoch, epoch_end_offset = found
+            if leader_epoch == entry.leader_epoch:
+                return min(end_offset, epoch_end_offset)
         end_offset = entry.start_offset
     return end_offset

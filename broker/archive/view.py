@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import logging
 from collections.abc import Awaitable, Callable
-from typing import Final
+from typing import Final, NamedTuple
 
 from ottla.core.backoff import Backoff
 from ottla.core.errors import ProtocolError
@@ -19,6 +19,13 @@ logger = logging.getLogger(__name__)
 
 RETRY_MS_MIN: Final = 200
 RETRY_MS_MAX: Final = 15_000
+
+
+class KeyedManifest(NamedTuple):
+    """An archive manifest, with the key under which it is stored."""
+
+    key: str
+    manifest: Manifest
 
 
 class ArchiveView:
@@ -41,7 +48,7 @@ class ArchiveView:
         """Why this cluster may not write to the archive."""
         self.is_owned = True
         """Whether the archive is known to continue the committed manifest."""
-        self.proposed: tuple[str, Manifest] | None = None
+        self.proposed: KeyedManifest | None = None
         """The key and the manifest that this broker is committing. If the commit succeeds, the
         manifest need not be read from the store.
         """
@@ -105,7 +112,7 @@ class ArchiveView:
             self._changed.clear()
             key = self._committed_key()
             try:
-                if self.proposed is not None and key == self.proposed[0]:
+                if self.proposed is not None and key == self.proposed.key:
                     self.install(*self.proposed)
                 elif key is not None and key != self.key:
                     self.install(key, await read_message(self.store, Manifest, key))

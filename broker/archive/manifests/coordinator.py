@@ -17,7 +17,7 @@ import random
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from functools import partial
-from typing import Final
+from typing import Final, NamedTuple
 
 from crc32c import crc32c
 
@@ -31,7 +31,7 @@ from broker.archive.manifests.sweeping import Sweeper
 from broker.archive.membership import DivergedHistory, ForeignArchive
 from broker.archive.points import cluster_settings, expiry
 from broker.archive.uploads import planning
-from broker.archive.view import ArchiveView
+from broker.archive.view import ArchiveView, KeyedManifest
 from broker.settings.archive import ArchiveSettings
 from controller.metadata.rules import level_fault, rules_of
 from controller.metadata.state import ClusterState, TopicMetadata
@@ -70,6 +70,14 @@ class Cluster:
     commit: Callable[[int, str], Awaitable[None]]
     call: Call
     topic_defaults: Callable[[], Mapping[str, str]] = dict
+
+
+class _Triggers(NamedTuple):
+    """The facts in the metadata whose change begins the next manifest at once."""
+
+    has_role: bool
+    restores: frozenset[tuple[bytes, bool]]
+    """The topic id of each restore, and whether the restore is finished."""
 
 
 class Coordinator:
@@ -123,7 +131,7 @@ class Coordinator:
         self._woken = asyncio.Event()
         self._uploads = LeaderUploads(cluster.call, settings)
         self._hurries = 0
-        self._seen: tuple[bool, frozenset[tuple[bytes, bool]]] = (False, frozenset())
+        self._seen = _Triggers(has_role=False, restores=frozenset())
         view.subscribe(self._note_manifest)
 
     @property
@@ -147,7 +155,9 @@ class Coordinator:
         have changed.
         """
         restores = self._cluster.state().restores.values()
-        seen = (self.has_role, frozenset((one.topic_id, one.is_finished) for one in restores))
+        seen = _Triggers(
+            self.has_role, frozenset((one.topic_id, one.is_finished) for one in restores)
+        )
         if seen != self._seen:
             self._seen = seen
             self._uploads.hurry.set()
@@ -205,7 +215,7 @@ class Coordinator:
                     raise invalid(str(self.error or self.obstacle))
                 self._flushed_ms = began_ms
 
-    async def current(self) -> tuple[str, Manifest]:
+    async def current(self) -> KeyedManifest:
         """Check the role and the ownership, and return the committed manifest's key and the
         manifest.
 
@@ -394,19 +404,19 @@ class Coordinator:
         is_own = head is not None and head.manifest_key == self._own_key == self._view.key
         return self._view.manifest if is_own else None
 
-    async def _committed(self, *, is_routine: bool) -> tuple[str, Manifest]:
+    async def _committed(self, *, is_routine: bool) -> KeyedManifest:
         head, own = self._cluster.state().archive_head, self._own_manifest()
         is_published = await self.check_owner(is_routine=is_routine and own is not None)
         if self._cluster.state().archive_head != head:
             raise ProtocolError(ErrorCode.NOT_CONTROLLER, "another broker maintains the archive")
         if head is None:
             await membership.join(self._store, self._cluster.cluster_id, self.timestamp_ms())
-            return "", Manifest()
+            return KeyedManifest("", Manifest())
         if own is None or not is_published:
             own = await read_message(self._store, Manifest, head.manifest_key)
             await self._publish(head.manifest_key, own, is_published=is_published)
             self.maintenance_due.set()  # a sweep notices if this is an incomplete copy
-        return head.manifest_key, own
+        return KeyedManifest(head.manifest_key, own)
 
     async def _store_pages(self, manifest: Manifest, settings: bytes) -> None:
         """Store the cluster's settings and the manifest's new pages, together in one object."""
@@ -435,7 +445,7 @@ class Coordinator:
             is_damaged=bool(self.sweeper.missing),
         )
         await write_message(self._store, key, manifest)
-        self._view.proposed = (key, manifest)
+        self._view.proposed = KeyedManifest(key, manifest)
         try:
             await self._cluster.commit(manifest.generation, key)
         finally:

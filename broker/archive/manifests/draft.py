@@ -39,6 +39,15 @@ class Wanted(NamedTuple):
     """The size of the log in bytes if it is uploaded whole, and otherwise 0."""
 
 
+class Shortfall(NamedTuple):
+    """What a finished draft lacks, compared with its cut."""
+
+    lag: int
+    """How many offsets are not uploaded."""
+    reason: str | None
+    """Why the manifest is not a restore point, or None if it is one."""
+
+
 class Draft:
     """A changed copy of the committed manifest. Call `begin`, then `add`, then `finish`."""
 
@@ -238,10 +247,8 @@ class Draft:
         points[-1].keeps_tiered = True
         return f"the restore point '{points[-1].name}'"
 
-    def finish(self, cut: Cut, clock: Clock) -> tuple[int, str | None]:
-        """Apply retention, and return two values: the number of offsets that are not uploaded, and
-        why the manifest is not a restore point (None if it is one).
-        """
+    def finish(self, cut: Cut, clock: Clock) -> Shortfall:
+        """Apply retention, and return what the manifest still lacks."""
         lag, lacking = 0, []
         expiry_ms, node_time = expiry_timestamp_ms(clock), partial(node_timestamp_ms, clock)
         for topic in self.manifest.topics:
@@ -255,8 +262,9 @@ class Draft:
                 if config is not None:
                     planning.apply_retention(partition, config, expiry_ms, node_time)
         if not lacking:
-            return lag, None
-        return lag, self.error or f"the upload of {named('partition', lacking)} is not complete"
+            return Shortfall(lag, None)
+        reason = self.error or f"the upload of {named('partition', lacking)} is not complete"
+        return Shortfall(lag, reason)
 
 
 async def cut_at(store: Store, partition: Partition, offset: int) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
 from broker.archive.notes import listed
 from broker.archive.points.point_choice import time_text
@@ -38,7 +38,7 @@ async def of_retirement(store: Store, own: Manifest, cluster_id: str) -> list[st
     """Describe what is lost if the cluster `cluster_id` is retired. Raises ArchiveError."""
     if (found := await latest_manifest(store, cluster_id)) is None:
         return [f"The archive has no manifest of cluster {cluster_id}."]
-    latest = found[1]
+    _, latest = found
     sentences = [f"Cluster {cluster_id} last wrote to the archive at {time_text(latest)}."]
     if names := [f"'{point.name}'" for point in latest.points if point.name]:
         sentences.append(f"Its points with names: {in_full(names)}.")
@@ -77,6 +77,13 @@ async def _last_states(store: Store, latest: Manifest) -> list[Topic]:
                 if topic.is_backed_up and topic.topic_id not in topics:
                     topics.setdefault(topic.topic_id, Topic()).CopyFrom(topic)
     return [topic for topic in topics.values() if topic.name not in INTERNAL_TOPICS]
+
+
+class _BatchContent(NamedTuple):
+    """The parts of a batch that a restore leaves unchanged."""
+
+    max_timestamp: int
+    records: bytes
 
 
 class _Comparison:
@@ -124,7 +131,7 @@ class _Comparison:
             return await self._extent_at((await read_page(self._store, found)).extents, offset)
         return found
 
-    async def _batch_at(self, extent: Extent, offset: int) -> tuple[int, bytes] | None:
+    async def _batch_at(self, extent: Extent, offset: int) -> _BatchContent | None:
         """Return the timestamp and the records of the batch that contains `offset`, or None.
 
         The rest of the header is left out, because a download changes the producer id and so the
@@ -133,11 +140,11 @@ class _Comparison:
         data = await read_location(self._store, extent.location)
         self._read_bytes += len(data)
 
-        def find() -> tuple[int, bytes] | None:
+        def find() -> _BatchContent | None:
             for position, header in paced(iter_headers(data)):
                 if header.base_offset <= offset < header.next_offset:
                     records = data[position + HEADER_SIZE : position + header.size]
-                    return header.max_timestamp, records
+                    return _BatchContent(header.max_timestamp, records)
             return None
 
         return await Work(find)

@@ -7,7 +7,7 @@ import contextlib
 import logging
 from collections.abc import Sequence
 from functools import partial
-from typing import Final
+from typing import Final, NamedTuple
 
 from broker.archive import membership
 from broker.archive.manifests import losses, retiring
@@ -38,6 +38,20 @@ UNUSED_PIN_MS: Final = 600_000
 """How long an unused pin is kept. A restore writes its pins before it creates its topics."""
 
 
+class _SeenHead(NamedTuple):
+    """The latest generation of a history, and the time at which this process first saw it."""
+
+    generation: int
+    first_seen_ms: int
+
+
+class _RepairedManifest(NamedTuple):
+    """A manifest without its lost objects, and a sentence for each change."""
+
+    manifest: Manifest
+    sentences: list[str]
+
+
 class Maintenance:
     """Sweeps the archive, and runs the operators' commands on it.
 
@@ -59,9 +73,8 @@ class Maintenance:
         self._lock = asyncio.Lock()
         self._surveyed_ms: int | None = None
         self._unused_pins: dict[str, int] = {}
-        self._seen_heads: dict[str, tuple[int, int]] = {}
-        """For each history, its latest generation and the time at which this process first saw it.
-        """
+        self._seen_heads: dict[str, _SeenHead] = {}
+        """The latest head of each history, by the history's id."""
         self._silent_at_ms: dict[str, int] = {}
         """For each retired history whose pins the last prune has kept, the time from which a prune
         can free them.
@@ -109,7 +122,9 @@ class Maintenance:
         """Begin to delete the restore points of a cluster that is gone (retiring.py)."""
         coordinator = self._coordinator
         async with self._lock:
-            own = (await coordinator.current())[1] if is_trial else await coordinator.advance()
+            own = (
+                (await coordinator.current()).manifest if is_trial else await coordinator.advance()
+            )
             state = self._cluster.state()
             planned = await retiring.plan(self._store, state, own, cluster_id, self._age_ms)
             if planned is not None and not is_trial:
@@ -136,9 +151,9 @@ class Maintenance:
 
     def _seen_ms(self, latest: Manifest) -> int:
         now_ms, seen = self._clock.now_ms(), self._seen_heads.get(latest.cluster_id)
-        if seen is None or seen[0] != latest.generation:
-            seen = self._seen_heads[latest.cluster_id] = latest.generation, now_ms
-        return now_ms - seen[1]
+        if seen is None or seen.generation != latest.generation:
+            seen = self._seen_heads[latest.cluster_id] = _SeenHead(latest.generation, now_ms)
+        return now_ms - seen.first_seen_ms
 
     async def undelete(self, subject: str, *, is_trial: bool) -> str:
         """Cancel the deletion of a retired cluster or of a restore point.
@@ -171,7 +186,7 @@ class Maintenance:
             sentence = f"The restore point {generation} is kept, with the name '{name}'."
 
         if is_trial:
-            change(planning.successor((await self._coordinator.current())[1]))
+            change(planning.successor((await self._coordinator.current()).manifest))
         else:
             await self._coordinator.advance(change=change)
         if subject in await cluster_ids(self._store):
@@ -211,7 +226,7 @@ class Maintenance:
         silent, wait_ms, left_ms, self._silent_at_ms = [], 0, 0, {}
         for retirement in (self._view.manifest or Manifest()).deletions.retirements:
             found = await latest_manifest(self._store, retirement.cluster_ids[0])
-            latest = found[1] if found else Manifest()
+            _, latest = found or ("", Manifest())
             # A cluster that was retired earlier may read through the pins of later ones.
             left_ms = max(left_ms, retiring.silence_ms_min(latest) - self._seen_ms(latest))
             if left_ms > SILENCE_WAIT_MS_MAX:
@@ -418,7 +433,7 @@ class Maintenance:
         logger.warning("the archive is repaired. %s", " ".join(sentences))
         return sentences
 
-    async def _repaired(self, repair: Repair) -> tuple[Manifest, list[str]]:
+    async def _repaired(self, repair: Repair) -> _RepairedManifest:
         await self._coordinator.check_role()
         state, before, sentences = self._cluster.state(), self._view.manifest, []
         try:
@@ -427,22 +442,21 @@ class Maintenance:
             if isinstance(error, OlderArchive) and rules_of(state) >= Level.ARCHIVE_FORMAT_2:
                 raise
         if (head := self._cluster.state().archive_head) is None:
-            return Manifest(), []
+            return _RepairedManifest(Manifest(), [])
         try:
             before = await read_message(self._store, Manifest, head.manifest_key)
         except DamagedObject:
             sentences.append("The latest manifest is lost, and is written anew.")
             if before is None:
                 latest = await latest_manifest(self._store, membership.history_id(state))
-                before = latest[1] if latest else Manifest()
+                _, before = latest or ("", Manifest())
             if not before.generation:
                 sentences.append("Tiered topics lose all records that the brokers do not have.")
         manifest = planning.successor(before)
         manifest.generation = head.generation + 1
         manifest.topics.extend(before.topics)
-        return manifest, sentences + await repair.apply(
-            manifest, await self._coordinator.take_cut()
-        )
+        changes = await repair.apply(manifest, await self._coordinator.take_cut())
+        return _RepairedManifest(manifest, sentences + changes)
 
 
 def _not_found(message: str) -> ProtocolError:

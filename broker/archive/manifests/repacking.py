@@ -12,13 +12,12 @@ from collections import defaultdict
 from collections.abc import Callable, Sequence
 from functools import partial
 
+from broker.archive.manifests.extent_address import ExtentAddress
 from storage.archive.manifests import read_location, read_page
 from storage.archive.packing import Packer, page_entry, without_deleted
 from storage.archive.store import DamagedObject, Store, StoreError
 from storage.generated.archive_pb2 import Extent, Manifest
 from storage.process.slicing import Work, for_each
-
-_Place = tuple[str, int]
 
 
 class Repacker:
@@ -33,7 +32,7 @@ class Repacker:
         self._store = store
         self._objects: set[str] = set()
         """The keys of the objects that contain deleted bytes."""
-        self._finished_pages: set[_Place] = set()
+        self._finished_pages: set[ExtentAddress] = set()
         """The pages that name no object in `_objects`."""
 
     @property
@@ -46,7 +45,7 @@ class Repacker:
         Objects of another history are skipped unless it is retired, because they stay anyway.
         """
         parts: defaultdict[str, dict[int, int]] = defaultdict(dict)
-        pages: dict[_Place, set[str]] = {}
+        pages: dict[ExtentAddress, set[str]] = {}
         for partition in (one for topic in manifest.topics for one in topic.partitions):
             for entry in partition.extents:
                 extents = await self._extents(entry)
@@ -62,10 +61,10 @@ class Repacker:
             async for key, size in self._store.list(f"{owner_id}/data/")
             if key in parts and sum(parts[key].values()) < size
         }
-        finished: set[_Place] = set()
+        finished: set[ExtentAddress] = set()
 
-        def judge(place: _Place) -> None:
-            if objects and place[0] not in objects and objects.isdisjoint(pages[place]):
+        def judge(place: ExtentAddress) -> None:
+            if objects and place.key not in objects and objects.isdisjoint(pages[place]):
                 finished.add(place)
 
         await for_each(pages, judge)
@@ -135,5 +134,5 @@ class Repacker:
         return (await read_page(self._store, entry)).extents if entry.is_page else [entry]
 
 
-def _place(entry: Extent) -> _Place:
-    return entry.location.key, entry.location.position
+def _place(entry: Extent) -> ExtentAddress:
+    return ExtentAddress(entry.location.key, entry.location.position)

@@ -14,6 +14,7 @@ import contextlib
 from collections.abc import Sequence
 
 from broker.archive.cuts import Cut
+from broker.archive.manifests.extent_address import ExtentAddress
 from broker.archive.manifests.losses import in_full
 from broker.archive.uploads import planning
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -34,8 +35,8 @@ class Repair:
 
     def __init__(self, store: Store) -> None:
         self._store = store
-        self._extents: dict[tuple[str, int], bool] = {}
-        self._pages: dict[tuple[str, int], bool] = {}
+        self._extents: dict[ExtentAddress, bool] = {}
+        self._pages: dict[ExtentAddress, bool] = {}
         self._points: dict[str, bool] = {}
         self._topics: dict[str, _Topics] = {}
         """The backed-up topics of each point whose manifest can be read, by the manifest's key."""
@@ -155,7 +156,7 @@ class Repair:
     async def _are_whole(self, entries: Sequence[Extent]) -> bool:
         await asyncio.sleep(0)
         for entry in entries:
-            place = (entry.location.key, entry.location.position)
+            place = ExtentAddress(entry.location.key, entry.location.position)
             if not await self._is_whole(entry.location):
                 return False
             if entry.is_page and place not in self._pages:
@@ -166,7 +167,7 @@ class Repair:
         return True
 
     async def _is_whole(self, location: Location) -> bool:
-        place = (location.key, location.position)
+        place = ExtentAddress(location.key, location.position)
         if place not in self._extents:
             self._extents[place] = False
             with contextlib.suppress(DamagedObject):

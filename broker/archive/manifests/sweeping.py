@@ -20,6 +20,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final, NamedTuple
 
+from broker.archive.manifests.extent_address import ExtentAddress
 from broker.archive.membership import list_pins
 from storage.archive import layout
 from storage.archive.layout import owner_of
@@ -51,12 +52,21 @@ class _Page:
     keys: frozenset[str] | None = None
 
 
+class _NeededKeys(NamedTuple):
+    """The keys of the objects that a sweep does not delete."""
+
+    required: set[str]
+    """The objects that must exist."""
+    kept: set[str]
+    """The required objects, and those that are kept but may be missing."""
+
+
 class _Uses:
     """The last generation that names each object."""
 
     def __init__(self) -> None:
         self.objects: dict[str, int] = {}
-        self.pages: dict[tuple[str, int], _Page] = {}
+        self.pages: dict[ExtentAddress, _Page] = {}
 
     def note(self, key: str, generation: int) -> None:
         self.objects[key] = max(generation, self.objects.get(key, 0))
@@ -71,7 +81,7 @@ class _Uses:
             if self.objects.get(key := location.key, 0) < generation:
                 self.objects[key] = generation
             if extent.is_page:
-                place = (location.key, location.position)
+                place = ExtentAddress(location.key, location.position)
                 if (page := self.pages.get(place)) is None:
                     # A copy, which does not keep the whole manifest in memory.
                     page = self.pages[place] = _Page(Extent(location=location))
@@ -190,9 +200,7 @@ class Sweeper:
         if errors:
             raise errors[0]
 
-    async def _named(
-        self, manifest: Manifest, pinned: set[str], recent: range
-    ) -> tuple[set[str], set[str]]:
+    async def _named(self, manifest: Manifest, pinned: set[str], recent: range) -> _NeededKeys:
         """Return the keys of the objects that must exist, and the keys of all objects that are
         kept.
         """
@@ -208,15 +216,13 @@ class Sweeper:
         tiered = await self._needed(
             self._tiered, {manifest.generation}, {*recent, *map(_generation, whole)}
         )
-        return backed_up[0] | tiered[0], backed_up[1] | tiered[1]
+        return _NeededKeys(backed_up.required | tiered.required, backed_up.kept | tiered.kept)
 
     async def _note_unread(self, keys: set[str]) -> None:
         for key in sorted(keys - self._noted):
             await self.note(key, await read_message(self._store, Manifest, key))
 
-    async def _needed(
-        self, uses: _Uses, promised: set[int], kept: set[int]
-    ) -> tuple[set[str], set[str]]:
+    async def _needed(self, uses: _Uses, promised: set[int], kept: set[int]) -> _NeededKeys:
         """Return the objects that the `promised` generations may name, and the objects that those
         or the `kept` generations may name. Forget all other objects.
 
@@ -230,7 +236,7 @@ class Sweeper:
 
         is_promised, is_kept = (partial(is_named, sorted(one)) for one in (promised, kept))
         for place, page in [*uses.pages.items()]:
-            use = place[0], page.last_generation
+            use = place.key, page.last_generation
             if not (is_promised(*use) or is_kept(*use)):
                 del uses.pages[place]
             elif page.keys is None:
@@ -241,15 +247,15 @@ class Sweeper:
                     if is_promised(*use):
                         raise
         await for_each(uses.pages.values(), uses.note_page)
-        found: tuple[set[str], set[str]] = set(), set()
+        found = _NeededKeys(required=set(), kept=set())
 
         def judge(key: str) -> None:
             if is_promised(key, uses.objects[key]):
-                found[0].add(key)
+                found.required.add(key)
             elif not is_kept(key, uses.objects[key]):
                 del uses.objects[key]
                 return
-            found[1].add(key)
+            found.kept.add(key)
 
         await for_each(uses.objects, judge)
         return found

@@ -34,6 +34,7 @@ from storage.archive.manifests import latest_manifest, read_message, read_page
 from storage.archive.points import Inventory
 from storage.archive.store import DamagedObject, Store
 from storage.generated.archive_pb2 import Extent, Manifest, Partition, Topic
+from storage.manager.open_logs import PartitionKey
 
 
 @dataclass(slots=True)
@@ -51,6 +52,14 @@ class _Source(NamedTuple):
     continues_head: bool
 
 
+class _Choice(NamedTuple):
+    """The version of a partition that the new history inherits."""
+
+    partition: Partition
+    refused_end_offset: int
+    """The end of the offsets that are refused for lack of proof, or 0."""
+
+
 async def find_sources(store: Store, state: ClusterState) -> dict[str, Manifest]:
     """Return the archive's latest manifest and the committed manifest, by key.
 
@@ -61,8 +70,9 @@ async def find_sources(store: Store, state: ClusterState) -> dict[str, Manifest]
     found = dict([latest] if latest else [])
     if latest is None or head is None:
         return found
-    points = (*latest[1].points, *latest[1].deletions.expired_points)
-    split = shared_generation(head.manifest_key, Manifest(), *latest)
+    latest_key, manifest = latest
+    points = (*manifest.points, *manifest.deletions.expired_points)
+    split = shared_generation(head.manifest_key, Manifest(), latest_key, manifest)
     earlier = sorted(one.manifest_key for one in points if one.generation <= split)
     later = sorted(one.manifest_key for one in points if one.generation > split)
     for key in (head.manifest_key, *later[:1], *earlier[-1:]):
@@ -183,20 +193,19 @@ async def _best(
     store: Store,
     inventory: Inventory,
     sources: Sequence[_Source],
-    place: tuple[bytes, int],
+    place: PartitionKey,
     local_start: int,
     *,
     is_refilling: bool,
-) -> tuple[Partition, int]:
+) -> _Choice:
     """Return the sources' version of a partition that has the most proven offsets that the leader
     may lack. A version with all its objects is preferred.
-
-    Also returns the end of the offsets that are refused for lack of proof, or 0.
     """
     best, best_rank = Partition(start_offset=local_start, end_offset=local_start), (False, 0)
     refused_end = 0
+    topic_id, index = place
     for source in sources:
-        offer = _partition(source.tiered.get(place[0]), place[1])
+        offer = _partition(source.tiered.get(topic_id), index)
         wanted_end = offer.end_offset if is_refilling else min(offer.end_offset, local_start)
         with contextlib.suppress(DamagedObject):
             end_offset = min(wanted_end, await _proven_end(store, source, offer, local_start))
@@ -208,7 +217,7 @@ async def _best(
                 if rank > best_rank:
                     best, best_rank = offer, rank
     best.compared_leader_epoch, best.truncated_generation = -1, 0
-    return best, refused_end
+    return _Choice(best, refused_end)
 
 
 async def _proven_end(store: Store, source: _Source, offer: Partition, local_start: int) -> int:

@@ -98,11 +98,12 @@ def decode(key: str, data: bytes) -> ClusterState:
     This function blocks. Raises ArchiveError.
     """
     try:
-        return decode_snapshot(data)[0]
+        state, *_ = decode_snapshot(data)
     except (DecodeError, ValueError) as error:
         raise DamagedObject(key, f"has no valid settings: {error}") from error
     except ConfigError as error:
         raise ArchiveError(f"a newer release wrote the object {key}; use that release") from error
+    return state
 
 
 async def known_defaults(store: Store, manifest: Manifest) -> dict[str, str]:

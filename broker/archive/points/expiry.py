@@ -12,7 +12,7 @@ seems. No single settings file decides either: the manifest has the policy, and 
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
 from broker.settings.archive import ArchiveSettings
 from storage.generated.archive_pb2 import Deletions, Manifest, Policy, RestorePoint
@@ -20,14 +20,21 @@ from storage.generated.archive_pb2 import Deletions, Manifest, Policy, RestorePo
 MINUTE_MS: Final = 60_000
 HOUR_MS: Final = 60 * MINUTE_MS
 DAY_MS: Final = 24 * HOUR_MS
+
+
+class ThinningRule(NamedTuple):
+    """Among the points older than `age_ms`, one is kept in each `interval_ms`."""
+
+    age_ms: int
+    interval_ms: int
+
+
 THINNING: Final = (
-    (DAY_MS, HOUR_MS),
-    (2 * HOUR_MS, 30 * MINUTE_MS),
-    (15 * MINUTE_MS, 5 * MINUTE_MS),
+    ThinningRule(age_ms=DAY_MS, interval_ms=HOUR_MS),
+    ThinningRule(age_ms=2 * HOUR_MS, interval_ms=30 * MINUTE_MS),
+    ThinningRule(age_ms=15 * MINUTE_MS, interval_ms=5 * MINUTE_MS),
 )
-"""Pairs of an age and an interval: from that age on, one point is kept in each interval. Each
-interval divides the longer ones.
-"""
+"""The rules for thinning, from old points to young. Each interval divides the longer ones."""
 POINTS_MAX: Final = 3_000
 """At most this many young points escape thinning, however short the interval between them."""
 NEWEST_POINTS: Final = 3
@@ -130,7 +137,7 @@ def _thinned(points: Sequence[RestorePoint], now_ms: int) -> list[RestorePoint]:
         at_ms, is_partial = point.created_ms, bool(point.lacks)
         step_ms = next((step for age_ms, step in THINNING if now_ms - at_ms > age_ms), 0)
         if len(points) - number >= POINTS_MAX:
-            step_ms = step_ms or THINNING[-1][1]
+            step_ms = step_ms or THINNING[-1].interval_ms
         if not step_ms or at_ms // step_ms != last_ms.get(is_partial, -1) // step_ms:
             last_ms[is_partial] = at_ms
             kept.append(point)
@@ -139,9 +146,14 @@ def _thinned(points: Sequence[RestorePoint], now_ms: int) -> list[RestorePoint]:
     return kept
 
 
-def _split(
-    points: Sequence[RestorePoint], retention_ms: int
-) -> tuple[list[RestorePoint], list[RestorePoint]]:
+class _KeptAndExpired(NamedTuple):
+    """The restore points of a manifest, divided by retention."""
+
+    kept: list[RestorePoint]
+    expired: list[RestorePoint]
+
+
+def _split(points: Sequence[RestorePoint], retention_ms: int) -> _KeptAndExpired:
     """Return the kept points and the expired points.
 
     Ages count from the newest point, so no point expires while no new points can be made.
@@ -152,7 +164,7 @@ def _split(
     for point in points:
         is_young = points[-1].created_ms - point.created_ms <= retention_ms
         (kept if is_young or point.name or point.generation in newest else expired).append(point)
-    return kept, expired
+    return _KeptAndExpired(kept, expired)
 
 
 def _set_points(

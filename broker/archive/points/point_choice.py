@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from itertools import accumulate
-from typing import Final
+from typing import Final, NamedTuple
 
 from broker.archive.view import ArchiveView
 from ottla.core.clock import TOLERANCE_MS
@@ -38,6 +38,13 @@ class Source:
         return next((topic for topic in self.manifest.topics if topic.name == name), None)
 
 
+class _Candidates(NamedTuple):
+    """The points that a restore may use, and notes on those that are left out."""
+
+    points: list[RestorePoint]
+    notes: list[str]
+
+
 async def read_source(store: Store, key: str) -> Source:
     """Read the restore point that a restore has begun with, by the key of its manifest."""
     manifest = await read_message(store, Manifest, key)
@@ -53,7 +60,10 @@ async def points_of(
 ) -> Sequence[RestorePoint]:
     """Return the points that a cluster keeps at this moment, oldest first."""
     latest = await latest_manifest(view.store, cluster_id, faults)
-    manifests = [latest[1]] if latest else []
+    manifests: list[Manifest] = []
+    if latest is not None:
+        _, published = latest
+        manifests.append(published)
     if view.is_owned and view.manifest is not None and view.manifest.cluster_id == cluster_id:
         manifests.append(view.manifest)  # its head may not be written yet
     return max(manifests, key=lambda one: one.generation).points if manifests else ()
@@ -127,7 +137,7 @@ async def choose(view: ArchiveView, own_id: str, request: RestoreRequest) -> Sou
 
 def _surely_before(
     points: Sequence[RestorePoint], claimed: RestorePoint, timestamp_ms: int
-) -> tuple[list[RestorePoint], list[str]]:
+) -> _Candidates:
     """Return the points up to `timestamp_ms`, without those whose times run backwards, and notes.
 
     `claimed` is the last point that claims such a time. If it is left out, a note or an
@@ -144,13 +154,13 @@ def _surely_before(
         if highest_ms <= min(timestamp_ms, point.timestamp_ms + TOLERANCE_MS)
     ]
     if sure and sure[-1] == claimed:
-        return sure, []
+        return _Candidates(sure, [])
     doubt = (
         f"clock was wrong: --point {claimed.generation} has the time {time_text(claimed)}, but "
         "follows a point with a later time, and may have later records"
     )
     if sure and highest[-1] <= points[-1].timestamp_ms + TOLERANCE_MS:
-        return sure, [f"A {doubt}. This point is an earlier one."]
+        return _Candidates(sure, [f"A {doubt}. This point is an earlier one."])
     other = f"--point {sure[-1].generation} of {time_text(sure[-1])}" if sure else "another"
     raise ProtocolError(
         ErrorCode.INVALID_REQUEST,
@@ -161,28 +171,30 @@ def _surely_before(
 
 async def _without_partial(
     store: Store, points: list[RestorePoint], request: RestoreRequest
-) -> tuple[list[RestorePoint], list[str]]:
+) -> _Candidates:
     """Return the points that the request permits, and a note if the newest point is not among them.
 
     A partial point counts as complete for a topic that is complete in it.
     """
     if request.allows_partial:
-        return points, []
+        return _Candidates(points, [])
     complete, newest = [point for point in points if not point.lacks], points[-1]
     if request.topic is not None and len(complete) < len(points):
         source = await _newest(store, points, request)
         newest = source.point
         if not (source.topic(request.topic) or Topic()).is_partial:
-            return [*(one for one in complete if one.generation < newest.generation), newest], []
+            return _Candidates(
+                [*(one for one in complete if one.generation < newest.generation), newest], []
+            )
     if not newest.lacks:
-        return complete, []
+        return _Candidates(complete, [])
     note = (
         f"point of {time_text(newest)} is partial: {newest.lacks}. To restore it all the same, add "
         "--allow-partial"
     )
     if not complete:
         raise ProtocolError(ErrorCode.INVALID_REQUEST, f"the {note}")
-    return complete, [f"This is the newest complete point. The newer {note}."]
+    return _Candidates(complete, [f"This is the newest complete point. The newer {note}."])
 
 
 async def _missing(inventory: Inventory, source: Source, request: RestoreRequest) -> list[str]:

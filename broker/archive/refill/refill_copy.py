@@ -10,7 +10,7 @@ import asyncio
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.record.build import empty_batch
@@ -57,6 +57,13 @@ def tail_offset(archived: ArchivedPartition, is_own: Callable[[Extent], bool]) -
             break
         offset, size = entry.base_offset, size + entry.records_bytes
     return min([offset, *(one.first_offset for one in archived.open_transactions)])
+
+
+class _DownloadedExtent(NamedTuple):
+    """An extent with its batches. `data` is None if the extent's object is lost."""
+
+    extent: Extent
+    data: bytes | None
 
 
 class RefillCopy:
@@ -137,10 +144,8 @@ class RefillCopy:
                 return all([found is not None async for _, found in everything])
         return False
 
-    async def _extents(self, offset: int) -> AsyncIterator[tuple[Extent, bytes | None]]:
-        """Yield the extents that end above `offset`, each with its batches, or with None if its
-        object is lost.
-        """
+    async def _extents(self, offset: int) -> AsyncIterator[_DownloadedExtent]:
+        """Download and yield the extents that end above `offset`."""
         waiting = [*reversed(self._archived.extents)]
         while waiting:
             if (entry := waiting.pop()).end_offset <= offset:
@@ -154,7 +159,7 @@ class RefillCopy:
             except DamagedObject as error:
                 await self._on_lost(error)
                 data = None
-            yield entry, data
+            yield _DownloadedExtent(entry, data)
 
     def _pieces(self, data: bytes, end_offset: int) -> list[bytearray]:
         """Return the batches that extend the log at least to `end_offset`, in pieces to append.

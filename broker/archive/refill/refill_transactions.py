@@ -10,8 +10,8 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections.abc import Awaitable, Callable, Sequence
-from typing import TYPE_CHECKING, Any, Final, Protocol
+from collections.abc import Awaitable, Callable, Container, Sequence
+from typing import TYPE_CHECKING, Final, Protocol
 
 from broker.archive.cuts import CALL_MS_MAX, TRANSACTION_TOPIC, Call
 from broker.generated import archiving_pb2 as pb
@@ -33,11 +33,29 @@ ASK_MS_MAX: Final = 10_000
 RETRY_MS: Final = 250
 
 
+class TransactionIds(Protocol):
+    """The part of a `TransactionListing` that this module uses."""
+
+    @property
+    def transactional_id(self) -> str: ...
+    @property
+    def producer_id(self) -> int: ...
+
+
+class TransactionScope(Protocol):
+    """The part of a `StoredTransaction` that this module uses."""
+
+    @property
+    def partitions(self) -> Container[tuple[str, int]]: ...
+    @property
+    def start_timestamp_ms(self) -> int: ...
+
+
 class Transactions(Protocol):
     """The part of the broker's `TransactionCoordinator` that this module uses."""
 
-    async def list_transactions(self) -> Sequence[Any]: ...
-    def describe(self, transactional_id: str) -> Awaitable[Any]: ...
+    async def list_transactions(self) -> Sequence[TransactionIds]: ...
+    def describe(self, transactional_id: str) -> Awaitable[TransactionScope]: ...
 
 
 async def list_unfinished(

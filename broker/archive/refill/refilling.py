@@ -248,9 +248,11 @@ class Refills:
             found = epochs.end_offset_for(leader_epoch, archived.end_offset)
             if found is None or first_offset >= offset:
                 continue
+            archived_epoch, epoch_end_offset = found
             # Compaction may have removed a whole epoch from the archive.
-            if found[1] > first_offset and (found[0] == leader_epoch or log.config.compacts):
-                offset = min(offset, found[1])
+            is_shared = archived_epoch == leader_epoch or log.config.compacts
+            if epoch_end_offset > first_offset and is_shared:
+                offset = min(offset, epoch_end_offset)
                 break
             offset = first_offset
         may_cut = refill.may_truncate and offset >= replica.high_watermark

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from broker.archive.points import cluster_settings
 from controller.metadata import state
@@ -19,10 +19,20 @@ from storage.archive.store import Store
 
 __all__ = ["Conversion", "convert"]
 
-_KINDS: Final[dict[int, tuple[str, Callable[[dict[str, str]], str | None]]]] = {
-    kafka.BROKER: (state.BROKER, lambda values: broker_configs_fault(values, of_one_broker=False)),
-    kafka.GROUP: (state.GROUP, group_configs_fault),
-    kafka.CLIENT_METRICS: (state.CLIENT_METRICS, client_metrics_configs_fault),
+
+class _ResourceKind(NamedTuple):
+    """Ottla's name for a kind of Kafka resource, and the check of its settings."""
+
+    name: str
+    find_fault: Callable[[dict[str, str]], str | None]
+
+
+_KINDS: Final[dict[int, _ResourceKind]] = {
+    kafka.BROKER: _ResourceKind(
+        state.BROKER, lambda values: broker_configs_fault(values, of_one_broker=False)
+    ),
+    kafka.GROUP: _ResourceKind(state.GROUP, group_configs_fault),
+    kafka.CLIENT_METRICS: _ResourceKind(state.CLIENT_METRICS, client_metrics_configs_fault),
 }
 
 
@@ -57,7 +67,12 @@ def _records(metadata: kafka.Metadata, notes: list[str]) -> Iterator[state.Recor
             owner = f"{kind} {name}" if name else "all brokers"
             notes.append(f"Settings of {owner}: {', '.join(dropped)}.")
     for parts, limits in metadata.quotas.items():
-        entity = tuple(part for kind in QUOTA_TYPES for part in parts if part[0] == kind)
+        entity = tuple(
+            (entity_type, entity_name)
+            for quota_type in QUOTA_TYPES
+            for entity_type, entity_name in parts
+            if entity_type == quota_type
+        )
         if limits:
             yield state.QuotasChanged(entity, limits)
     for (user, mechanism), credential in metadata.credentials.items():

@@ -13,7 +13,7 @@ import logging
 from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import dataclass
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final, NamedTuple, TypeVar
 
 from broker.control.metadata_cache import MetadataCache
 from broker.control.restore_mark import RESTORE_MARK_KEY
@@ -62,6 +62,20 @@ class ReplicaProgress:
     """How many bytes were downloaded when `error` occurred."""
 
 
+class _IndexedManifest(NamedTuple):
+    """The manifest of a restore point, with its topics by id."""
+
+    manifest: Manifest
+    topics: dict[bytes, Topic]
+
+
+class _SourceTopic(NamedTuple):
+    """The archived topic that a restore copies, and the manifest that lists it."""
+
+    manifest: Manifest
+    topic: Topic
+
+
 class Seeder:
     """Runs a task for each replica in `ReplicaLogs.unseeded`."""
 
@@ -84,7 +98,7 @@ class Seeder:
         self._clock = clock
         self._tasks: dict[PartitionKey, asyncio.Task[None]] = {}
         self._slots = {is_large: asyncio.Semaphore(SEEDS_MAX) for is_large in (True, False)}
-        self._sources: dict[str, tuple[Manifest, dict[bytes, Topic]]] = {}
+        self._sources: dict[str, _IndexedManifest] = {}
         """The manifests that tasks use, by key."""
         self._reading = asyncio.Lock()
         replica_logs.on_unseeded = lambda _: None  # until `run`
@@ -122,20 +136,23 @@ class Seeder:
             )
 
     def _on_unseeded(self, group: asyncio.TaskGroup, key: PartitionKey) -> None:
+        topic_id, index = key
         if (task := self._tasks.pop(key, None)) is not None:
             task.cancel()
-            self.progress.get(key[0], {}).pop(key[1], None)
-        topic = self._metadata.state.topics.get(key[0])
+            self.progress.get(topic_id, {}).pop(index, None)
+        topic = self._metadata.state.topics.get(topic_id)
         if topic is not None and key in self._replica_logs.unseeded:
-            progress = ReplicaProgress(f"{topic.name}-{key[1]}", key)
-            self.progress.setdefault(key[0], {})[key[1]] = progress
-            self._tasks[key] = group.create_task(self._seed(topic, key[1], progress))
+            progress = ReplicaProgress(f"{topic.name}-{index}", key)
+            self.progress.setdefault(topic_id, {})[index] = progress
+            self._tasks[key] = group.create_task(self._seed(topic, index, progress))
 
     async def _seed(self, topic: TopicMetadata, index: int, progress: ReplicaProgress) -> None:
         key, is_built = (topic.topic_id, index), False
         backoff = Backoff(*RESTART_PAUSE_MS)
         # A replica for which the restore has not waited can copy its leader instead.
-        while (restore := self._metadata.state.restores.get(key[0])) and not restore.is_finished:
+        while (
+            restore := self._metadata.state.restores.get(topic.topic_id)
+        ) and not restore.is_finished:
             try:
                 is_built = await self._build(topic, index, restore, progress)
                 break
@@ -202,16 +219,18 @@ class Seeder:
                 if progress.downloaded_bytes > progress.stalled_bytes:
                     progress.error = None
 
-    async def _source(self, restore: Restore) -> tuple[Manifest, Topic]:
+    async def _source(self, restore: Restore) -> _SourceTopic:
         key = restore.manifest_key
         async with self._reading:
             if key not in self._sources:
                 manifest = await read_message(self._store, Manifest, key)
-                self._sources[key] = manifest, {topic.topic_id: topic for topic in manifest.topics}
+                self._sources[key] = _IndexedManifest(
+                    manifest, {topic.topic_id: topic for topic in manifest.topics}
+                )
         manifest, topics = self._sources[key]
         if restore.source_topic_id not in topics:
             raise DamagedObject(key, "lacks the topic")
-        return manifest, topics[restore.source_topic_id]
+        return _SourceTopic(manifest, topics[restore.source_topic_id])
 
     async def _retried(self, request: Callable[[], Awaitable[T]], progress: ReplicaProgress) -> T:
         """Repeat a request while the store is down."""

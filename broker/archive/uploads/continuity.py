@@ -11,7 +11,7 @@ import contextlib
 from bisect import bisect_right
 from collections.abc import Iterable
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 from weakref import WeakKeyDictionary
 
 from broker.archive.uploads.extent_copy import ExtentCopy, Pauses
@@ -31,6 +31,13 @@ if TYPE_CHECKING:
     from storage.log.log import Log, LogSlice
 
 RETRY_MS: Final = 1_000
+
+
+class _LocalBatches(NamedTuple):
+    """Batches that were read from the local log, and their CRC."""
+
+    data: memoryview
+    crc: int
 
 
 async def first_difference(
@@ -80,7 +87,7 @@ def _last_reached(entries: Iterable[Extent], log: Log) -> Extent | None:
     return shared[-1] if shared else None
 
 
-async def _read(reader: SliceReader, log: Log, extent: Extent) -> tuple[memoryview, int]:
+async def _read(reader: SliceReader, log: Log, extent: Extent) -> _LocalBatches:
     """Return the log's checked batches within the offsets of `extent`, and their CRC."""
     truncations = log.truncations
 
@@ -99,7 +106,14 @@ async def _read(reader: SliceReader, log: Log, extent: Extent) -> tuple[memoryvi
         offset, size = found.end_offset, size + found.size
     batches = memoryview(bytearray(size))
     copy = ExtentCopy(slices, batches, reader, Pauses(log.clock, 0), check_unchanged)
-    return batches, await Work(copy.run)
+    return _LocalBatches(batches, await Work(copy.run))
+
+
+class _PendingComparison(NamedTuple):
+    """The archived partition to compare a log with, and the leader epoch of the request."""
+
+    archived: Partition
+    leader_epoch: int
 
 
 class Comparisons:
@@ -109,7 +123,7 @@ class Comparisons:
         self._store = store
         self._reader = reader
         self._equal_in_epoch: WeakKeyDictionary[Log, int] = WeakKeyDictionary()
-        self._waiting: dict[Log, tuple[Partition, int]] = {}
+        self._waiting: dict[Log, _PendingComparison] = {}
         self._has_work = asyncio.Event()
 
     def is_equal(self, log: Log, archived: Partition, leader_epoch: int) -> bool:
@@ -118,7 +132,7 @@ class Comparisons:
         """
         if leader_epoch in (archived.compared_leader_epoch, self._equal_in_epoch.get(log)):
             return True
-        self._waiting[log] = (archived, leader_epoch)
+        self._waiting[log] = _PendingComparison(archived, leader_epoch)
         self._has_work.set()
         return False
 

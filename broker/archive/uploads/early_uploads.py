@@ -21,6 +21,7 @@ from broker.generated import archiving_pb2 as pb
 from ottla.core.clock import Clock
 from ottla.core.errors import ProtocolError
 from storage.generated.archive_pb2 import Partition as ArchivedPartition
+from storage.manager.open_logs import PartitionKey
 from storage.process.slicing import Work, paced
 
 if TYPE_CHECKING:
@@ -50,6 +51,24 @@ class _Uploaded(NamedTuple):
     """The extents from `first.archived_offset` on."""
 
 
+class _EarlyPlan(NamedTuple):
+    """What an early upload would cover."""
+
+    starts: list[_Uploaded]
+    """The uploaded part that each range continues."""
+    estimated_bytes: int
+
+
+class _RangeInputs(NamedTuple):
+    """The fields of a range that determine the result of its upload from `archived_offset` on."""
+
+    leader_epoch: int
+    archived_offset: int
+    is_whole: bool
+    archived_leader_epoch: int | None
+    open_transactions: bytes
+
+
 class EarlyUploads:
     """Passes the coordinator's requests to the uploader, and predicts the next request.
 
@@ -76,7 +95,7 @@ class EarlyUploads:
         self._clock = clock
         self._lag_ms_max = lag_ms_max
         self._generation = 0
-        self._uploaded: dict[tuple[bytes, int], _Uploaded] = {}
+        self._uploaded: dict[PartitionKey, _Uploaded] = {}
         self._ends_ms: int | None = None
         """Until when early uploads may begin. None after a cut, or after a failure."""
         self._began_ms = clock.now_ms()
@@ -182,13 +201,8 @@ class EarlyUploads:
                 _extend(start, result)
                 uploaded[start.first.topic_id, start.first.index] = start
 
-    def _plan(
-        self, upload: pb.Upload, uploaded: dict[tuple[bytes, int], _Uploaded]
-    ) -> tuple[list[_Uploaded], int]:
-        """Add the ranges of busy partitions to `upload`.
-
-        Returns the uploaded part that each range continues, and the estimated bytes of all ranges.
-        """
+    def _plan(self, upload: pb.Upload, uploaded: dict[PartitionKey, _Uploaded]) -> _EarlyPlan:
+        """Add the ranges of busy partitions to `upload`."""
         starts, total = [], 0
         for partition in paced(self._replicas.partitions):
             with contextlib.suppress(ProtocolError):
@@ -203,7 +217,7 @@ class EarlyUploads:
                     upload.ranges.append(wanted)
                     starts.append(start)
                     total += size
-        return starts, total
+        return _EarlyPlan(starts, total)
 
     def _predict(self, partition: Partition) -> pb.Range | None:
         """Return the range that the coordinator would request now.
@@ -236,7 +250,7 @@ class EarlyUploads:
         return wanted
 
 
-def _skip(wanted: pb.Range, uploaded: dict[tuple[bytes, int], _Uploaded]) -> _Uploaded | None:
+def _skip(wanted: pb.Range, uploaded: dict[PartitionKey, _Uploaded]) -> _Uploaded | None:
     """If the start of `wanted` is uploaded, return that part, and change `wanted` to the rest."""
     start = uploaded.get((wanted.topic_id, wanted.index))
     if start is None or _premises(start.first) != _premises(wanted):
@@ -250,11 +264,15 @@ def _skip(wanted: pb.Range, uploaded: dict[tuple[bytes, int], _Uploaded]) -> _Up
     return start
 
 
-def _premises(wanted: pb.Range) -> tuple[object, ...]:
-    """Return the fields that determine the result of an upload from `archived_offset` on."""
+def _premises(wanted: pb.Range) -> _RangeInputs:
     compared = wanted.archived_leader_epoch if wanted.HasField("archived_leader_epoch") else None
-    known = wanted.open_transactions
-    return wanted.leader_epoch, wanted.archived_offset, wanted.is_whole, compared, known
+    return _RangeInputs(
+        wanted.leader_epoch,
+        wanted.archived_offset,
+        wanted.is_whole,
+        compared,
+        wanted.open_transactions,
+    )
 
 
 def _has_succeeded(result: pb.RangeResult) -> bool:

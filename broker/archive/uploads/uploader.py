@@ -10,7 +10,7 @@ import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Hashable
 from functools import partial
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 from broker.archive.cuts import REFILLING
 from broker.archive.uploads.continuity import first_difference
@@ -55,6 +55,13 @@ class Commits(Protocol):
 
     async def hold(self, token: Hashable) -> dict[int, int]: ...
     def release(self, token: Hashable) -> dict[int, int]: ...
+
+
+class _Packers(NamedTuple):
+    """The packers for extents below SMALL_EXTENT_BYTES, and for the other extents."""
+
+    small: Packer
+    large: Packer
 
 
 class Uploader:
@@ -151,7 +158,7 @@ class Uploader:
         self._pauses = Pauses(self._clock, request.slow_ms)
         new_key = partial(self._new_key, request.generation)
         small, large = Packer(self._store, new_key), Packer(self._store, new_key, self._spare)
-        packers = (large if is_early else small, large)
+        packers = _Packers(small=large if is_early else small, large=large)
         response, topic_id = pb.Uploaded(), b""
         try:
             await self._check_store()
@@ -185,9 +192,7 @@ class Uploader:
                 size += estimate_bytes(log, wanted)
         return size
 
-    async def _try_range(
-        self, wanted: pb.Range, packers: tuple[Packer, Packer], ends_ms: int
-    ) -> pb.RangeResult:
+    async def _try_range(self, wanted: pb.Range, packers: _Packers, ends_ms: int) -> pb.RangeResult:
         try:
             partition = self._led(wanted.topic_id, wanted.index, wanted.leader_epoch)
             log = partition.usable_log
@@ -211,7 +216,7 @@ class Uploader:
         partition: Partition,
         log: Log,
         wanted: pb.Range,
-        packers: tuple[Packer, Packer],
+        packers: _Packers,
         ends_ms: int,
     ) -> pb.RangeResult:
         try:
@@ -239,7 +244,7 @@ class Uploader:
         return pb.RangeResult(partition=uploaded.SerializeToString())
 
     async def _upload_range(
-        self, log: Log, wanted: pb.Range, packers: tuple[Packer, Packer], ends_ms: int
+        self, log: Log, wanted: pb.Range, packers: _Packers, ends_ms: int
     ) -> ArchivedPartition:
         began_ms, segments = self._clock.now_ms(), [*log.segments] if wanted.is_whole else []
         offset = wanted.from_offset if _may_repeat(log, wanted) else wanted.archived_offset
@@ -256,7 +261,7 @@ class Uploader:
             log, wanted, max(scanner.partition.end_offset, start_offset)
         ):
             size = sum(found.size for found in slices)
-            packer = packers[size >= SMALL_EXTENT_BYTES]
+            packer = packers.large if size >= SMALL_EXTENT_BYTES else packers.small
             batches = await packer.reserve(size)
             copy = ExtentCopy(slices, batches, self._reader, self._pauses, check_leader)
             try:
