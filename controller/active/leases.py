@@ -9,12 +9,12 @@ A broker with a busy event loop still responds to pings. `ping_ms` can therefore
 than `lease_ms`.
 
 Both times grow with the usual delay of the broker and of this process (timeouts.py), up to
-LONGER_MAX leases. Time in which this process itself was paused does not count, because messages
-from that time may still be unread in its sockets.
+TIMEOUT_LEASES_MAX leases. Time in which this process itself was paused does not count, because
+messages from that time may still be unread in its sockets.
 
 If all brokers fall silent together, the fault is probably on the controller's side.
 Fencing would shrink every ISR to one member, and no broker could take over. So no lease expires for
-up to LONGER_MAX leases, and all leases restart when the first broker is heard again.
+up to TIMEOUT_LEASES_MAX leases, and all leases restart when the first broker is heard again.
 """
 
 from __future__ import annotations

@@ -58,7 +58,7 @@ record names them, so the first release never has to decide about them."""
 
 
 def following_levels(changed: Mapping[str, int]) -> dict[str, int]:
-    """Return the level of each feature in FOLLOWING.
+    """Return the level of each feature in DEPENDENT_FEATURES.
 
     `changed` contains the levels that were set.
     """

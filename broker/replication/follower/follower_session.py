@@ -102,7 +102,8 @@ class FollowerSession:
         self._streaming: dict[int, FollowedPartition] = {}
         self._paused: dict[FollowedPartition, None] = {}
         self._unasked: OrderedDict[FollowedPartition, None] = OrderedDict()
-        """Partitions that wait to subscribe until fewer than REQUESTS_MAX requests are pending."""
+        """Partitions that wait to subscribe until fewer than PENDING_SUBSCRIBES_MAX requests are
+        pending."""
         self._unwritten: dict[FollowedPartition, None] = {}
         """Partitions that wait to subscribe until their queued writes are done."""
         self._unacknowledged: dict[FollowedPartition, None] = {}

@@ -57,7 +57,7 @@ class LeaderSession:
 
     - `find(topic_id, index)` returns this broker's replica, or raises ProtocolError.
     - `wake` schedules a call of `next_message`, and must be cheap.
-    - `wake_later` schedules one within ARRIVAL_MS_MAX (send_queue.py).
+    - `wake_later` schedules one within LINGER_MS_MAX (send_queue.py).
     - `on_closed` ends the stream.
     """
 

@@ -19,14 +19,14 @@ from ottla.core.clock import Clock
 GATHER_BYTES: Final = 128 * 1024
 """A stream stops holding data back for batching once it has this many unsent bytes."""
 UNAWAITED_BYTES: Final = 512 * 1024
-"""If no acks=all producer waits for a partition, its data can be held back beyond GATHER_BYTES,
+"""If no acks=all producer waits for a partition, its data can be held back beyond LINGER_BYTES,
 until the partition has this many unsent bytes (`SendQueue.defers`)."""
 LATE_MS: Final = 3
 """An acknowledgement is *late* if it takes this much longer than the stream's shortest round trip.
 That indicates a busy broker."""
 QUIET_BYTES: Final = 8 * 1024
-"""An acknowledgement that covers fewer bytes than this never counts as late (LATE_MS). A late one
-makes the leader hold new data back, which would delay low-traffic partitions."""
+"""An acknowledgement that covers fewer bytes than this never counts as late (LATE_ACK_MS). A late
+one makes the leader hold new data back, which would delay low-traffic partitions."""
 ARRIVAL_MS_MAX: Final = 20
 """Roughly the longest time for which the leader holds new data back for batching, while it waits
 for the follower to acknowledge the previous message."""
@@ -39,7 +39,7 @@ SHARED_BYTES_PER_MS: Final = 256 * 1024
 
 A large frame is sent only while the stream's unacknowledged bytes are below this value times the
 shortest round-trip time. A high-latency link thus gets a higher limit and stays busy. The limit
-applies for one second (SHARED_MS) after each small frame.
+applies for one second (LARGE_FRAME_LIMIT_MS) after each small frame.
 """
 THROTTLED_BYTES_MIN = 64 * 1024
 THROTTLED_SHARE_MS = 200
@@ -74,11 +74,11 @@ class SendQueue:
     throttled replicas (KIP-73, catch-up stream only).
 
     Each message has a high fixed cost, so small batches *linger*, as in Nagle's algorithm (RFC
-    896). While a message is unacknowledged, new data waits until GATHER_BYTES have collected or
-    ARRIVAL_MS_MAX has passed since that message was sent. Waiting longer would leave the follower
+    896). While a message is unacknowledged, new data waits until LINGER_BYTES have collected or
+    LINGER_MS_MAX has passed since that message was sent. Waiting longer would leave the follower
     idle.
 
-    `wake` schedules a call of `fill_message`, and `wake_later` one within ARRIVAL_MS_MAX.
+    `wake` schedules a call of `fill_message`, and `wake_later` one within LINGER_MS_MAX.
 
     `throttle` enforces `leader.replication.throttled.rate`, but delays data only on a catch-up
     stream. On an in-sync stream a throttled replica is about to join the ISR, so its bytes count
@@ -186,12 +186,12 @@ class SendQueue:
     def defers(self, subscription: Subscription) -> bool:
         """Hold a subscription's data back to send more in one frame, or return False.
 
-        Data is held only if no acks=all producer waits for it, and less than UNAWAITED_BYTES have
-        collected. The wait ends at the latest about ARRIVAL_MS_MAX after the partition's previous
-        frame was sent.
+        Data is held only if no acks=all producer waits for it, and less than UNAWAITED_LINGER_BYTES
+        have collected. The wait ends at the latest about LINGER_MS_MAX after the partition's
+        previous frame was sent.
 
-        The wait ends earlier if the follower acknowledges that frame promptly (see LATE_MS). A late
-        acknowledgement suggests that the leader or the follower is busy. The data then keeps
+        The wait ends earlier if the follower acknowledges that frame promptly (see LATE_ACK_MS). A
+        late acknowledgement suggests that the leader or the follower is busy. The data then keeps
         waiting, because fewer messages leave a busy broker more time for producers.
         """
         if (

@@ -49,7 +49,7 @@ lags by at most this many bytes."""
 THROTTLED_NEAR_BYTES = 64 * 1024
 """A throttled follower that lags by more than this moves to the catch-up stream, where throttling
 delays no commits. After it has caught up and returned to the in-sync stream, it moves again only if
-it lags by more than NEAR_BYTES."""
+it lags by more than CAUGHT_UP_BYTES."""
 
 
 @dataclass(slots=True)
@@ -131,8 +131,8 @@ class Subscription:
         self.has_readers = False
         """Whether consumers read from the follower, and so wait for each new high watermark."""
         self.large = False
-        """Whether the last frame, or an append since then, had at least 128 KiB (LARGE_BYTES in
-        send_queue.py). If so, other partitions send first."""
+        """Whether the last frame, or an append since then, had at least 128 KiB (LARGE_FRAME_BYTES
+        in send_queue.py). If so, other partitions send first."""
         self.slow = False
         """Whether the follower's disk is slow."""
         self.throttled = False
@@ -345,11 +345,11 @@ class Subscription:
         follower, the lag in bytes decides:
 
         - An unthrottled follower moves to the catch-up stream above BACKLOG_BYTES. It returns with
-          all that the log had then, and a lag of NEAR_BYTES or less. Once it has returned, it moves
-          again only above FAR_BYTES.
-        - A throttled follower moves there above THROTTLED_NEAR_BYTES, and returns at that lag or
-          less. Once it has returned, it moves again only above the larger NEAR_BYTES, so that it
-          has time to join the ISR.
+          all that the log had then, and a lag of CAUGHT_UP_BYTES or less. Once it has returned, it
+          moves again only above FAR_BEHIND_BYTES.
+        - A throttled follower moves there above THROTTLED_CAUGHT_UP_BYTES, and returns at that lag
+          or less. Once it has returned, it moves again only above the larger CAUGHT_UP_BYTES, so
+          that it has time to join the ISR.
         """
         if found is None:
             return self.catch_up

@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 SPACE_CHECK_MS: Final = 500
 CHECKS_PER_SEARCH: Final = 10
 """While folders of deleted or unknown topics remain, the log directories are scanned for unused
-folders every CHECKS_PER_SEARCH * SPACE_CHECK_MS milliseconds."""
+folders every SPACE_CHECKS_PER_SCAN * SPACE_CHECK_MS milliseconds."""
 MARGIN_BYTES_MIN: Final = 4 << 20
 """Folders kept for undeletion are removed when free space falls below ottla.log.min.free.bytes plus
 a margin. The margin is half of that setting, but at least this many bytes."""

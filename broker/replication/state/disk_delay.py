@@ -60,11 +60,12 @@ def is_far_slower(delay_ms: int, others: Iterable[DiskDelay], required_in_sync: 
     """Whether a disk whose writes take `delay_ms` is too slow for the ISR.
 
     `others` are the delays of the other ISR members. The disk is too slow if `delay_ms` is at least
-    SLOW_MS, and enough of the others are at least FACTOR times faster. Enough means HEALTHY_MIN or
-    `required_in_sync` (the minimum ISR size), whichever is larger.
+    SLOW_MS, and enough of the others are at least SLOWER_FACTOR times faster. Enough means
+    HEALTHY_MEMBERS_MIN or `required_in_sync` (the minimum ISR size), whichever is larger.
 
     Because delays are rounded down, each of `others` counts as twice its value, and as at least
-    STEP_MS_MIN. For example, a delay of 50 ms is fast enough only if `delay_ms` is 400 or more.
+    DELAY_STEP_MS_MIN. For example, a delay of 50 ms is fast enough only if `delay_ms` is 400 or
+    more.
     """
     if delay_ms < SLOW_MS:
         return False

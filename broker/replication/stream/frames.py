@@ -47,8 +47,8 @@ OFFSET_BODY = Layout("q")
 DELAY_BODY = Layout("II")
 CODE_BODY = Layout("h")
 SUBSCRIBED_BODY = Layout("Iqq", optional="qq??", trailing=("q",))
-"""The subscription's number, the fields of STATE, LeaderLog (compaction.py), and the size of the
-leader's log if the follower is not in the ISR."""
+"""The subscription's number, the fields of STATE, LeaderCompactionState (compaction.py), and the
+size of the leader's log if the follower is not in the ISR."""
 COMPACTED_BODY = Layout("qq")
 READERS_BODY = Layout("?")
 LIMITS_BODY = Layout("qqqq")
