@@ -297,42 +297,42 @@ class Message(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     REQUEST_VOTE_FIELD_NUMBER: _builtins.int
-    VOTE_FIELD_NUMBER: _builtins.int
+    REQUEST_VOTE_RESPONSE_FIELD_NUMBER: _builtins.int
     APPEND_ENTRIES_FIELD_NUMBER: _builtins.int
-    APPEND_RESULT_FIELD_NUMBER: _builtins.int
+    APPEND_ENTRIES_RESPONSE_FIELD_NUMBER: _builtins.int
     TIMEOUT_NOW_FIELD_NUMBER: _builtins.int
-    PRE_VOTE_REQUEST_FIELD_NUMBER: _builtins.int
     PRE_VOTE_FIELD_NUMBER: _builtins.int
+    PRE_VOTE_RESPONSE_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def request_vote(self) -> Global___RequestVote: ...
     @_builtins.property
-    def vote(self) -> Global___Vote: ...
+    def request_vote_response(self) -> Global___RequestVoteResponse: ...
     @_builtins.property
     def append_entries(self) -> Global___AppendEntries: ...
     @_builtins.property
-    def append_result(self) -> Global___AppendResult: ...
+    def append_entries_response(self) -> Global___AppendEntriesResponse: ...
     @_builtins.property
     def timeout_now(self) -> Global___TimeoutNow: ...
     @_builtins.property
-    def pre_vote_request(self) -> Global___PreVoteRequest: ...
-    @_builtins.property
     def pre_vote(self) -> Global___PreVote: ...
+    @_builtins.property
+    def pre_vote_response(self) -> Global___PreVoteResponse: ...
     def __init__(
         self,
         *,
         request_vote: Global___RequestVote | None = ...,
-        vote: Global___Vote | None = ...,
+        request_vote_response: Global___RequestVoteResponse | None = ...,
         append_entries: Global___AppendEntries | None = ...,
-        append_result: Global___AppendResult | None = ...,
+        append_entries_response: Global___AppendEntriesResponse | None = ...,
         timeout_now: Global___TimeoutNow | None = ...,
-        pre_vote_request: Global___PreVoteRequest | None = ...,
         pre_vote: Global___PreVote | None = ...,
+        pre_vote_response: Global___PreVoteResponse | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["append_entries", b"append_entries", "append_result", b"append_result", "body", b"body", "pre_vote", b"pre_vote", "pre_vote_request", b"pre_vote_request", "request_vote", b"request_vote", "timeout_now", b"timeout_now", "vote", b"vote"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["append_entries", b"append_entries", "append_entries_response", b"append_entries_response", "body", b"body", "pre_vote", b"pre_vote", "pre_vote_response", b"pre_vote_response", "request_vote", b"request_vote", "request_vote_response", b"request_vote_response", "timeout_now", b"timeout_now"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["append_entries", b"append_entries", "append_result", b"append_result", "body", b"body", "pre_vote", b"pre_vote", "pre_vote_request", b"pre_vote_request", "request_vote", b"request_vote", "timeout_now", b"timeout_now", "vote", b"vote"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["append_entries", b"append_entries", "append_entries_response", b"append_entries_response", "body", b"body", "pre_vote", b"pre_vote", "pre_vote_response", b"pre_vote_response", "request_vote", b"request_vote", "request_vote_response", b"request_vote_response", "timeout_now", b"timeout_now"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_body: _TypeAlias = _typing.Literal["request_vote", "vote", "append_entries", "append_result", "timeout_now", "pre_vote_request", "pre_vote"]  # noqa: Y015
+    _WhichOneofReturnType_body: _TypeAlias = _typing.Literal["request_vote", "request_vote_response", "append_entries", "append_entries_response", "timeout_now", "pre_vote", "pre_vote_response"]  # noqa: Y015
     _WhichOneofArgType_body: _TypeAlias = _typing.Literal["body", b"body"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_body) -> _WhichOneofReturnType_body | None: ...
 
@@ -370,7 +370,9 @@ class RequestVote(_message.Message):
 Global___RequestVote: _TypeAlias = RequestVote  # noqa: Y015
 
 @_typing.final
-class Vote(_message.Message):
+class RequestVoteResponse(_message.Message):
+    """Grants the vote. A voter that denies it sends nothing."""
+
     DESCRIPTOR: _descriptor.Descriptor
 
     TERM_FIELD_NUMBER: _builtins.int
@@ -386,7 +388,7 @@ class Vote(_message.Message):
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-Global___Vote: _TypeAlias = Vote  # noqa: Y015
+Global___RequestVoteResponse: _TypeAlias = RequestVoteResponse  # noqa: Y015
 
 @_typing.final
 class Entry(_message.Message):
@@ -497,9 +499,7 @@ class SnapshotPiece(_message.Message):
 Global___SnapshotPiece: _TypeAlias = SnapshotPiece  # noqa: Y015
 
 @_typing.final
-class AppendResult(_message.Message):
-    """The response to AppendEntries."""
-
+class AppendEntriesResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     TERM_FIELD_NUMBER: _builtins.int
@@ -536,7 +536,7 @@ class AppendResult(_message.Message):
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-Global___AppendResult: _TypeAlias = AppendResult  # noqa: Y015
+Global___AppendEntriesResponse: _TypeAlias = AppendEntriesResponse  # noqa: Y015
 
 @_typing.final
 class TimeoutNow(_message.Message):
@@ -558,8 +558,8 @@ class TimeoutNow(_message.Message):
 Global___TimeoutNow: _TypeAlias = TimeoutNow  # noqa: Y015
 
 @_typing.final
-class PreVoteRequest(_message.Message):
-    """Would the receiver vote for the sender at this term? Binds nobody."""
+class PreVote(_message.Message):
+    """Asks whether the receiver would vote for the sender in this term. It changes no voter's term."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -573,7 +573,7 @@ class PreVoteRequest(_message.Message):
     last_log_term: _builtins.int
     directory_id: _builtins.bytes
     voters_index: _builtins.int
-    """The entry that made the sender's set of voters hold."""
+    """The index of the entry with the sender's set of voters."""
     def __init__(
         self,
         *,
@@ -589,10 +589,10 @@ class PreVoteRequest(_message.Message):
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-Global___PreVoteRequest: _TypeAlias = PreVoteRequest  # noqa: Y015
+Global___PreVote: _TypeAlias = PreVote  # noqa: Y015
 
 @_typing.final
-class PreVote(_message.Message):
+class PreVoteResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     TERM_FIELD_NUMBER: _builtins.int
@@ -605,7 +605,7 @@ class PreVote(_message.Message):
     requested_term: _builtins.int
     granted: _builtins.bool
     voters_index: _builtins.int
-    """A committed set of voters that is later than the asker's, else zero and empty
+    """A committed set of voters that is later than the candidate's, else zero and empty
     (layout: controller/quorum/voter_set.py).
     """
     voters: _builtins.bytes
@@ -624,4 +624,4 @@ class PreVote(_message.Message):
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-Global___PreVote: _TypeAlias = PreVote  # noqa: Y015
+Global___PreVoteResponse: _TypeAlias = PreVoteResponse  # noqa: Y015

@@ -25,7 +25,7 @@ from typing import Final
 
 from controller.generated import raft_pb2
 from controller.quorum import library, remedies
-from controller.quorum.engine import GuardedSyncObj
+from controller.quorum.engine import RaftEngine
 from controller.quorum.inbox import Admit, CreateQuorum, Event
 from controller.quorum.mounts import VoterMounts
 from controller.quorum.remedies import NOT_ENABLED, Statuses
@@ -121,7 +121,7 @@ class AutoJoin:
         node_id: int,
         voters: Mapping[int, Address],
         policy: JoinPolicy | None,
-        engine: GuardedSyncObj,
+        engine: RaftEngine,
         calls: StatusCalls,
         post: Callable[[Event], None],
         mounts: VoterMounts,
@@ -224,7 +224,7 @@ class AutoJoin:
         heard = {self._node_id}
         for voter_id in voters.ids:
             with contextlib.suppress(KeyError):  # this leader, or a voter that was just removed
-                if engine.heard_at(voter_id) > since:
+                if engine.last_response_at(voter_id) > since:
                     heard.add(voter_id)
         connected = engine.connected_directories().get(node_id, hello.directory_id)
         status.voter_responds = node_id in heard and connected != hello.directory_id

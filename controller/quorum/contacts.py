@@ -9,7 +9,14 @@ The arrival of a response would prove nothing: it may have waited in a socket du
 
 from __future__ import annotations
 
-from controller.quorum.messages import Message
+from dataclasses import replace
+
+from controller.quorum.messages import (
+    AppendEntries,
+    AppendEntriesResponse,
+    InstallSnapshot,
+    Message,
+)
 from controller.quorum.voter_set import VoterSet
 
 
@@ -25,20 +32,18 @@ class Contacts:
 
     def stamped(self, message: Message, now_ms: int) -> Message:
         """Return the message with the stamp that it carries when it is sent."""
-        if message["type"] == "append_entries":
-            return {**message, "sent_ms": now_ms}
+        if isinstance(message, (AppendEntries, InstallSnapshot)):
+            return replace(message, sent_ms=now_ms)
         term, sent_ms = self._from_leader
-        if message["type"] == "next_node_idx" and message["term"] == term:
-            return {**message, "sent_ms": sent_ms}
+        if isinstance(message, AppendEntriesResponse) and message.term == term:
+            return replace(message, sent_ms=sent_ms)
         return message
 
     def on_received(self, peer_id: int, message: Message) -> None:
-        if not (sent_ms := message.get("sent_ms")):
-            return
-        if message["type"] == "append_entries":
-            self._from_leader = max(self._from_leader, (message["term"], sent_ms))
-        else:
-            self._echoes[peer_id] = (message["term"], sent_ms)
+        if isinstance(message, (AppendEntries, InstallSnapshot)) and message.sent_ms:
+            self._from_leader = max(self._from_leader, (message.term, message.sent_ms))
+        elif isinstance(message, AppendEntriesResponse) and message.sent_ms:
+            self._echoes[peer_id] = (message.term, message.sent_ms)
 
     def majority_ms(self, term: int, voters: VoterSet, now_ms: int) -> int | None:
         """Return the latest time at which a majority followed this voter, which leads in `term`."""

@@ -8,17 +8,17 @@ from controller.quorum.metadata_log import QuorumDescription, QuorumReplica
 from ottla.core.identifiers import Uuid
 
 if TYPE_CHECKING:
-    from controller.quorum.engine import GuardedSyncObj
+    from controller.quorum.engine import RaftEngine
 
 
-def describe_quorum(engine: GuardedSyncObj) -> QuorumDescription:
+def describe_quorum(engine: RaftEngine) -> QuorumDescription:
     """Return the quorum as this voter sees it. Call this on the quorum's thread."""
     voters = engine.voter_set()
     learner = engine.members.learner
     return QuorumDescription(
         leader_id=engine.leader_id(),
-        term=int(engine.raftCurrentTerm),
-        high_watermark=int(engine.raftCommitIndex) + 1,
+        term=engine.raft.current_term,
+        high_watermark=engine.raft.commit_index + 1,
         voters=tuple(_replica(engine, one, voters.voters[one].directory_id) for one in voters.ids),
         observers=()
         if learner is None
@@ -27,8 +27,8 @@ def describe_quorum(engine: GuardedSyncObj) -> QuorumDescription:
     )
 
 
-def _replica(engine: GuardedSyncObj, node_id: int, directory_id: Uuid | None) -> QuorumReplica:
-    matched = engine.matched(node_id)
+def _replica(engine: RaftEngine, node_id: int, directory_id: Uuid | None) -> QuorumReplica:
+    matched = engine.match_index(node_id)
     return QuorumReplica(
         node_id, directory_id, matched + 1 if matched else -1, engine.silent_ms(node_id)
     )

@@ -156,7 +156,7 @@ class Peer:
         self._call_numbers = call_numbers
         self._call_number = 0
         self._outgoing: Outgoing | None = None
-        self._message: Message = {}
+        self._message: Message | None = None
         self._encoded = raft_pb2.Message()
         """`_message` and `_encoded` cache the last message, because an idle voter repeats it."""
         self._call: Any = None

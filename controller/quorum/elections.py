@@ -19,8 +19,8 @@ import random
 from controller.quorum.voter_set import VoterSet
 from controller.timeouts import MARGIN, UsualDelay
 
-LONGER_MAX = 4  # highest factor by which elections without a result extend the wait
-SLOWER_MAX = 10  # highest factor by which late heartbeats extend it
+BACKOFF_FACTOR_MAX = 4  # highest factor by which elections without a result extend the wait
+DELAY_FACTOR_MAX = 10  # highest factor by which late heartbeats extend it
 
 
 class Elections:
@@ -37,11 +37,11 @@ class Elections:
         self._seconds_max = seconds_max
         self._source = source
         # (requested term, voters that granted it)
-        self._promises: tuple[int, set[int]] = (0, set())
-        self._is_promised = False
+        self._pre_votes: tuple[int, set[int]] = (0, set())
+        self._has_pre_vote_majority = False
         self._votes: tuple[int, set[int]] = (0, set())
-        self._in_vain = 0  # elections since this voter last heard from a leader
-        self._leader_heard = float("-inf")
+        self._elections_without_leader = 0  # elections since this voter last heard from a leader
+        self._leader_contact_at = float("-inf")
         self._is_leader_gone = False
         self._delay = UsualDelay()
         self._silence_ms_min = 0
@@ -53,7 +53,7 @@ class Elections:
         extends no wait.
         """
         self._is_leader_gone = False
-        if self._seconds_min / MARGIN < seconds < self._seconds_max * self.slowness(now):
+        if self._seconds_min / MARGIN < seconds < self._seconds_max * self.timeout_factor(now):
             self._delay.note(1000 * seconds, 1000 * now)
 
     def note_distance(self, silence_ms_min: int) -> bool:
@@ -64,87 +64,90 @@ class Elections:
         before, self._silence_ms_min = self._silence_ms_min, silence_ms_min
         return silence_ms_min > before
 
-    def slowness(self, now: float) -> float:
-        """Return the factor by which waits grow, from 1 to SLOWER_MAX. It does not delay the
+    def timeout_factor(self, now: float) -> float:
+        """Return the factor by which waits grow, from 1 to DELAY_FACTOR_MAX. It does not delay the
         replacement of a leader whose process has ended.
         """
         if self._is_leader_gone:
             return 1.0
-        least_ms = 1000 * self._seconds_min
-        distant_ms = max(least_ms, self._silence_ms_min)
-        return self._delay.timeout_ms(1000 * now, distant_ms, SLOWER_MAX * least_ms) / least_ms
+        min_ms = 1000 * self._seconds_min
+        network_ms = max(min_ms, self._silence_ms_min)
+        return self._delay.timeout_ms(1000 * now, network_ms, DELAY_FACTOR_MAX * min_ms) / min_ms
 
-    def leader_silence(self, now: float) -> float:
+    def seconds_since_leader(self, now: float) -> float:
         """Return the time since this voter heard from a leader."""
-        return now - self._leader_heard
+        return now - self._leader_contact_at
 
-    def draw_seconds(self, now: float) -> float:
+    def random_timeout(self, now: float) -> float:
         """Return how long to wait before the next election. Votes may take longer to arrive than an
         election lasts. From the second election without a result on, the wait therefore doubles
-        each time, up to `LONGER_MAX` times the usual wait.
+        each time, up to `BACKOFF_FACTOR_MAX` times the usual wait.
         """
-        longer = max(min(2 ** max(0, self._in_vain - 1), LONGER_MAX), self.slowness(now))
-        return float(longer * self._source.uniform(self._seconds_min, self._seconds_max))
+        factor = max(
+            min(2 ** max(0, self._elections_without_leader - 1), BACKOFF_FACTOR_MAX),
+            self.timeout_factor(now),
+        )
+        return float(factor * self._source.uniform(self._seconds_min, self._seconds_max))
 
-    def hear_leader(self, now: float) -> None:
-        self._leader_heard = now
+    def on_leader_contact(self, now: float) -> None:
+        self._leader_contact_at = now
 
-    def lose_leader(self, seconds_min: float, seconds_max: float) -> float:
+    def on_leader_gone(self, seconds_min: float, seconds_max: float) -> float:
         """Record that the leader's process has ended, so that this voter may grant pre-votes at
         once.
 
         Returns how long to wait before requesting pre-votes, a random time between the two
         arguments.
         """
-        self._leader_heard = float("-inf")
+        self._leader_contact_at = float("-inf")
         self._is_leader_gone = True
         return self._source.uniform(seconds_min, seconds_max)
 
-    def may_promise(self, now: float) -> bool:
+    def may_grant_pre_vote(self, now: float) -> bool:
         """Return whether this voter has heard from no leader for the minimum election time."""
-        return self.leader_silence(now) >= self._seconds_min * self.slowness(now)
+        return self.seconds_since_leader(now) >= self._seconds_min * self.timeout_factor(now)
 
     # Pre-votes
 
-    def ask_promises(self, term: int) -> None:
+    def request_pre_votes(self, term: int) -> None:
         """Begin to collect pre-votes for `term`."""
-        self._promises = (term, {self._own_id})
-        self._is_promised = False
+        self._pre_votes = (term, {self._own_id})
+        self._has_pre_vote_majority = False
 
-    def promise(self, term: int, voter_id: int, voters: VoterSet) -> bool:
+    def count_pre_vote(self, term: int, voter_id: int, voters: VoterSet) -> bool:
         """Count a pre-vote. Returns whether it completes the majority."""
-        asked, promised = self._promises
-        if term != asked:
+        requested_term, granted_by = self._pre_votes
+        if term != requested_term:
             return False
-        promised.add(voter_id)
-        if self._is_promised or not voters.is_majority(promised):
+        granted_by.add(voter_id)
+        if self._has_pre_vote_majority or not voters.is_majority(granted_by):
             return False
-        self._is_promised = True
+        self._has_pre_vote_majority = True
         return True
 
-    def begin(self, term: int) -> bool:
+    def try_begin_election(self, term: int) -> bool:
         """Begin an election if a majority granted pre-votes for `term`, and return whether it did.
 
         The pre-votes allow one election, so the next call returns False.
         """
-        if not self._is_promised or self._promises[0] != term:
+        if not self._has_pre_vote_majority or self._pre_votes[0] != term:
             return False
-        self._is_promised = False
-        self._in_vain += 1
+        self._has_pre_vote_majority = False
+        self._elections_without_leader += 1
         return True
 
-    def end(self) -> None:
+    def cancel_pre_vote(self) -> None:
         """Drop all pre-votes, because a leader exists.
 
         Late pre-votes must not cause an election.
         """
-        self._promises = (0, set())
-        self._is_promised = False
-        self._in_vain = 0
+        self._pre_votes = (0, set())
+        self._has_pre_vote_majority = False
+        self._elections_without_leader = 0
 
     # Votes
 
-    def vote(self, term: int, voter_id: int, voters: VoterSet) -> bool:
+    def count_vote(self, term: int, voter_id: int, voters: VoterSet) -> bool:
         """Count a vote for this voter in `term`. Returns whether this voter has a majority."""
         if self._votes[0] != term:
             self._votes = (term, {self._own_id})

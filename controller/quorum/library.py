@@ -3,7 +3,7 @@
 This folder relies on the inner workings of one release, so the import fails with any other release.
 (0.3.15 and earlier persist neither term nor vote.) Three parts are disabled here: the journal that
 the library would open, every pickle that it would read or write, and its wake-up pipe, which
-nothing closes.
+nothing closes. syncobj_adapter.py presents the remaining parts to the engine.
 """
 
 from __future__ import annotations
@@ -19,9 +19,6 @@ from pysyncobj.version import VERSION
 from ottla.core.errors import ConfigError, InvariantError
 
 __all__ = [
-    "CANDIDATE",
-    "FOLLOWER",
-    "LEADER",
     "NO_OP",
     "REGULAR",
     "Node",
@@ -33,7 +30,6 @@ __all__ = [
 ]
 
 SUPPORTED_VERSION = "0.3.17"
-FOLLOWER, CANDIDATE, LEADER = 0, 1, 2
 REGULAR, NO_OP = b"\x00", b"\x01"  # the first byte of an entry
 
 
@@ -47,7 +43,10 @@ def require_supported(version: str) -> None:
 
 
 class Node(NamedTuple):
-    """Replaces the library's class, which runs Python code for every hash and comparison."""
+    """Identifies a node to the library.
+
+    It replaces the library's class, which runs Python code for every hash and comparison.
+    """
 
     id: int
 

@@ -81,7 +81,7 @@ class Members:
         """The index of the entry with the current set; 0 for the founders."""
         return self._history.index
 
-    def at(self, index: int) -> tuple[int, VoterSet]:
+    def voters_at(self, index: int) -> tuple[int, VoterSet]:
         """Return the index of the latest entry with a set at or before `index`, and that set."""
         return self._history.at(index)
 
@@ -143,7 +143,7 @@ class Members:
         """The index and the voters of a committed set that is later than any in this log."""
         return self._told
 
-    def is_meant(self, directory_id: Uuid) -> bool:
+    def is_addressee(self, directory_id: Uuid) -> bool:
         """Return whether a vote request addresses this disk. It names either this directory id or
         none. A request without a directory id is valid only for a founder.
         """
@@ -187,7 +187,7 @@ class Members:
         learner, told = self.learner, self._told
         found = [current := self.voters]
         if self._commit_index < self.index:
-            committed = self.at(self._commit_index)[1].voters
+            committed = self.voters_at(self._commit_index)[1].voters
             found.append(VoterSet({one: committed[one] for one in committed if one not in current}))
         if learner is not None:
             found.append(VoterSet(dict([learner])))
@@ -205,13 +205,13 @@ class Members:
         self.learner = learner
         self._on_change()
 
-    def settle(self, leader_id: int) -> None:
+    def note_leader(self, leader_id: int) -> None:
         """Record that this voter has heard from the leader `leader_id`."""
         if not self._settled and leader_id in self.voters:
             self._settled = True
             self._on_change()
 
-    def learn_of(self, index: int, encoded: bytes) -> None:
+    def note_reported_voters(self, index: int, encoded: bytes) -> None:
         """Note a committed set that another voter sent. It decides only whose messages are
         accepted, never what is a majority."""
         if index <= max(self.index, self._told[0] if self._told else 0):

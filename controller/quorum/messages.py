@@ -1,28 +1,23 @@
-"""Messages between voters: the handshake, and pysyncobj's dictionaries as protobuf.
+"""The messages between voters, their encoding as protobuf (proto/raft.proto), and the handshake.
 
-Voters send these kinds: request_vote, response_vote, append_entries (with entries or a piece of a
-snapshot), next_node_idx, timeout_now, and our own pre_vote and pre_vote_response. Proposals are
-never forwarded, and entries are never sent in pieces, so the library's other kinds have no
-encoding.
+The names are those of the Raft paper, and of the Raft thesis for PreVote (9.6) and TimeoutNow
+(3.10). In each message except PreVote, `term` is the sender's current term.
 """
 
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Any, Protocol, TypeAlias
+from typing import TYPE_CHECKING, Protocol, TypeAlias, assert_never
 
 from controller.decisions.upgrades import THIS_RELEASE
 from controller.generated import raft_pb2
 from ottla.core.addresses import Address
-from ottla.core.errors import DecodeError, InvariantError
-from ottla.core.identifiers import Uuid
+from ottla.core.errors import DecodeError
+from ottla.core.identifiers import NIL_UUID, Uuid
 
-Message: TypeAlias = dict[str, Any]
+if TYPE_CHECKING:
+    from controller.quorum.journal import Entry
 
-PROMISES = frozenset({"request_vote", "response_vote", "next_node_idx"})
-"""The kinds of messages that may be sent only after the journal is synced, because the receiver
-relies on the sender's disk.
-"""
 PROTOCOL_VERSION = 1
 HELLO = "ottla-hello-bin"  # metadata of the call: raft_pb2.Hello
 VOTERS = "ottla-voters-bin"  # trailing metadata of a refusal: raft_pb2.CommittedVoters
@@ -31,161 +26,264 @@ WELCOME = "ottla-welcome-bin"  # initial metadata of the response: raft_pb2.Welc
 OTHER_CLUSTER = "the caller belongs to another cluster"
 
 
+@dataclass(frozen=True, slots=True)
+class PreVote:
+    """Asks whether the receiver would vote for the sender in `term`. It changes no voter's term."""
+
+    term: int
+    last_log_index: int
+    last_log_term: int
+    voters_index: int
+    """The index of the entry with the sender's set of voters."""
+    directory_id: Uuid = NIL_UUID
+    """The directory id by which the sender knows the receiver, or NIL_UUID if it knows none."""
+
+
+@dataclass(frozen=True, slots=True)
+class PreVoteResponse:
+    """Grants or denies a pre-vote for `requested_term`."""
+
+    term: int
+    requested_term: int
+    granted: bool
+    voters_index: int = 0
+    voters: bytes = b""
+    """The encoded, committed set of voters at `voters_index`, if it is later than the candidate's
+    set. Otherwise it is empty."""
+
+
+@dataclass(frozen=True, slots=True)
+class RequestVote:
+    """A candidate's request for a vote."""
+
+    term: int
+    last_log_index: int
+    last_log_term: int
+    directory_id: Uuid = NIL_UUID
+    """The directory id by which the sender knows the receiver, or NIL_UUID if it knows none."""
+
+
+@dataclass(frozen=True, slots=True)
+class RequestVoteResponse:
+    """Grants a vote. A voter that denies its vote sends nothing."""
+
+    term: int
+
+
+@dataclass(frozen=True, slots=True)
+class AppendEntries:
+    """The leader's entries after `prev_log_index`. Without entries, it is a heartbeat."""
+
+    term: int
+    prev_log_index: int
+    prev_log_term: int
+    entries: tuple[Entry, ...]
+    leader_commit: int
+    sent_ms: int = 0
+    """When the leader sent the message, by its own clock (contacts.py), or 0 if that is unknown."""
+
+
+@dataclass(frozen=True, slots=True)
+class InstallSnapshot:
+    """One piece of the leader's snapshot. On the wire it is a form of AppendEntries."""
+
+    term: int
+    piece: bytes
+    """The layout is in snapshot.py. An empty piece only shows that the leader is alive."""
+    leader_commit: int
+    sent_ms: int = 0
+    """When the leader sent the message, by its own clock (contacts.py), or 0 if that is unknown."""
+
+
+@dataclass(frozen=True, slots=True)
+class AppendEntriesResponse:
+    """A follower's response to AppendEntries or InstallSnapshot.
+
+    If neither `success` nor `reset` is set, it only reports the follower's term.
+    """
+
+    term: int
+    next_index: int
+    success: bool = False
+    """Whether the follower's log equals the leader's below `next_index`."""
+    reset: bool = False
+    """Whether the follower could not append, so that the leader must continue at `next_index`."""
+    sent_ms: int = 0
+    """The `sent_ms` of the leader's latest message in this term, or 0 if that is unknown."""
+    searching_broker_ids: frozenset[int] = frozenset()
+    """The brokers that ask the follower for the active controller (search_reports.py)."""
+
+
+@dataclass(frozen=True, slots=True)
+class TimeoutNow:
+    """The leader's request to begin an election at once, which transfers its leadership."""
+
+    term: int
+
+
+Message: TypeAlias = (
+    PreVote
+    | PreVoteResponse
+    | RequestVote
+    | RequestVoteResponse
+    | AppendEntries
+    | InstallSnapshot
+    | AppendEntriesResponse
+    | TimeoutNow
+)
+
+SENT_AFTER_SYNC = (RequestVote, RequestVoteResponse, AppendEntriesResponse)
+"""The kinds of messages that may be sent only after the journal is synced, because the receiver
+relies on the sender's disk.
+"""
+
+
 def encode_message(message: Message) -> raft_pb2.Message:
-    kind = message["type"]
-    match kind:
-        case "append_entries":
+    match message:
+        case AppendEntries() | InstallSnapshot():
             return raft_pb2.Message(append_entries=_encode_append(message))
-        case "next_node_idx":
+        case AppendEntriesResponse():
             return raft_pb2.Message(
-                append_result=raft_pb2.AppendResult(
-                    term=message["term"],
-                    next_index=message["next_node_idx"],
-                    reset=message["reset"],
-                    success=message["success"],
-                    sent_ms=message.get("sent_ms", 0),
-                    searching_broker_ids=message.get("searching", ()),
+                append_entries_response=raft_pb2.AppendEntriesResponse(
+                    term=message.term,
+                    next_index=message.next_index,
+                    reset=message.reset,
+                    success=message.success,
+                    sent_ms=message.sent_ms,
+                    searching_broker_ids=message.searching_broker_ids,
                 )
             )
-        case "request_vote":
-            return raft_pb2.Message(
-                request_vote=raft_pb2.RequestVote(
-                    term=message["term"],
-                    last_log_index=message["last_log_index"],
-                    last_log_term=message["last_log_term"],
-                    directory_id=message["directory_id"],
-                )
-            )
-        case "response_vote":
-            return raft_pb2.Message(vote=raft_pb2.Vote(term=message["term"]))
-        case "timeout_now":
-            return raft_pb2.Message(timeout_now=raft_pb2.TimeoutNow(term=message["term"]))
-        case "pre_vote":
-            return raft_pb2.Message(
-                pre_vote_request=raft_pb2.PreVoteRequest(
-                    term=message["term"],
-                    last_log_index=message["last_log_index"],
-                    last_log_term=message["last_log_term"],
-                    directory_id=message["directory_id"],
-                    voters_index=message["voters_index"],
-                )
-            )
-        case "pre_vote_response":
+        case PreVote():
             return raft_pb2.Message(
                 pre_vote=raft_pb2.PreVote(
-                    term=message["term"],
-                    requested_term=message["requested_term"],
-                    granted=message["granted"],
-                    voters_index=message["voters_index"],
-                    voters=message["voters"],
+                    term=message.term,
+                    last_log_index=message.last_log_index,
+                    last_log_term=message.last_log_term,
+                    directory_id=message.directory_id,
+                    voters_index=message.voters_index,
                 )
             )
+        case PreVoteResponse():
+            return raft_pb2.Message(
+                pre_vote_response=raft_pb2.PreVoteResponse(
+                    term=message.term,
+                    requested_term=message.requested_term,
+                    granted=message.granted,
+                    voters_index=message.voters_index,
+                    voters=message.voters,
+                )
+            )
+        case RequestVote():
+            return raft_pb2.Message(
+                request_vote=raft_pb2.RequestVote(
+                    term=message.term,
+                    last_log_index=message.last_log_index,
+                    last_log_term=message.last_log_term,
+                    directory_id=message.directory_id,
+                )
+            )
+        case RequestVoteResponse():
+            return raft_pb2.Message(
+                request_vote_response=raft_pb2.RequestVoteResponse(term=message.term)
+            )
+        case TimeoutNow():
+            return raft_pb2.Message(timeout_now=raft_pb2.TimeoutNow(term=message.term))
         case _:
-            raise InvariantError(f"a message of kind {kind!r} cannot be sent to a voter")
+            assert_never(message)
 
 
-def _encode_append(message: Message) -> raft_pb2.AppendEntries:
-    if "transmission" in message:
-        raise InvariantError("the log contains an entry that is too large for one message")
+def _encode_append(message: AppendEntries | InstallSnapshot) -> raft_pb2.AppendEntries:
     append = raft_pb2.AppendEntries(
-        term=message["term"],
-        commit_index=message["commit_index"],
-        sent_ms=message.get("sent_ms", 0),
+        term=message.term, commit_index=message.leader_commit, sent_ms=message.sent_ms
     )
-    if "prevLogIdx" not in message:
-        piece = message["serialized"]
-        append.snapshot.data = piece[0] if piece else b""
+    if isinstance(message, InstallSnapshot):
+        append.snapshot.data = message.piece
         return append
-    append.suffix.previous_index = message["prevLogIdx"]
-    append.suffix.previous_term = message["prevLogTerm"]
-    for command, index, term in message["entries"]:
+    append.suffix.previous_index = message.prev_log_index
+    append.suffix.previous_term = message.prev_log_term
+    for command, index, term in message.entries:
         append.suffix.entries.add(index=index, term=term, command=command)
     return append
 
 
 def decode_message(message: raft_pb2.Message) -> Message:
-    """Convert a message to the library's dictionary. Raises DecodeError for a kind that this
-    release does not know.
+    """Convert a protobuf message to a typed one.
+
+    Raises DecodeError if it is malformed, or of a kind that this release does not know.
     """
-    kind = message.WhichOneof("body")
-    match kind:
+    match message.WhichOneof("body"):
         case "append_entries":
             return _decode_append(message.append_entries)
-        case "append_result":
-            result = message.append_result
-            searching = result.searching_broker_ids
-            return {
-                "type": "next_node_idx",
-                "term": result.term,
-                "next_node_idx": result.next_index,
-                "reset": result.reset,
-                "success": result.success,
-                **_stamp(result.sent_ms),
-                **({"searching": frozenset(searching)} if searching else {}),
-            }
-        case "request_vote":
-            return _decode_request("request_vote", message.request_vote)
-        case "vote":
-            return {"type": "response_vote", "term": message.vote.term}
-        case "timeout_now":
-            return {"type": "timeout_now", "term": message.timeout_now.term}
-        case "pre_vote_request":
-            asked = message.pre_vote_request
-            return {**_decode_request("pre_vote", asked), "voters_index": asked.voters_index}
+        case "append_entries_response":
+            response = message.append_entries_response
+            return AppendEntriesResponse(
+                term=response.term,
+                next_index=response.next_index,
+                success=response.success,
+                reset=response.reset,
+                sent_ms=response.sent_ms,
+                searching_broker_ids=frozenset(response.searching_broker_ids),
+            )
         case "pre_vote":
-            vote = message.pre_vote
-            return {
-                "type": "pre_vote_response",
-                "term": vote.term,
-                "requested_term": vote.requested_term,
-                "granted": vote.granted,
-                "voters_index": vote.voters_index,
-                "voters": vote.voters,
-            }
+            return PreVote(
+                term=message.pre_vote.term,
+                last_log_index=message.pre_vote.last_log_index,
+                last_log_term=message.pre_vote.last_log_term,
+                voters_index=message.pre_vote.voters_index,
+                directory_id=message.pre_vote.directory_id,
+            )
+        case "pre_vote_response":
+            return PreVoteResponse(
+                term=message.pre_vote_response.term,
+                requested_term=message.pre_vote_response.requested_term,
+                granted=message.pre_vote_response.granted,
+                voters_index=message.pre_vote_response.voters_index,
+                voters=message.pre_vote_response.voters,
+            )
+        case "request_vote":
+            return RequestVote(
+                term=message.request_vote.term,
+                last_log_index=message.request_vote.last_log_index,
+                last_log_term=message.request_vote.last_log_term,
+                directory_id=message.request_vote.directory_id,
+            )
+        case "request_vote_response":
+            return RequestVoteResponse(message.request_vote_response.term)
+        case "timeout_now":
+            return TimeoutNow(message.timeout_now.term)
         case _:
             raise DecodeError("a voter sent a message of an unknown kind")
 
 
-def _stamp(sent_ms: int) -> Message:
-    return {"sent_ms": sent_ms} if sent_ms else {}
-
-
-def _decode_request(kind: str, request: raft_pb2.RequestVote | raft_pb2.PreVoteRequest) -> Message:
-    return {
-        "type": kind,
-        "term": request.term,
-        "last_log_index": request.last_log_index,
-        "last_log_term": request.last_log_term,
-        "directory_id": request.directory_id,
-    }
-
-
-def _decode_append(append: raft_pb2.AppendEntries) -> Message:
-    message: Message = {
-        "type": "append_entries",
-        "term": append.term,
-        "commit_index": append.commit_index,
-        **_stamp(append.sent_ms),
-    }
+def _decode_append(append: raft_pb2.AppendEntries) -> AppendEntries | InstallSnapshot:
     match append.WhichOneof("content"):
         case "suffix":
             suffix = append.suffix
-            entries = [(entry.command, entry.index, entry.term) for entry in suffix.entries]
-            expected = suffix.previous_index + 1
-            for command, index, _ in entries:
-                if index != expected or not command:
-                    raise DecodeError(
-                        "the entries of a message are not consecutive, or one is empty"
-                    )
-                expected += 1
-            message["prevLogIdx"] = suffix.previous_index
-            message["prevLogTerm"] = suffix.previous_term
-            message["entries"] = entries
+            return AppendEntries(
+                term=append.term,
+                prev_log_index=suffix.previous_index,
+                prev_log_term=suffix.previous_term,
+                entries=_decode_entries(suffix),
+                leader_commit=append.commit_index,
+                sent_ms=append.sent_ms,
+            )
         case "snapshot":
-            message["serialized"] = append.snapshot.data
+            return InstallSnapshot(
+                term=append.term,
+                piece=append.snapshot.data,
+                leader_commit=append.commit_index,
+                sent_ms=append.sent_ms,
+            )
         case _:
             raise DecodeError("an append_entries message contains neither entries nor a snapshot")
-    return message
+
+
+def _decode_entries(suffix: raft_pb2.LogSuffix) -> tuple[Entry, ...]:
+    entries = [(entry.command, entry.index, entry.term) for entry in suffix.entries]
+    for expected_index, (command, index, _) in enumerate(entries, suffix.previous_index + 1):
+        if index != expected_index or not command:
+            raise DecodeError("the entries of a message are not consecutive, or one is empty")
+    return tuple(entries)
 
 
 # The handshake between voters: how both sides identify themselves, and which events a connection

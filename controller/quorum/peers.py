@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from controller.decisions.upgrades import THIS_RELEASE, Software
 from controller.quorum import library
-from controller.quorum.engine import GuardedSyncObj
+from controller.quorum.engine import RaftEngine
 from controller.quorum.metadata_log import Leadership
 from controller.quorum.status_calls import OLD_RELEASE, StatusCalls
 from controller.quorum.transport import Transport
@@ -40,7 +40,7 @@ class Peers:
         self._voters = voters
         self._internal = internal
         self._published = published
-        self._engine: GuardedSyncObj | None = None
+        self._engine: RaftEngine | None = None
         self._transport: Transport | None = None
         self._status_calls: StatusCalls
         self.own_disk_problems = ""
@@ -48,9 +48,7 @@ class Peers:
         self._heard_at: dict[int, float] = {}
         self._ignored_until: dict[int, float] = {}
 
-    def attach(
-        self, engine: GuardedSyncObj, transport: Transport, status_calls: StatusCalls
-    ) -> None:
+    def attach(self, engine: RaftEngine, transport: Transport, status_calls: StatusCalls) -> None:
         """Connect this object to the voter's engine and transport. Call this once, when the voter
         starts.
         """

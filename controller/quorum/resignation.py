@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from controller.quorum import library
 from controller.quorum.disk_probe import DiskProbe
-from controller.quorum.engine import GuardedSyncObj
+from controller.quorum.engine import RaftEngine
 from controller.timeouts import Stall
 
 RESIGN_RETRY_SECONDS = 0.1
@@ -55,7 +55,7 @@ class Resignation:
         self._loop_stall.observe(self._loop_step, now_ms)
         return self._disk_stall.is_stuck or self._loop_stall.is_stuck
 
-    def hand_over(self, engine: GuardedSyncObj) -> float:
+    def hand_over(self, engine: RaftEngine) -> float:
         """Try to hand leadership over. Returns the seconds until the next attempt."""
         if not engine.is_leading():
             self.is_requested = False
@@ -63,6 +63,6 @@ class Resignation:
         now = library.now()
         if now >= self._resign_at:
             self._resign_at = now + RESIGN_RETRY_SECONDS
-            engine.try_transfer(self.successor_id if self.is_requested else None)
+            engine.try_transfer_leadership(self.successor_id if self.is_requested else None)
             return 0.0  # the next turn sends the request
         return self._resign_at - now

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Final
 
-from controller.quorum.messages import Message
+from controller.quorum.messages import AppendEntriesResponse, Message
 
 REPORT_MS_MAX: Final = 500
 """A report expires after this time, for example if the reporter's event loop or network link has
@@ -29,13 +30,13 @@ class SearchReports:
         """Return the message as it is sent. A response to the leader carries the report."""
         broker_ids, reported_ms = self._own
         is_current = now_ms - reported_ms < REPORT_MS_MAX
-        if broker_ids and is_current and message["type"] == "next_node_idx":
-            return {**message, "searching": broker_ids}
+        if broker_ids and is_current and isinstance(message, AppendEntriesResponse):
+            return replace(message, searching_broker_ids=broker_ids)
         return message
 
     def on_received(self, peer_id: int, message: Message, now_ms: int) -> None:
-        if broker_ids := message.get("searching"):
-            self._others[peer_id] = (broker_ids, now_ms)
+        if isinstance(message, AppendEntriesResponse) and message.searching_broker_ids:
+            self._others[peer_id] = (message.searching_broker_ids, now_ms)
         else:
             self._others.pop(peer_id, None)
 

@@ -1,4 +1,3 @@
-# ruff: noqa: N802 - two names are the library's
 """Raft snapshots on disk."""
 
 from __future__ import annotations
@@ -6,11 +5,12 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable
 from concurrent.futures import Future
-from typing import Any, Final
+from typing import Final
 
 from controller.quorum import library
 from controller.quorum.applied import AppliedState
 from controller.quorum.journal import Compaction, Journal
+from controller.quorum.library import Node
 from controller.quorum.remedies import damaged
 from controller.quorum.snapshot import (
     FILE_NAME,
@@ -72,7 +72,7 @@ class SnapshotStore:
         self._is_purge_unfinished = False
         self._retry_at = float("-inf")
         self._running: tuple[Future[None], Compaction, int] | None = None
-        self._outgoing: dict[Any, OutgoingSnapshot] = {}
+        self._outgoing: dict[Node, OutgoingSnapshot] = {}
         self._incoming = IncomingSnapshot()
         self.was_restored = False
         self.is_rewrite_due = False
@@ -176,7 +176,7 @@ class SnapshotStore:
         self._note(index, journal)
         self._outgoing.clear()
 
-    def settle(self) -> None:
+    def wait_for_worker(self) -> None:
         """Wait until the worker has finished with the files."""
         if self._running is not None:
             self._running[0].exception()
@@ -186,10 +186,10 @@ class SnapshotStore:
         self.is_rewrite_due = self._is_purge_unfinished = False
         self._bytes_after_compaction = journal.bytes_used
 
-    # Sending; called by the library
+    # Sending
 
-    def getTransmissionData(self, node: Any) -> tuple[bytes, bool, bool] | None:
-        """Return the next piece of the snapshot for a voter.
+    def next_piece_for(self, node: Node) -> tuple[bytes, bool, bool] | None:
+        """Return the next piece for a voter, whether it is the first, and whether it is the last.
 
         Returns None while too much is queued for the voter, or if there is no snapshot.
         """
@@ -220,7 +220,7 @@ class SnapshotStore:
                 self.is_rewrite_due = True
         return None
 
-    def cancelTransmisstion(self, node: Any) -> None:
+    def cancel_sending(self, node: Node) -> None:
         self._outgoing.pop(node, None)
 
     # Installing
@@ -249,7 +249,7 @@ class SnapshotStore:
             return None
         if snapshot.index <= applied or _holds(journal, snapshot):
             return snapshot.index
-        self.settle()
+        self.wait_for_worker()
         self._running = None
         journal.with_space(
             lambda: with_descriptors(write_snapshot, self._vfs, self._folder, content)

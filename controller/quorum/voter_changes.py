@@ -55,10 +55,10 @@ class Leader(Protocol):
     def voter_set(self) -> VoterSet: ...
     def has_uncommitted_voters(self) -> bool: ...
     def connected_directories(self) -> dict[int, Uuid]: ...
-    def responding(self) -> set[int]: ...
-    def heard_at(self, node_id: int) -> float: ...
-    def own_end(self) -> int: ...
-    def matched(self, node_id: int) -> int: ...
+    def responding_ids(self) -> set[int]: ...
+    def last_response_at(self, node_id: int) -> float: ...
+    def last_log_index(self) -> int: ...
+    def match_index(self, node_id: int) -> int: ...
     def set_learner(self, node_id: int, node: VoterNode) -> None: ...
     def drop_learner(self) -> None: ...
     def append_voters(self, voters: VoterSet, done: Done) -> None: ...
@@ -118,7 +118,7 @@ class VoterChanges:
                 )
             )  # fmt: skip
         else:
-            self._change = _Change(node_id, node, deadline, done, leader.own_end(), now)
+            self._change = _Change(node_id, node, deadline, done, leader.last_log_index(), now)
             leader.set_learner(node_id, node)
 
     def remove(
@@ -170,7 +170,7 @@ class VoterChanges:
             self.add(node_id, node, now=now, deadline=now + ADMIT_SECONDS_MAX, done=done)
         elif (
             known.directory_id != node.directory_id
-            and now - self._leader.heard_at(node_id) >= REPLACE_SILENT_SECONDS
+            and now - self._leader.last_response_at(node_id) >= REPLACE_SILENT_SECONDS
         ):
             logger.warning("voter %d has a new disk, which replaces %s", node_id, _directory(known))
             # The deadline allows no wait, since the old disk could return meanwhile.
@@ -216,11 +216,11 @@ class VoterChanges:
         was short enough. If the round took too long, a new one begins.
         """
         leader = self._leader
-        if leader.matched(change.node_id) < change.target:
+        if leader.match_index(change.node_id) < change.target:
             return False
         if now - change.round_began <= self._round_seconds:
             return True
-        change.target, change.round_began = leader.own_end(), now
+        change.target, change.round_began = leader.last_log_index(), now
         return False
 
     def _silent(self, now: float) -> set[int]:
@@ -228,8 +228,8 @@ class VoterChanges:
         leader = self._leader
         return {
             voter_id
-            for voter_id in set(leader.voter_set().ids) - leader.responding()
-            if now - leader.heard_at(voter_id) > VOTER_SILENT_MS_MAX / 1000
+            for voter_id in set(leader.voter_set().ids) - leader.responding_ids()
+            if now - leader.last_response_at(voter_id) > VOTER_SILENT_MS_MAX / 1000
         }
 
     def _responding(self, change: _Change) -> set[int]:
@@ -239,13 +239,13 @@ class VoterChanges:
         died just before would otherwise count, and the new set would stop the quorum.
         """
         leader = self._leader
-        responding = leader.responding()
+        responding = leader.responding_ids()
         if change.node is not None or change.node_id not in responding:
             return responding
         return {
             voter_id
             for voter_id in responding
-            if voter_id == self._own_id or leader.heard_at(voter_id) >= change.round_began
+            if voter_id == self._own_id or leader.last_response_at(voter_id) >= change.round_began
         }
 
     def _why_refused(self, removal: _Change, now: float) -> str | None:

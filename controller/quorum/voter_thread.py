@@ -27,7 +27,7 @@ from controller.quorum.bootstrap import check_founders, open_voter
 from controller.quorum.contacts import Contacts
 from controller.quorum.description import describe_quorum
 from controller.quorum.disk_probe import DiskProbe
-from controller.quorum.engine import ForeignLeader, GuardedSyncObj
+from controller.quorum.engine import ForeignLeader, RaftEngine
 from controller.quorum.inbox import (
     AddVoter,
     Admit,
@@ -44,7 +44,7 @@ from controller.quorum.inbox import (
     Submitted,
     ToldVoters,
 )
-from controller.quorum.messages import Message
+from controller.quorum.messages import AppendEntries, InstallSnapshot, Message, TimeoutNow
 from controller.quorum.metadata_log import Leadership, Progress, StateMachine
 from controller.quorum.mounts import VoterMounts
 from controller.quorum.non_voter import NonVoter
@@ -102,7 +102,7 @@ class VoterThread:
         self._inbox: queue.SimpleQueue[Event] = queue.SimpleQueue()
         self._drained = threading.Event()
         self._has_ended = False
-        self._engine: GuardedSyncObj | None = None
+        self._engine: RaftEngine | None = None
         self._thread: threading.Thread | None = None
         self._transport: Transport | None = None
         self._marked_level = Level.FIRST
@@ -183,7 +183,7 @@ class VoterThread:
 
     @property
     def last_applied(self) -> int:
-        return 0 if self._engine is None else int(self._engine.raftLastApplied)
+        return 0 if self._engine is None else self._engine.raft.last_applied
 
     @property
     def has_caught_up(self) -> bool:
@@ -191,7 +191,7 @@ class VoterThread:
 
     @property
     def unapplied(self) -> int:
-        return 0 if self._engine is None else self._engine.unapplied()
+        return 0 if self._engine is None else self._engine.unapplied_count()
 
     def post(self, event: Event) -> None:
         if isinstance(event, Stop):
@@ -263,7 +263,8 @@ class VoterThread:
         self.peers.note_heard(peer_id)
         published = self.published
         if published.is_self and any(
-            one["type"] == "append_entries" and one["term"] > published.term for one in messages
+            isinstance(message, (AppendEntries, InstallSnapshot)) and message.term > published.term
+            for message in messages
         ):
             self._has_successor = True
         while self._inbox.qsize() > INBOX_EVENTS_MAX and not self._has_ended:
@@ -310,7 +311,7 @@ class VoterThread:
         vfs: Vfs,
         tls: QuorumTls | None,
         timings: Timings,
-    ) -> tuple[GuardedSyncObj, Transport]:
+    ) -> tuple[RaftEngine, Transport]:
         try:
             vfs.mkdirs(directory)
             lock = vfs.lock(f"{directory}/{LOCK_NAME}")
@@ -348,7 +349,7 @@ class VoterThread:
             vfs, directory, timings, worker=worker, has_credit=transport.has_credit
         )
         self.files = VoterFiles(vfs, directory, mark, journal, snapshots)
-        engine = GuardedSyncObj(
+        engine = RaftEngine(
             self._node_id,
             founders(self._voters),
             journal,
@@ -384,7 +385,7 @@ class VoterThread:
         now_ms = elapsed_ms()
         return self.searches.attached(self._contacts.stamped(message, now_ms), now_ms)
 
-    def _run(self, engine: GuardedSyncObj, resources: contextlib.ExitStack) -> None:
+    def _run(self, engine: RaftEngine, resources: contextlib.ExitStack) -> None:
         failure: BaseException | None = None
         try:
             self._serve(engine)
@@ -396,7 +397,7 @@ class VoterThread:
             _log.critical("this voter stops: %s", error, exc_info=is_ours)
             failure = error
         self._has_ended = True
-        engine.abandon_waiting()
+        engine.abandon_pending_commands()
         self._publish(Leadership(None, self.published.term, False))
         try:
             resources.close()
@@ -415,7 +416,7 @@ class VoterThread:
 
     # The thread
 
-    def _serve(self, engine: GuardedSyncObj) -> None:
+    def _serve(self, engine: RaftEngine) -> None:
         while True:
             seconds = engine.turn()
             if self.level > self._marked_level:
@@ -439,7 +440,7 @@ class VoterThread:
                 "the mark of this voter cannot be updated before its next start: %s", error
             )
 
-    def _take_events(self, engine: GuardedSyncObj, seconds: float) -> bool:
+    def _take_events(self, engine: RaftEngine, seconds: float) -> bool:
         """Pass events to the engine until a turn is due. Returns False when the thread must end."""
         due = library.now() + seconds
         for _ in range(EVENTS_PER_TURN_MAX):
@@ -459,10 +460,10 @@ class VoterThread:
             self._drained.set()
         return True
 
-    def _take(self, engine: GuardedSyncObj, event: Event) -> None:
+    def _take(self, engine: RaftEngine, event: Event) -> None:
         match event:
             case ToldVoters(index, voters):
-                engine.members.learn_of(index, voters)
+                engine.members.note_reported_voters(index, voters)
             case Submitted(entries, done):
                 if self._resignation.is_requested:
                     done(Refused(None))
@@ -501,7 +502,7 @@ class VoterThread:
             case Received() | Stop():
                 pass  # `_take_events` handles them
 
-    def _receive(self, engine: GuardedSyncObj, event: Received) -> bool:
+    def _receive(self, engine: RaftEngine, event: Received) -> bool:
         """Pass received messages to the engine, and return whether a turn must follow.
 
         A leader with another history is ignored for a while. It does not end this voter (SAFETY.md,
@@ -517,8 +518,8 @@ class VoterThread:
             for message in event.messages:
                 self._contacts.on_received(peer_id, message)
                 self.searches.on_received(peer_id, message, elapsed_ms())
-                if message["type"] == "timeout_now":
-                    self.transferred_term = message["term"] + 1
+                if isinstance(message, TimeoutNow):
+                    self.transferred_term = message.term + 1
                 needs_turn |= engine.receive(peer_id, message)
         except ForeignLeader as error:
             _log.error("the messages of voter %d are ignored: %s", peer_id, error)
@@ -526,8 +527,8 @@ class VoterThread:
             return True
         return needs_turn
 
-    def _leadership(self, engine: GuardedSyncObj) -> Leadership:
-        leader_id, term = engine.leader_id(), int(engine.raftCurrentTerm)
+    def _leadership(self, engine: RaftEngine) -> Leadership:
+        leader_id, term = engine.leader_id(), engine.raft.current_term
         if not engine.is_leading():
             return Leadership(None if leader_id == self._node_id else leader_id, term, False)
         ready = engine.is_ready_leader()
@@ -542,13 +543,13 @@ class VoterThread:
         self.published = leadership
         self._publish_change(leadership)
 
-    def _follow_peers(self, engine: GuardedSyncObj) -> None:
+    def _follow_peers(self, engine: RaftEngine) -> None:
         try:
             self._update_peers(engine)
         except ConfigError as error:  # a quorum of one that cannot open its port stays alone
             _log.error("no other voter can be reached: %s", error)
 
-    def _update_peers(self, engine: GuardedSyncObj) -> None:
+    def _update_peers(self, engine: RaftEngine) -> None:
         engine.members.changed = False
         if self._transport is not None:
             self._transport.update(engine.members.peers())

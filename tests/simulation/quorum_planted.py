@@ -9,57 +9,60 @@ from __future__ import annotations
 
 import logging
 import sys
+from collections import Counter
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from typing import Any
 from unittest import mock
 
-from controller.quorum.engine import GuardedSyncObj
+from controller.quorum.engine import RaftEngine
 from controller.quorum.journal import Journal
-from controller.quorum.library import CANDIDATE, Node
+from controller.quorum.library import Node
 from controller.quorum.members import Members
-from controller.quorum.messages import Message
+from controller.quorum.messages import AppendEntries, InstallSnapshot, RequestVoteResponse
+from controller.quorum.syncobj_adapter import Role
 from tests.simulation.quorum_campaign import run_seed
 from tests.support.controller.raft_simulation import Simulation
 
-_append = GuardedSyncObj._append
-_install = GuardedSyncObj._install
+_on_append_entries = RaftEngine._on_append_entries
+_on_install_snapshot = RaftEngine._on_install_snapshot
 
 
 def _forget_vote(journal: Journal, term: int, voted_for: int | None) -> None:
     journal._term, journal._vote = term, voted_for
 
 
-def _send_before_sync(engine: GuardedSyncObj) -> None:
-    messages, engine._send_buffer.messages = engine._send_buffer.messages, []
+def _send_before_sync(engine: RaftEngine) -> None:
+    messages, engine._outbox = engine._outbox, []
     for peer_id, message in messages:
         engine._send(peer_id, message)
 
 
-def _count_votes(engine: Any, node: Node, message: Message) -> None:
-    if engine._SyncObj__raftState == CANDIDATE and message["term"] == engine.raftCurrentTerm:
-        engine._SyncObj__votesCount += 1
-        if 2 * engine._SyncObj__votesCount > len(engine.voter_set()):
-            engine._SyncObj__onBecomeLeader()
+def _count_votes(engine: RaftEngine, voter: Node, response: RequestVoteResponse) -> None:
+    """Count responses instead of voters. The candidate's own vote is the first."""
+    if engine.raft.role is Role.CANDIDATE and response.term == engine.raft.current_term:
+        responses = vars(engine).setdefault("responses_by_term", Counter())
+        responses[response.term] += 1
+        if 2 * (1 + responses[response.term]) > len(engine.voter_set()):
+            engine.raft.become_leader()
 
 
-def _truncate_late(engine: GuardedSyncObj, node: Node, message: Message) -> None:
-    previous = message["prevLogIdx"]
-    matches = engine._term_at(previous) == message["prevLogTerm"]
-    if matches and engine._last_index() > previous:
-        engine._truncate_from(previous + 1)
-    _append(engine, node, message)
+def _truncate_late(engine: RaftEngine, leader: Node, request: AppendEntries) -> None:
+    matches = engine._term_at(request.prev_log_index) == request.prev_log_term
+    if matches and engine.last_log_index() > request.prev_log_index:
+        engine._truncate_from(request.prev_log_index + 1)
+    _on_append_entries(engine, leader, request)
 
 
-def _commit_own_tail(engine: GuardedSyncObj, node: Node, message: Message) -> None:
-    engine._advance_commit(min(message["commit_index"], engine._last_index()))
-    _install(engine, node, message)
+def _commit_own_tail(engine: RaftEngine, leader: Node, request: InstallSnapshot) -> None:
+    engine._advance_commit_index(min(request.leader_commit, engine.last_log_index()))
+    _on_install_snapshot(engine, leader, request)
 
 
-def _commit_unproven(engine: GuardedSyncObj, node: Node, message: Message) -> None:
-    _append(engine, node, message)
-    engine._advance_commit(min(message["commit_index"], engine._last_index()))
+def _commit_unproven(engine: RaftEngine, leader: Node, request: AppendEntries) -> None:
+    _on_append_entries(engine, leader, request)
+    engine._advance_commit_index(min(request.leader_commit, engine.last_log_index()))
 
 
 def _any_disk(members: Members, node_id: int, directory_id: bytes) -> str | None:
@@ -85,57 +88,59 @@ class PlantedFault:
             yield
 
 
-def _truncate_entries_alone(engine: Any, index: int) -> None:
-    engine._SyncObj__deleteEntriesFrom(index)
+def _truncate_entries_alone(engine: RaftEngine, index: int) -> None:
+    engine.raft.delete_entries_from(index)
 
 
 PLANTED = (
     PlantedFault("forget the vote", ((Journal, "setCurrentTerm", _forget_vote),), 6),
     PlantedFault(
         "send before the sync",
-        ((GuardedSyncObj, "_flush", _send_before_sync), (Simulation, "promises_checked", False)),
+        ((RaftEngine, "_flush", _send_before_sync), (Simulation, "checks_sync_before_send", False)),
         6,
         "restarts",
         known_seed=3,
     ),
     PlantedFault(
         "count a duplicated vote",
-        ((GuardedSyncObj, "_on_vote", _count_votes),),
+        ((RaftEngine, "_on_request_vote_response", _count_votes),),
         20,
         "duplicates",
         known_seed=6,
     ),
-    PlantedFault("truncate on a late append", ((GuardedSyncObj, "_append", _truncate_late),), 12),
+    PlantedFault(
+        "truncate on a late append", ((RaftEngine, "_on_append_entries", _truncate_late),), 12
+    ),
     PlantedFault(
         "commit the own tail while a snapshot arrives",
-        ((GuardedSyncObj, "_install", _commit_own_tail),),
+        ((RaftEngine, "_on_install_snapshot", _commit_own_tail),),
         6,
         "snapshots",
         known_seed=1,
     ),
     PlantedFault(
         "commit what the message does not prove",
-        ((GuardedSyncObj, "_append", _commit_unproven),),
+        ((RaftEngine, "_on_append_entries", _commit_unproven),),
         10,
         known_seed=6,
     ),
     PlantedFault(
         "two changes of the voters at once",
-        ((GuardedSyncObj, "has_uncommitted_voters", lambda _: False),),
+        ((RaftEngine, "has_uncommitted_voters", lambda _: False),),
         12,
         "changes",
         known_seed=11,
     ),
     PlantedFault(
         "a voter with an empty disk votes",
-        ((Members, "is_meant", lambda *_: True), (Members, "fault_of", _any_disk)),
+        ((Members, "is_addressee", lambda *_: True), (Members, "fault_of", _any_disk)),
         60,
         "duplicates",
         known_seed=53,
     ),
     PlantedFault(
         "a set of voters holds on after its entry is gone",
-        ((GuardedSyncObj, "_truncate_from", _truncate_entries_alone),),
+        ((RaftEngine, "_truncate_from", _truncate_entries_alone),),
         20,
         "changes",
         known_seed=17,

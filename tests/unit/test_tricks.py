@@ -26,6 +26,8 @@ PUBLIC = re.compile(
     r"_(replace|asdict|fields|exit|get_running_loop|[A-Z_]+)|(except|unraisable)hook"
 )
 """Exported by Python, or an error code of librdkafka."""
+MANGLED = re.compile(r"_[A-Z][A-Za-z]*__\w+")
+"""A private attribute of a class. The table lists all of a module as `_Class__name`."""
 DEFINITIONS = (r"def (_\w+)", r"class (_\w+)", r"self\.(_\w+)(?=:|,| = )", r"\n *(_\w+)(?=:| = )")
 LIBRARIES = (
     r"import (?!broker|controller|storage|ottla)(?:[\w.]+ as )?(\w+)",
@@ -69,7 +71,7 @@ def test_the_architecture_lists_exactly_the_tricks_of_the_source() -> None:
     }
     own_names = found_by(DEFINITIONS, "\n".join(sources.values()))
     found = {
-        (path, "_SyncObj__*" if word.startswith("_SyncObj__") else word)
+        (path, "_Class__name" if MANGLED.fullmatch(word) else word)
         for path, source in sources.items()
         for word in tricks(source, own_names)
     }

@@ -18,6 +18,7 @@ from controller.quorum import auto_join, dialing, voter_changes
 from controller.quorum.bootstrap import format_joiner, format_voter
 from controller.quorum.inbox import Admit
 from controller.quorum.listening import CALLS_MAX, RaftListener
+from controller.quorum.messages import AppendEntries
 from controller.quorum.metadata_log import Leadership, NotLeader
 from controller.quorum.raft_log import RaftMetadataLog
 from controller.quorum.tls import PemContents, QuorumTls
@@ -393,8 +394,9 @@ def test_a_leader_with_another_history_is_ignored_and_ends_no_voter(tmp_path: Pa
             assert directory_id is not None
             await voters.stop(3)
             term = voters.logs[1].term + 10
-            append = {"type": "append_entries", "term": term, "commit_index": index, "entries": []}
-            append |= {"prevLogIdx": index, "prevLogTerm": term}
+            append = AppendEntries(
+                term, prev_log_index=index, prev_log_term=term, entries=(), leader_commit=index
+            )
             voters.logs[1]._voter.received(3, directory_id, [append])
             await async_wait_until(lambda: bool(_kinds(voters.logs[1])))
             assert _kinds(voters.logs[1]) == [ProblemKind.FOREIGN_CONTROLLER]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Protocol
 
-from controller.quorum.engine import GuardedSyncObj
+from controller.quorum.engine import RaftEngine
 from controller.quorum.journal import Entry
 from controller.quorum.members import voters_in
 from controller.quorum.voter_set import VoterSet, founders
@@ -20,9 +20,14 @@ class Machine(Protocol):
 
 
 class Invariants:
-    """A disk keeps its promises; one leader a term; what is committed or applied at an index is the
-    same everywhere and for ever; a leader has all of it; logs that agree on an entry agree on all
-    before it; sets of voters that follow each other differ by one voter."""
+    """Checks Raft's safety properties.
+
+    - A disk keeps its term and its vote.
+    - A term has one leader, which has all committed entries.
+    - What is committed or applied at an index is the same everywhere and for ever.
+    - Logs that agree on an entry agree on all entries before it.
+    - Consecutive sets of voters differ by one voter.
+    """
 
     def __init__(self, first_voters: Iterable[int]) -> None:
         self.leader_of_term: dict[int, int] = {}
@@ -30,18 +35,18 @@ class Invariants:
         self.sets: list[tuple[int, VoterSet]] = [
             (0, founders(dict.fromkeys(first_voters, ("", 0))))
         ]
-        self._promises: dict[tuple[int, Uuid], tuple[int, int | None]] = {}
+        self._terms_and_votes: dict[tuple[int, Uuid], tuple[int, int | None]] = {}
         self._applied: dict[int, tuple[int, str]] = {}
         # By voter. Most steps change neither, and the same entries would pass again.
         self._checked_applied: dict[int, list[tuple[int, int, str]]] = {}
         self._checked_committed: dict[int, list[Entry]] = {}
 
-    def check(self, voters: Iterable[tuple[int, GuardedSyncObj, Machine]]) -> None:
+    def check(self, voters: Iterable[tuple[int, RaftEngine, Machine]]) -> None:
         """After a step, for all voters that run."""
         running = list(voters)
         engines = {voter_id: engine for voter_id, engine, _ in running}
         for voter_id, engine, machine in running:
-            self._check_promises(voter_id, engine)
+            self._check_term_and_vote(voter_id, engine)
             self._check_committed(voter_id, engine)
             if engine.is_leading():
                 self._check_leader(voter_id, engines)
@@ -57,20 +62,20 @@ class Invariants:
             known = self._applied.setdefault(index, (term, text))
             assert known == (term, text), f"two commands were applied at {index}"
 
-    def _check_promises(self, voter_id: int, engine: GuardedSyncObj) -> None:
+    def _check_term_and_vote(self, voter_id: int, engine: RaftEngine) -> None:
         """A disk never forgets its term, nor for whom it voted in it."""
         journal = engine._journal
         disk = (voter_id, journal.header.directory_id)
         term, vote = journal.getCurrentTerm(), journal.getVotedForNodeId()
-        known_term, known_vote = self._promises.get(disk, (0, None))
+        known_term, known_vote = self._terms_and_votes.get(disk, (0, None))
         assert term >= known_term, f"voter {voter_id} forgot term {known_term}"
         if term == known_term and known_vote is not None:
             assert vote == known_vote, f"voter {voter_id} votes twice in term {term}"
-        self._promises[disk] = (term, vote)
+        self._terms_and_votes[disk] = (term, vote)
 
-    def _check_committed(self, voter_id: int, engine: GuardedSyncObj) -> None:
+    def _check_committed(self, voter_id: int, engine: RaftEngine) -> None:
         journal = engine._journal
-        first, commit = journal[0][1], engine.raftCommitIndex
+        first, commit = journal[0][1], engine.raft.commit_index
         recent = journal[max(0, commit - RECENT - first) : max(0, commit - first + 1)]
         if recent == self._checked_committed.get(voter_id):
             return
@@ -91,9 +96,9 @@ class Invariants:
                 f"the set at {index} differs from the one before by more than a voter"
             )
 
-    def _check_leader(self, voter_id: int, engines: Mapping[int, GuardedSyncObj]) -> None:
+    def _check_leader(self, voter_id: int, engines: Mapping[int, RaftEngine]) -> None:
         engine = engines[voter_id]
-        term = engine.raftCurrentTerm
+        term = engine.raft.current_term
         assert engine.members.may_lead(), f"node {voter_id} leads, but is no voter"
         other = self.leader_of_term.get(term)
         assert other in (None, voter_id), f"{other} and {voter_id} lead in term {term}"
@@ -102,14 +107,14 @@ class Invariants:
             refused = {
                 one
                 for one, other_engine in engines.items()
-                if other_engine.raftCurrentTerm == term
-                and other_engine._journal.getVotedForNodeId() != voter_id
+                if other_engine.raft.current_term == term
+                and other_engine.raft.voted_for != voter_id
             }
             not_refused = set(engine.voter_set().ids) - refused
             assert engine.voter_set().is_majority(not_refused), (
                 f"node {voter_id} leads in term {term} without the votes of a majority"
             )
-            first, last = engine._journal[0][1], engine._last_index()
+            first, last = engine._journal[0][1], engine.last_log_index()
             for index, (committed_term, _) in self.committed.items():
                 if index >= first and committed_term < term:
                     held = index <= last and engine._journal[index - first][2] == committed_term
@@ -118,7 +123,7 @@ class Invariants:
             _, committed = engine.committed_voter_set()
             assert len(changed(committed, engine.voter_set())) <= 1, "two changes of voters at once"
 
-    def check_logs(self, engines: Iterable[GuardedSyncObj]) -> None:
+    def check_logs(self, engines: Iterable[RaftEngine]) -> None:
         """Log matching, of all pairs."""
         logs = [{index: (term, command) for command, index, term in one._journal[:]}
                 for one in engines]  # fmt: skip

@@ -15,8 +15,14 @@ from controller.generated import raft_pb2
 from controller.quorum.applied import AppliedState
 from controller.quorum.bootstrap import format_joiner, format_voter, open_voter
 from controller.quorum.commands import encode_command
-from controller.quorum.engine import GuardedSyncObj
-from controller.quorum.messages import PROMISES, Message, decode_message, encode_message
+from controller.quorum.engine import RaftEngine
+from controller.quorum.messages import (
+    SENT_AFTER_SYNC,
+    InstallSnapshot,
+    Message,
+    decode_message,
+    encode_message,
+)
 from controller.quorum.outcomes import Applied, Outcome, Refused
 from controller.quorum.snapshot_store import SnapshotStore
 from controller.quorum.timings import Timings
@@ -42,7 +48,7 @@ STEP_SECONDS = 0.01
 class Simulation:
     """`voters` are numbered from 1. Everything random comes from `seed`."""
 
-    promises_checked = True
+    checks_sync_before_send = True
 
     def __init__(
         self, clock: Clock, voters: int = 3, seed: int = 0, timings: Timings | None = None
@@ -94,7 +100,7 @@ class Simulation:
         voter.machine = History()
         mark, journal = open_voter(FOLDER, voter_id, voter.vfs, preallocated_bytes=1 << 16)
         voter.state = AppliedState(voter.machine)
-        voter.engine = GuardedSyncObj(
+        voter.engine = RaftEngine(
             voter_id,
             voter.settings,
             journal,
@@ -204,17 +210,19 @@ class Simulation:
             and target.engine.members.fault_of(source.voter_id, source.directory_id) is not None
         ):
             index, voters = target.engine.committed_voter_set()
-            source.engine.members.learn_of(index, voters.encode())
+            source.engine.members.note_reported_voters(index, voters.encode())
 
     def _send(self, source: int, target: int, message: Message) -> None:
         self.sent.append((source, target, message))
-        if message["type"] in PROMISES and self.promises_checked:
+        if isinstance(message, SENT_AFTER_SYNC) and self.checks_sync_before_send:
             journal = self.voters[source].running._journal
-            assert journal.is_durable, "a promise left before the journal was synced"
+            assert journal.is_durable, (
+                "a vote or an acknowledgement left before the journal was synced"
+            )
         if (source, target) not in self._links:
             return
         data = encode_message(message).SerializeToString()
-        if message.get("serialized"):
+        if isinstance(message, InstallSnapshot) and message.piece:
             self.counts["snapshot piece"] += 1
         if self.random.random() < self.drop_share:
             self.counts["drop"] += 1
@@ -270,7 +278,7 @@ class Simulation:
                     engine.members.changed = False
         self.check()
 
-    def _turn(self, voter: Voter, engine: GuardedSyncObj) -> None:
+    def _turn(self, voter: Voter, engine: RaftEngine) -> None:
         now = self.clock.seconds
         if voter.busy_until > now:
             return
@@ -310,7 +318,7 @@ class Simulation:
             for voter in self.voters.values()
             if voter.engine is not None and voter.engine.is_ready_leader()
         ]
-        return max(ready, key=lambda voter: voter.running.raftCurrentTerm, default=None)
+        return max(ready, key=lambda voter: voter.running.raft.current_term, default=None)
 
     def submit(self, voter: Voter, command: str) -> None:
         """Propose; the outcome appears in `voter.outcomes`."""
@@ -377,8 +385,8 @@ class Simulation:
 
         def same() -> bool:
             running = [voter for voter in self.voters.values() if voter.engine is not None]
-            last = {voter.running._last_index() for voter in running}
-            applied = {voter.running.raftLastApplied for voter in running}
+            last = {voter.running.last_log_index() for voter in running}
+            applied = {voter.running.raft.last_applied for voter in running}
             return len(last) == 1 and applied == last
 
         self.run_until(same)

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 
 from controller.quorum import library
 from controller.quorum.applied import AppliedState
-from controller.quorum.engine import GuardedSyncObj
+from controller.quorum.engine import RaftEngine
 from controller.quorum.outcomes import Outcome
 from controller.quorum.voter_set import VoterSet
 from ottla.core.identifiers import Uuid
@@ -79,14 +79,14 @@ class Voter:
     directory_id: Uuid
     settings: VoterSet
     machine: History = field(default_factory=History)
-    engine: GuardedSyncObj | None = None
+    engine: RaftEngine | None = None
     due: float = 0.0
     busy_until: float = 0.0
     state: AppliedState | None = None
     outcomes: dict[str, Outcome] = field(default_factory=dict)
 
     @property
-    def running(self) -> GuardedSyncObj:
+    def running(self) -> RaftEngine:
         assert self.engine is not None
         return self.engine
 

@@ -10,11 +10,11 @@ from controller.active.succession import (
     Searches,
     Succession,
 )
-from controller.quorum.messages import decode_message, encode_message
+from controller.quorum.messages import AppendEntriesResponse, decode_message, encode_message
 from controller.quorum.search_reports import REPORT_MS_MAX, SearchReports
 
 PATIENCE_MS = 1_500
-RESPONSE = {"type": "next_node_idx", "term": 1, "next_node_idx": 2, "reset": False, "success": True}
+RESPONSE = AppendEntriesResponse(1, next_index=2, success=True)
 
 
 def successor_id(

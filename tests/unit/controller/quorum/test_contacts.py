@@ -1,7 +1,12 @@
 """A leader knows when a majority last followed it."""
 
 from controller.quorum.contacts import Contacts
-from controller.quorum.messages import decode_message, encode_message
+from controller.quorum.messages import (
+    AppendEntries,
+    AppendEntriesResponse,
+    decode_message,
+    encode_message,
+)
 from controller.quorum.voter_set import founders
 from ottla.core.addresses import Address
 
@@ -11,14 +16,12 @@ def voters(count):
 
 
 def append(leader, term, now_ms):
-    message = {"type": "append_entries", "term": term, "commit_index": 0}
-    message |= {"prevLogIdx": 0, "prevLogTerm": 0, "entries": []}
+    message = AppendEntries(term, prev_log_index=0, prev_log_term=0, entries=(), leader_commit=0)
     return decode_message(encode_message(leader.stamped(message, now_ms)))
 
 
 def acknowledgement(follower, term, now_ms=0):
-    message = {"type": "next_node_idx", "term": term, "next_node_idx": 1}
-    message |= {"reset": False, "success": True}
+    message = AppendEntriesResponse(term, next_index=1, success=True)
     return decode_message(encode_message(follower.stamped(message, now_ms)))
 
 

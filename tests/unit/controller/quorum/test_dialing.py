@@ -13,18 +13,24 @@ import pytest
 from controller.generated import raft_pb2
 from controller.quorum import dialing as module
 from controller.quorum.dialing import Outgoing, Peer
-from controller.quorum.messages import WELCOME, Identity, Message, encode_message
+from controller.quorum.messages import (
+    WELCOME,
+    Identity,
+    Message,
+    RequestVoteResponse,
+    encode_message,
+)
 from controller.quorum.messages import Events as QuorumEvents
 from controller.quorum.timings import Timings
 from ottla.core.addresses import Address
 
-VOTE: Message = {"type": "response_vote", "term": 3}
+VOTE: Message = RequestVoteResponse(3)
 
 
 def test_messages_leave_in_order_in_batches(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "BATCH_BYTES_MAX", 10)
     outgoing = Outgoing()
-    messages = [encode_message(VOTE | {"term": term}) for term in range(1, 8)]
+    messages = [encode_message(RequestVoteResponse(term)) for term in range(1, 8)]
     assert all(outgoing.put(message) for message in messages)
     assert outgoing.queued_bytes == sum(message.ByteSize() for message in messages)
     left: list[raft_pb2.Message] = []

@@ -4,12 +4,21 @@ each test here fails when the guard that it names is taken out."""
 from __future__ import annotations
 
 import errno
-from typing import Any
 
 import pytest
 
+from controller.generated import raft_pb2
 from controller.quorum import library
 from controller.quorum.library import Node
+from controller.quorum.messages import (
+    AppendEntries,
+    AppendEntriesResponse,
+    InstallSnapshot,
+    Message,
+    RequestVote,
+    RequestVoteResponse,
+    decode_message,
+)
 from controller.quorum.metadata_log import StateMachine
 from controller.quorum.outcomes import Applied, Lost, Outcome, Refused
 from controller.quorum.timings import Timings
@@ -48,12 +57,12 @@ def test_fault_2_a_quorum_of_one_acknowledges_only_what_is_on_disk(clock: Clock)
     assert leader.machine.commands == ["told"]
 
 
-def test_fault_2_promises_leave_after_the_sync(clock: Clock) -> None:
-    """The simulation checks each message that leaves; here all kinds of promise do."""
+def test_fault_2_votes_and_acknowledgements_leave_after_the_sync(clock: Clock) -> None:
+    """The simulation checks each message that leaves; here every kind that needs a sync does."""
     simulation = Simulation(clock)
     simulation.commit("one")
-    kinds = {message["type"] for _, _, message in simulation.sent}
-    assert kinds >= {"request_vote", "response_vote", "next_node_idx", "append_entries"}
+    kinds = {type(message) for _, _, message in simulation.sent}
+    assert kinds >= {RequestVote, RequestVoteResponse, AppendEntriesResponse, AppendEntries}
 
 
 def test_entries_leave_before_the_leader_syncs(clock: Clock) -> None:
@@ -64,8 +73,8 @@ def test_entries_leave_before_the_leader_syncs(clock: Clock) -> None:
     durable: list[bool] = []
     send = leader.running._send
 
-    def spy(peer: int, message: dict[str, Any]) -> None:
-        if message.get("entries"):
+    def spy(peer: int, message: Message) -> None:
+        if isinstance(message, AppendEntries) and message.entries:
             durable.append(leader.running._journal.is_durable)
         send(peer, message)
 
@@ -85,7 +94,7 @@ def test_fault_4_entries_that_the_library_would_unpickle_are_skipped(clock: Cloc
     leader = simulation.leader()
     for hostile in (b"\x02\x01add", b"\x03\x01version", b"\x00", b"\x00\xff"):
         journal = leader.running._journal
-        journal.add(hostile, journal[-1][1] + 1, leader.running.raftCurrentTerm)
+        journal.add(hostile, journal[-1][1] + 1, leader.running.raft.current_term)
     simulation.commit("after")
     simulation.converge()
     for voter in simulation.voters.values():
@@ -113,18 +122,13 @@ def test_fault_5_no_piece_of_a_snapshot_moves_the_commit_index(clock: Clock) -> 
     follower = _others(simulation, leader)[0]
     simulation.isolate(follower.voter_id)
     journal = follower.running._journal
-    committed = follower.running.raftCommitIndex
+    committed = follower.running.raft.commit_index
     journal.add(b"\x00\x01lost", journal[-1][1] + 1, journal[-1][2])
     follower.running.receive(
         leader.voter_id,
-        {
-            "type": "append_entries",
-            "term": leader.running.raftCurrentTerm,
-            "commit_index": committed + 50,
-            "serialized": b"",
-        },
+        InstallSnapshot(leader.running.raft.current_term, b"", leader_commit=committed + 50),
     )
-    assert follower.running.raftCommitIndex == committed
+    assert follower.running.raft.commit_index == committed
 
 
 def test_fault_6_a_late_message_takes_nothing_back(clock: Clock) -> None:
@@ -135,7 +139,7 @@ def test_fault_6_a_late_message_takes_nothing_back(clock: Clock) -> None:
     early = next(
         message
         for _, target, message in reversed(simulation.sent)
-        if target == follower.voter_id and message.get("entries")
+        if target == follower.voter_id and isinstance(message, AppendEntries) and message.entries
     )
     for number in range(10):
         simulation.commit(f"later {number}")
@@ -145,7 +149,7 @@ def test_fault_6_a_late_message_takes_nothing_back(clock: Clock) -> None:
     assert len(follower.running._journal) == length
     follower.running.turn()
     answer = simulation.sent[0][2]
-    assert (answer["success"], answer["next_node_idx"]) == (True, early["entries"][-1][1] + 1)
+    assert (answer.success, answer.next_index) == (True, early.entries[-1][1] + 1)
 
 
 def test_fault_6_what_the_message_does_not_prove_is_not_committed(clock: Clock) -> None:
@@ -155,20 +159,15 @@ def test_fault_6_what_the_message_does_not_prove_is_not_committed(clock: Clock) 
     follower = _others(simulation, leader)[0]
     simulation.run(0.2)
     simulation.isolate(follower.voter_id)
-    end, term = follower.running._last_index(), leader.running.raftCurrentTerm
+    end, term = follower.running.last_log_index(), leader.running.raft.current_term
     follower.running._journal.add(b"\x00\x01own", end + 1, term)
     follower.running.receive(
         leader.voter_id,
-        {
-            "type": "append_entries",
-            "term": term + 1,
-            "commit_index": end + 1,
-            "prevLogIdx": end,
-            "prevLogTerm": term,
-            "entries": [],
-        },
+        AppendEntries(
+            term + 1, prev_log_index=end, prev_log_term=term, entries=(), leader_commit=end + 1
+        ),
     )
-    assert follower.running.raftCommitIndex == end
+    assert follower.running.raft.commit_index == end
 
 
 def test_fault_6_an_answer_from_another_term_counts_for_nothing(clock: Clock) -> None:
@@ -181,18 +180,16 @@ def test_fault_6_an_answer_from_another_term_counts_for_nothing(clock: Clock) ->
     for peer in _others(simulation, leader):
         leader.running.receive(
             peer.voter_id,
-            {
-                "type": "next_node_idx",
-                "term": leader.running.raftCurrentTerm - 1,
-                "next_node_idx": leader.running._last_index() + 1,
-                "reset": False,
-                "success": True,
-            },
+            AppendEntriesResponse(
+                leader.running.raft.current_term - 1,
+                next_index=leader.running.last_log_index() + 1,
+                success=True,
+            ),
         )
     leader.due = clock.seconds
     simulation.step()
     assert "alone" not in leader.outcomes
-    assert follower.running.raftCommitIndex == leader.running.raftCommitIndex
+    assert follower.running.raft.commit_index == leader.running.raft.commit_index
 
 
 def test_fault_7_an_exception_in_the_state_machine_counts_as_applied(clock: Clock) -> None:
@@ -225,7 +222,7 @@ def test_fault_7_an_exception_in_a_callback_does_not_apply_the_entry_again(clock
 def test_fault_8_the_librarys_own_changes_of_members_are_off(clock: Clock) -> None:
     simulation = Simulation(clock)
     with pytest.raises(Exception, match="dynamicMembershipChange is disabled"):
-        simulation.leader().running.addNodeToCluster(Node(9))
+        simulation.leader().running.raft._syncobj.addNodeToCluster(Node(9))
 
 
 @pytest.mark.parametrize("size", [65536 - 12, 65536, 131072 - 25, 131072, 262144 - 30, 1_000_000])
@@ -350,10 +347,10 @@ def test_a_leader_of_an_older_term_learns_that_it_is_deposed(clock: Clock) -> No
     simulation = Simulation(clock)
     leader = simulation.leader()
     ahead = _others(simulation, leader)[0]
-    ahead.running._adopt_term(leader.running.raftCurrentTerm + 5)
+    ahead.running._become_follower(leader.running.raft.current_term + 5)
     simulation.run(2.0)
     simulation.commit("agreed")
-    assert len({voter.running.raftCurrentTerm for voter in simulation.voters.values()}) == 1
+    assert len({voter.running.raft.current_term for voter in simulation.voters.values()}) == 1
 
 
 def test_a_failing_disk_stops_the_voter(clock: Clock) -> None:
@@ -400,29 +397,29 @@ def test_a_leader_that_contradicts_what_is_committed_is_not_followed(clock: Cloc
     simulation.converge()
     leader = simulation.leader()
     follower = _others(simulation, leader)[0]
-    index = follower.running.raftCommitIndex
+    index = follower.running.raft.commit_index
     with pytest.raises(InvariantError, match="contradicts"):
         follower.running.receive(
             leader.voter_id,
-            {
-                "type": "append_entries",
-                "term": leader.running.raftCurrentTerm + 1,
-                "commit_index": index,
-                "prevLogIdx": index - 1,
-                "prevLogTerm": follower.running._term_at(index - 1),
-                "entries": [(b"\x01", index, leader.running.raftCurrentTerm + 1)],
-            },
+            AppendEntries(
+                leader.running.raft.current_term + 1,
+                prev_log_index=index - 1,
+                prev_log_term=follower.running._term_at(index - 1),
+                entries=((b"\x01", index, leader.running.raft.current_term + 1),),
+                leader_commit=index,
+            ),
         )
 
 
 def test_messages_of_strangers_and_of_unknown_kinds_do_nothing(clock: Clock) -> None:
     simulation = Simulation(clock)
     leader = simulation.leader()
-    term = leader.running.raftCurrentTerm
-    leader.running.receive(99, {"type": "request_vote", "term": term + 9})
-    assert leader.running.raftCurrentTerm == term
+    term = leader.running.raft.current_term
+    leader.running.receive(99, RequestVote(term + 9, last_log_index=0, last_log_term=0))
+    assert leader.running.raft.current_term == term
+    unknown = raft_pb2.Message.FromString(b"\x7a\x00")  # an empty message in field 15
     with pytest.raises(DecodeError):
-        leader.running.receive(_others(simulation, leader)[0].voter_id, {"type": "apply_command"})
+        leader.running.receive(_others(simulation, leader)[0].voter_id, decode_message(unknown))
 
 
 def test_leadership_can_be_handed_over(clock: Clock) -> None:
@@ -431,7 +428,7 @@ def test_leadership_can_be_handed_over(clock: Clock) -> None:
     simulation.converge()
     leader = simulation.leader()
     start = clock.seconds
-    leader.running.try_transfer()
+    leader.running.try_transfer_leadership()
     leader.due = clock.seconds
     simulation.run_until(lambda: simulation.ready_leader() not in (None, leader))
     assert clock.seconds - start < 0.2  # sooner than any election time

@@ -8,10 +8,8 @@ from controller.channels import PING_MS_MAX
 from controller.generated import raft_pb2
 from controller.quorum import fragments
 from controller.quorum.fragments import FRAGMENT_BYTES, FragmentReceiver, FragmentSender
-from controller.quorum.messages import decode_message, encode_message
+from controller.quorum.messages import InstallSnapshot, decode_message, encode_message
 from ottla.core.errors import DecodeError
-
-APPEND = {"type": "append_entries", "term": 7, "commit_index": 3}
 
 
 class Line:
@@ -31,7 +29,7 @@ class Line:
 
 
 def piece(size):
-    return [encode_message(APPEND | {"serialized": (bytes(size),)})]
+    return [encode_message(InstallSnapshot(7, bytes(size), leader_commit=3))]
 
 
 @pytest.mark.parametrize("bytes_per_ms", [15, 60, 125, 1_250])
@@ -47,7 +45,7 @@ def test_fragments_fill_the_line_and_leave_time_for_a_ping(bytes_per_ms):
     *signs, whole = received
     assert [whole] == piece(size)
     assert len(signs) > free_ms / 300
-    assert all(decode_message(one) == APPEND | {"serialized": b""} for one in signs)
+    assert all(decode_message(one) == InstallSnapshot(7, b"", leader_commit=3) for one in signs)
 
 
 def test_the_sender_stops_when_its_call_ends():

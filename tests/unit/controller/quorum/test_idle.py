@@ -32,7 +32,7 @@ def test_a_follower_responds_to_every_second_heartbeat(clock: Clock) -> None:
     heard_at, until = set(), clock.seconds + 3
     while clock.seconds < until:
         simulation.step()
-        heard_at.add(leader.heard_at(follower_id))
+        heard_at.add(leader.last_response_at(follower_id))
     assert 15 <= len(heard_at) <= 24  # of 40 heartbeats
 
 
@@ -43,7 +43,7 @@ def test_no_follower_sleeps_beyond_its_election_time(clock: Clock) -> None:
     for _ in range(500):
         simulation.step()
         for voter in followers:
-            assert voter.due <= voter.running._SyncObj__raftElectionDeadline + 0.001
+            assert voter.due <= voter.running.raft.election_deadline + 0.001
 
 
 def test_a_single_voter_adds_a_node_that_has_nothing_to_catch_up(clock: Clock) -> None:

@@ -6,6 +6,7 @@ import pysyncobj.version
 import pytest
 
 from controller.quorum import library
+from controller.quorum.syncobj_adapter import _HookedSyncObj
 from ottla.core.errors import ConfigError
 
 
@@ -22,12 +23,7 @@ def test_the_library_makes_no_journal_and_no_pipe_of_its_own() -> None:
 
 
 def test_names_that_the_guards_override_exist() -> None:
-    for name in (
-        "_SyncObj__onMessageReceived",
-        "_SyncObj__applyLogEntries",
-        "_SyncObj__tryLogCompaction",
-        "_SyncObj__generateRaftTimeout",
-        "_checkCommandsToApply",
-        "_onTick",
-    ):
+    overridden = [name for name in vars(_HookedSyncObj) if not name.endswith("__")]
+    assert len(overridden) == 4
+    for name in overridden:
         assert callable(getattr(library.SyncObj, name))

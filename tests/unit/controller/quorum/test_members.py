@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from controller.quorum.commands import encode_voters
 from controller.quorum.description import describe_quorum
 from controller.quorum.library import REGULAR
+from controller.quorum.messages import RequestVote, RequestVoteResponse
 from controller.quorum.outcomes import Applied, Outcome
 from controller.quorum.timings import Timings
 from controller.quorum.voter_set import VoterNode
@@ -91,38 +94,32 @@ def test_a_removed_voter_holds_no_election_and_is_not_heard(clock: Clock) -> Non
     simulation.run(3.0)
     fault = leader.running.members.fault_of(gone.voter_id, gone.directory_id)
     assert fault == f"node {gone.voter_id} is not a voter of this quorum"
-    term = leader.running.raftCurrentTerm
+    term = leader.running.raft.current_term
     simulation.run(5.0)
     assert simulation.ready_leader() is leader
-    assert leader.running.raftCurrentTerm == term
+    assert leader.running.raft.current_term == term
 
 
 def test_a_disk_that_is_not_meant_does_not_vote(clock: Clock) -> None:
     """The candidate may not know yet that the voter has another disk."""
     simulation = _known(clock)
     voter = simulation.voters[2].running
-    request = {
-        "type": "request_vote",
-        "term": 99,
-        "last_log_index": 1000,
-        "last_log_term": 98,
-        "directory_id": b"x" * 16,
-    }
+    request = RequestVote(99, last_log_index=1000, last_log_term=98, directory_id=b"x" * 16)
     voter.receive(1, request)
-    assert voter.raftCurrentTerm < 99
-    assert not any(m["type"] == "response_vote" for _, m in voter._send_buffer.messages)
-    voter.receive(1, request | {"directory_id": simulation.voters[2].directory_id})
-    assert voter.raftCurrentTerm == 99
-    assert any(m["type"] == "response_vote" for _, m in voter._send_buffer.messages)
+    assert voter.raft.current_term < 99
+    assert not any(isinstance(m, RequestVoteResponse) for _, m in voter._outbox)
+    voter.receive(1, replace(request, directory_id=simulation.voters[2].directory_id))
+    assert voter.raft.current_term == 99
+    assert any(isinstance(m, RequestVoteResponse) for _, m in voter._outbox)
 
 
 def test_only_a_founder_votes_for_who_knows_no_directory(clock: Clock) -> None:
     simulation = _known(clock)
     simulation.add_node(4)
     joiner = simulation.voters[4].running
-    request = {"type": "request_vote", "term": 99, "last_log_index": 1000, "last_log_term": 98}
-    joiner.receive(1, request | {"directory_id": bytes(16)})
-    assert joiner.raftCurrentTerm == 0
+    request = RequestVote(99, last_log_index=1000, last_log_term=98)
+    joiner.receive(1, replace(request, directory_id=bytes(16)))
+    assert joiner.raft.current_term == 0
     assert not joiner.members.may_lead()
 
 
@@ -132,12 +129,12 @@ def test_who_was_away_hears_of_a_leader_it_does_not_know(clock: Clock) -> None:
     simulation.crash(away)
     simulation.add_node(4)
     assert isinstance(simulation.add_voter(4), Applied)
-    simulation.run_until(lambda: simulation.voters[4].running._last_index() > 3)
+    simulation.run_until(lambda: simulation.voters[4].running.last_log_index() > 3)
     # The new voter leads, and only it and one more are there beside the one that was away.
-    simulation.leader().running.try_transfer()
+    simulation.leader().running.try_transfer_leadership()
     simulation.run(0.5)
     while simulation.leader().voter_id != 4:
-        simulation.leader().running.try_transfer()
+        simulation.leader().running.try_transfer_leadership()
         simulation.run(0.5)
     simulation.start(away)
     simulation.commit("two")
@@ -164,7 +161,7 @@ def test_a_set_that_cannot_be_read_does_not_count(clock: Clock) -> None:
     leader = simulation.leader()
     journal = leader.running._journal
     entry = REGULAR + encode_voters(leader.running.voter_set())[:-1]
-    leader.running._add_entry(entry, journal[-1][1] + 1, leader.running.raftCurrentTerm)
+    leader.running._add_entry(entry, journal[-1][1] + 1, leader.running.raft.current_term)
     assert leader.running.voter_set().ids == (1,)
     simulation.commit("after")
 
@@ -178,8 +175,8 @@ def test_what_an_operator_sees(clock: Clock) -> None:
     simulation.run(1.0)
     leader.running.set_learner(9, VoterNode(b"9" * 16, ("nine", 9)))
     found = describe_quorum(leader.running)
-    assert (found.leader_id, found.term) == (leader.voter_id, leader.running.raftCurrentTerm)
-    assert found.high_watermark == leader.running._last_index() + 1
+    assert (found.leader_id, found.term) == (leader.voter_id, leader.running.raft.current_term)
+    assert found.high_watermark == leader.running.last_log_index() + 1
     ends = {one.node_id: one.log_end_offset for one in found.voters}
     assert ends[dead] < found.high_watermark == ends[leader.voter_id]
     assert next(one for one in found.voters if one.node_id == dead).silent_ms or 0 >= 900

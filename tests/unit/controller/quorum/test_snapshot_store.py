@@ -216,12 +216,12 @@ def test_sending_waits_for_credit_and_starts_over_after_a_break() -> None:
     disk = Disk()
     credit = False
     store = SnapshotStore(disk.vfs, "/q", TIMINGS, has_credit=lambda _: credit)
-    assert store.getTransmissionData(Node(2)) is None
+    assert store.next_piece_for(Node(2)) is None
     credit = True
-    assert store.getTransmissionData(Node(2)) is None  # there is no snapshot
+    assert store.next_piece_for(Node(2)) is None  # there is no snapshot
     write_snapshot(disk.vfs, "/q", _snapshot(15).encode() + b"")
-    first = store.getTransmissionData(Node(2))
+    first = store.next_piece_for(Node(2))
     assert first is not None
     assert first[1:] == (True, True)
-    store.cancelTransmisstion(Node(2))
-    assert store.getTransmissionData(Node(2)) == first
+    store.cancel_sending(Node(2))
+    assert store.next_piece_for(Node(2)) == first

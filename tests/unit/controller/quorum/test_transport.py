@@ -10,7 +10,7 @@ import pytest
 from controller.quorum import transport as transport_module
 from controller.quorum.dialing import Peer
 from controller.quorum.fragments import FRAGMENT_BYTES
-from controller.quorum.messages import Identity
+from controller.quorum.messages import Identity, InstallSnapshot, RequestVoteResponse
 from controller.quorum.timings import Timings
 from controller.quorum.transport import Transport
 from ottla.core.addresses import Address
@@ -34,9 +34,9 @@ def test_messages_to_a_voter_that_is_not_connected_are_dropped() -> None:
     transport = Transport(IDENTITY, Address("127.0.0.1", ports[0]), Nobody(), timings=Timings())
     transport.update({2: [Address("127.0.0.1", ports[1])]})
     for term in range(100):
-        transport.send(2, {"type": "response_vote", "term": term})
+        transport.send(2, RequestVoteResponse(term))
     assert transport.has_credit(2)
-    transport.send(3, {"type": "response_vote", "term": 1})  # of whom nothing is known
+    transport.send(3, RequestVoteResponse(1))  # of whom nothing is known
     assert not transport.has_credit(3)
     transport.stop()
 
@@ -85,9 +85,9 @@ class Receiver(Seen):
         self.has_snapshot = threading.Event()
 
     def received(self, peer_id, directory_id, messages):
-        if any(message["type"] == "response_vote" for message in messages):
+        if any(isinstance(message, RequestVoteResponse) for message in messages):
             self.has_vote.set()
-        if any(message.get("serialized") for message in messages):
+        if any(isinstance(message, InstallSnapshot) and message.piece for message in messages):
             self.has_snapshot.set()
             if self.refuses:
                 raise DecodeError("refused")
@@ -99,9 +99,8 @@ class Receiver(Seen):
 def test_a_voter_is_dialed_again_after_a_call_with_fragments(end, fragments):
     """gRPC hides the end of a call behind its unread receipts."""
     own, other = (Address("127.0.0.1", port) for port in free_ports(2))
-    piece = (bytes(fragments * FRAGMENT_BYTES), True, True)
-    vote = {"type": "response_vote", "term": 1}
-    snapshot = {"type": "append_entries", "term": 1, "commit_index": 0, "serialized": piece}
+    vote = RequestVoteResponse(1)
+    snapshot = InstallSnapshot(1, bytes(fragments * FRAGMENT_BYTES), leader_commit=0)
     with contextlib.ExitStack() as undo:
         one = Transport(IDENTITY, own, Seen(), timings=Timings(dial_retry_ms=10))
         undo.callback(one.stop)

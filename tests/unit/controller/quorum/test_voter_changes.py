@@ -48,16 +48,16 @@ class Facts:
     def connected_directories(self) -> dict[int, Uuid]:
         return self.connected
 
-    def responding(self) -> set[int]:
+    def responding_ids(self) -> set[int]:
         return self.answering
 
-    def heard_at(self, node_id: int) -> float:
+    def last_response_at(self, node_id: int) -> float:
         return self.heard.get(node_id, 0.0)
 
-    def own_end(self) -> int:
+    def last_log_index(self) -> int:
         return self.end
 
-    def matched(self, node_id: int) -> int:
+    def match_index(self, node_id: int) -> int:
         return self.has.get(node_id, 0)
 
     def set_learner(self, node_id: int, node: VoterNode) -> None:

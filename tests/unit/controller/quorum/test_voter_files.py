@@ -126,9 +126,9 @@ def test_a_leader_replaces_a_damaged_snapshot_before_it_sends_it():
     voter = Voter()
     intact = read_file(voter.vfs, "/q/snapshot")
     voter.flip("snapshot", 40)
-    assert voter.store.getTransmissionData(Node(2)) is None
+    assert voter.store.next_piece_for(Node(2)) is None
     voter.turn()
-    assert voter.store.getTransmissionData(Node(2))[0].endswith(intact)
+    assert voter.store.next_piece_for(Node(2))[0].endswith(intact)
 
 
 def test_a_repaired_mark_keeps_its_level():

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import threading
+from types import SimpleNamespace
 from typing import cast
 
 import pytest
 
 from controller.quorum.bootstrap import format_voter
-from controller.quorum.engine import GuardedSyncObj
+from controller.quorum.engine import RaftEngine
 from controller.quorum.inbox import Resign, Stop, Submitted
 from controller.quorum.metadata_log import Leadership
 from controller.quorum.outcomes import Applied, Outcome, Refused
@@ -69,7 +70,7 @@ def test_deposed_and_elected_again_within_one_turn_is_told_as_two_changes() -> N
 @pytest.mark.parametrize("has_noop", [False, True])
 def test_nobody_is_told_to_lead_before_its_no_op_is_applied(has_noop: bool) -> None:
     class Engine:
-        raftCurrentTerm = 4  # noqa: N815 - the library's name
+        raft = SimpleNamespace(current_term=4)
 
         def leader_id(self) -> int:
             return 1
@@ -80,7 +81,7 @@ def test_nobody_is_told_to_lead_before_its_no_op_is_applied(has_noop: bool) -> N
         def is_ready_leader(self) -> bool:
             return has_noop
 
-    told = Watch().voter._leadership(cast(GuardedSyncObj, Engine()))
+    told = Watch().voter._leadership(cast(RaftEngine, Engine()))
     assert told == (Leadership(1, 4, True) if has_noop else Leadership(None, 4, False))
 
 
