@@ -11,7 +11,7 @@ from ottla.app.causes import Cause, cause_of, is_final, retry_delay
 from ottla.app.errors import reason
 from ottla.app.listener import Listener
 from ottla.app.observer import Observer, PauseObserver
-from ottla.app.outages import Breaker, Case
+from ottla.app.outages import Breaker, FailureHistory
 from ottla.app.retries import Endless
 from ottla.app.telemetry import Metrics
 
@@ -116,7 +116,7 @@ class Admission:
     def on_failure(
         self,
         handler: int,
-        case: Case,
+        history: FailureHistory,
         key: Hashable,
         error: BaseException,
         started_at: float,
@@ -137,23 +137,23 @@ class Admission:
         if cause is not Cause.RECORD:
             self._last_errors[handler] = f"{type(error).__name__}: {reason(error)}"
             is_outage = cause is Cause.OUTAGE
-            if not breaker.on_failure(case, key, started_at, now, is_outage_error=is_outage):
-                if not self.is_overdue(handler, case, now, blocks_others=blocks_others):
+            if not breaker.on_failure(history, key, started_at, now, is_outage_error=is_outage):
+                if not self.is_overdue(handler, history, now, blocks_others=blocks_others):
                     return math.inf
                 breaker.on_overdue(started_at, now)
-                if case.failures <= len(options.retry):
+                if history.failures <= len(options.retry):
                     return math.inf
                 if blocks_others:
-                    breaker.on_unblocked(case, now)
+                    breaker.on_unblocked(history, now)
                 return None
-        if handler in self._shadows and not case.counted:
+        if handler in self._shadows and not history.counted:
             self._warn_of_pause(handler, key, error, started_at, now)
-        case.counted += 1
-        delay = retry_delay(options, error, case.counted)
+        history.counted += 1
+        delay = retry_delay(options, error, history.counted)
         return breaker if delay is None and cause is not Cause.RECORD else delay
 
     def is_overdue(
-        self, handler: int, case: Case | None, now: float, *, blocks_others: bool
+        self, handler: int, history: FailureHistory | None, now: float, *, blocks_others: bool
     ) -> bool:
         """Return whether a failing record has waited so long in an outage that it may be given up.
 
@@ -161,7 +161,7 @@ class Admission:
         passed.
         """
         breaker = self.breakers[handler]
-        since = breaker.expendable_since(case, blocks_others=blocks_others)
+        since = breaker.expendable_since(history, blocks_others=blocks_others)
         return breaker.is_open and now >= since + self._retry_seconds
 
     def end_outages(self, now: float, unused_seconds: float = -math.inf) -> None:
@@ -196,7 +196,9 @@ class Admission:
     ) -> None:
         options, shadow = self._listener.handlers[handler], self._shadows[handler]
         if (cause := cause_of(error, options.outage_on)) is not Cause.RECORD:
-            shadow.on_failure(Case(), key, started_at, now, is_outage_error=cause is Cause.OUTAGE)
+            shadow.on_failure(
+                FailureHistory(), key, started_at, now, is_outage_error=cause is Cause.OUTAGE
+            )
         if shadow.is_open:
             del self._shadows[handler]
             for observer in self._observers:

@@ -79,7 +79,7 @@ class App(Router, Template):
         self._metrics = Metrics(name)
         self.observers.append(self._metrics)
         self._lifespan = lifespan
-        self._background: dict[str, Callable[[Services], Runner]] = {}
+        self._background_runners: dict[str, Callable[[Services], Runner]] = {}
         self._pauses = Pauses()
         self._reset()
         redirects.watch(self)
@@ -141,7 +141,9 @@ class App(Router, Template):
         ]
         with runners.marking():
             runners.listeners = [(name, make()) for name, make in factories]
-            runners.others = [(name, make(services)) for name, make in self._background.items()]
+            runners.others = [
+                (name, make(services)) for name, make in self._background_runners.items()
+            ]
         if (outage := await self._check_cluster(connection, timeout)) is None:
             await asyncio.to_thread(self._registry.check_offered)
         else:
@@ -160,12 +162,12 @@ class App(Router, Template):
 
         If none does, an app with an outbox returns the reason, and any other app raises the error.
         """
-        if self._background and not self.listeners:
+        if self._background_runners and not self.listeners:
             timeout = min(timeout, _LOGIN_SECONDS)
         try:
             await reach_cluster(connection, timeout)
         except OttlaError as error:
-            if self._background and not isinstance(error, ConfigError):
+            if self._background_runners and not isinstance(error, ConfigError):
                 logger.warning("%s starts, and its events wait in the outbox: %s", self.name, error)
                 return str(error)
             if "-portal-" in threading.current_thread().name:  # anyio's thread for a TestClient
@@ -258,7 +260,7 @@ class App(Router, Template):
     def _follow_redirect(self) -> None:
         runners, link, redirect = self._runners, self._link, redirects.current()
         if self._destination.is_explicit:
-            self._destination.followed = redirect
+            self._destination.followed_redirect = redirect
         elif runners is None or link is None or runners.stopped.done() or runners.loop.is_closed():
             self._unlink()
         elif redirect is None:
@@ -439,7 +441,7 @@ class App(Router, Template):
     def _add_runner(self, name: str, make: Callable[[Services], Runner]) -> None:
         """Add a runner that starts and stops with the app, such as the relay of an outbox."""
         self._check_stopped("add an outbox")
-        self._background[name] = make
+        self._background_runners[name] = make
 
     def _after_fork(self) -> None:
         """Reset the app in a forked child. The running listeners belong to the parent."""

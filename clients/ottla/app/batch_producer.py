@@ -173,7 +173,7 @@ class BatchProducer:
                     break
                 except BufferError:
                     self._flush()
-                    self._check()
+                    self._check_not_abandoned()
                 except KafkaException as error:
                     if error.args[0].code() == KafkaError._FATAL:
                         raise
@@ -214,7 +214,7 @@ class BatchProducer:
         has_stalled = False
         while not wait([result], _STALL_SECONDS).done:
             has_stalled = True
-            self._check()
+            self._check_not_abandoned()
             if time.monotonic() > deadline:
                 raise Stalled("the producer does not reach the coordinator of the group")
         if has_stalled and _is_fenced(result.exception()):
@@ -223,7 +223,7 @@ class BatchProducer:
 
     def _flush(self) -> None:
         while self._producer.flush(_WAIT_SECONDS):
-            self._check()
+            self._check_not_abandoned()
 
     def _repeat(self, step: Callable[[float], None], seconds_max: float = 60.0) -> None:
         deadline = time.monotonic() + seconds_max
@@ -234,9 +234,9 @@ class BatchProducer:
                 if not error.args[0].retriable() or time.monotonic() > deadline:
                     raise
             self._producer.poll(_WAIT_SECONDS)
-            self._check()
+            self._check_not_abandoned()
 
-    def _check(self) -> None:
+    def _check_not_abandoned(self) -> None:
         if self._abandoned.is_set():
             raise Abandoned("the listener stopped before the cluster responded")
 

@@ -97,7 +97,7 @@ class CallThreads:
         thread.context = Context()
         return thread
 
-    def give_back(self, thread: CallThread, keys: Callable[[], Set[Hashable]]) -> None:
+    def release(self, thread: CallThread, keys: Callable[[], Set[Hashable]]) -> None:
         if thread.is_abandoned:
             self.abandoned[thread.thread] = keys()
             thread.end()

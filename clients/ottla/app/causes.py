@@ -73,28 +73,29 @@ def cause_of(error: BaseException, outage_on: Errors | None) -> Cause:
     """
     cause_by_id: dict[int, Cause] = {}
 
-    def visit(one: BaseException | None, depth: int) -> Cause:
-        if one is not None and id(one) not in cause_by_id and depth < _DEPTH_MAX:
-            cause_by_id[id(one)] = Cause.UNKNOWN  # causes can form a cycle
-            cause_by_id[id(one)] = classify(one, depth + 1)
-        return cause_by_id.get(id(one), Cause.UNKNOWN)
+    def visit(exception: BaseException | None, depth: int) -> Cause:
+        if exception is not None and id(exception) not in cause_by_id and depth < _DEPTH_MAX:
+            cause_by_id[id(exception)] = Cause.UNKNOWN  # causes can form a cycle
+            cause_by_id[id(exception)] = classify(exception, depth + 1)
+        return cause_by_id.get(id(exception), Cause.UNKNOWN)
 
-    def classify(one: BaseException, depth: int) -> Cause:
-        if isinstance(one, outage_on or ()):
+    def classify(exception: BaseException, depth: int) -> Cause:
+        if isinstance(exception, outage_on or ()):
             return Cause.OUTAGE
-        if isinstance(one, CallTimeoutError):  # a record that always hangs becomes a dead letter
+        # a record that always hangs becomes a dead letter
+        if isinstance(exception, CallTimeoutError):
             return Cause.UNKNOWN
-        if isinstance(one, BaseExceptionGroup):
-            causes = {visit(member, depth) for member in one.exceptions}
+        if isinstance(exception, BaseExceptionGroup):
+            causes = {visit(member, depth) for member in exception.exceptions}
             return next(c for c in (Cause.OUTAGE, Cause.UNKNOWN, Cause.RECORD) if c in causes)
-        direct_cause = _by_code(one) or _by_class(one)
-        if (inner := one.__cause__) is None:
-            hides_context = direct_cause is Cause.RECORD and one.__suppress_context__
-            is_outage = not hides_context and visit(one.__context__, depth) is Cause.OUTAGE
+        direct_cause = _by_code(exception) or _by_class(exception)
+        if (inner := exception.__cause__) is None:
+            hides_context = direct_cause is Cause.RECORD and exception.__suppress_context__
+            is_outage = not hides_context and visit(exception.__context__, depth) is Cause.OUTAGE
             return Cause.OUTAGE if is_outage else direct_cause
         cause = visit(inner, depth)
         # Django and SQLAlchemy wrap the driver's error, which is more exact.
-        is_wrapper = _names(one) & _OF_A_DRIVER and _names(inner) & _OF_A_DRIVER
+        is_wrapper = _names(exception) & _OF_A_DRIVER and _names(inner) & _OF_A_DRIVER
         return (
             cause
             if cause is Cause.OUTAGE or direct_cause is Cause.UNKNOWN or is_wrapper

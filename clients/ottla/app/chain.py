@@ -92,7 +92,7 @@ class _Call:
             if self._timer is not None:
                 self._timer.cancel()
             if threads is not None and self._thread is not None:
-                threads.give_back(self._thread, lambda: _keys(listener, record))
+                threads.release(self._thread, lambda: _keys(listener, record))
 
     def _cancel_after(self, seconds: float, task: Any) -> None:
         def cancel() -> None:

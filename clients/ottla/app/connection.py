@@ -79,20 +79,18 @@ class Connection:
             options.pop("cluster", None)
             options["bootstrap"] = chosen
         local = target.local_settings(target.data_folder())
-        cluster_settings, is_local = target.choose(
+        cluster, is_local = target.choose(
             options, from_variables(redirects.regular_variables()), local, target.named_cluster
         )
         if is_local and (conflict := target.address_conflict(target.data_folder())):
             logger.warning("the app may use the wrong cluster: %s", conflict)
-        security = {} if "security.protocol" in config else _security(cluster_settings)
-        if "bootstrap" in cluster_settings:
-            self.bootstrap = cluster_settings["bootstrap"]
+        security = {} if "security.protocol" in config else _security(cluster)
+        if "bootstrap" in cluster:
+            self.bootstrap = cluster["bootstrap"]
         elif config.get("security.protocol", "plaintext").lower() != "plaintext":
             self.bootstrap = target.DEFAULT_BOOTSTRAP  # only librdkafka can log in with `config`
         else:
-            identity = (
-                security_of(cluster_settings, lambda _: "", logger.debug) if security else None
-            )
+            identity = security_of(cluster, lambda _: "", logger.debug) if security else None
             self.bootstrap = target.default_bootstrap(identity)
         self._settings: dict[str, Any] = {
             **_COMMON,
@@ -125,29 +123,27 @@ class Connection:
         }
 
 
-def _security(cluster_settings: ClusterSettings) -> dict[str, Any]:
+def _security(cluster: ClusterSettings) -> dict[str, Any]:
     files = {
-        "ssl.ca.location": cluster_settings.get("tls_ca"),
-        "ssl.certificate.location": cluster_settings.get("tls_cert"),
-        "ssl.key.location": cluster_settings.get("tls_key", cluster_settings["tls_cert"])
-        if "tls_cert" in cluster_settings
+        "ssl.ca.location": cluster.get("tls_ca"),
+        "ssl.certificate.location": cluster.get("tls_cert"),
+        "ssl.key.location": cluster.get("tls_key", cluster["tls_cert"])
+        if "tls_cert" in cluster
         else "",
     }
     settings: dict[str, Any] = {name: file for name, file in files.items() if file}
-    transport = "SSL" if settings or cluster_settings.get("tls") else "PLAINTEXT"
-    if "user" in cluster_settings:
-        if "password_file" not in cluster_settings:
+    transport = "SSL" if settings or cluster.get("tls") else "PLAINTEXT"
+    if "user" in cluster:
+        if "password_file" not in cluster:
             raise ConfigError(
-                f"the user '{cluster_settings['user']}' has no password; name a file that contains it with "
+                f"the user '{cluster['user']}' has no password; name a file that contains it with "
                 "OTTLA_PASSWORD_FILE"
             )
-        settings["sasl.mechanism"] = cluster_settings.get(
-            "sasl_mechanism", PASSWORD_MECHANISM
-        ).upper()
-        settings["sasl.username"] = cluster_settings["user"]
-        settings["sasl.password"] = read_secret(cluster_settings["password_file"], logger.warning)
-    elif "token_file" in cluster_settings:
-        path = cluster_settings["token_file"]
+        settings["sasl.mechanism"] = cluster.get("sasl_mechanism", PASSWORD_MECHANISM).upper()
+        settings["sasl.username"] = cluster["user"]
+        settings["sasl.password"] = read_secret(cluster["password_file"], logger.warning)
+    elif "token_file" in cluster:
+        path = cluster["token_file"]
         read_secret(path, logger.warning)
         settings["sasl.mechanism"] = TOKEN_MECHANISM
         settings["oauth_cb"] = lambda _: (

@@ -30,12 +30,12 @@ class Destination:
     """Creates the connections and the registries of one app."""
 
     def __init__(self, app: _App, registry: str | Mapping[str, Any] | None) -> None:
-        self.followed = redirects.current()
+        self.followed_redirect = redirects.current()
         """The test redirect that the app follows.
 
         A running app keeps the redirect after the test's block has ended.
         """
-        self.hosted: Redirect | None = None
+        self.hosted_redirect: Redirect | None = None
         """The redirect of the app's own `on` block, which overrides even an address in the code."""
         self.is_after_test = False
         """Whether a test has ended, and the app has not connected to its regular cluster since."""
@@ -50,7 +50,7 @@ class Destination:
     @property
     def redirect(self) -> Redirect | None:
         """The redirect to a test's cluster, or None if the app uses its regular cluster."""
-        return self.hosted or (None if self.is_explicit else self.followed)
+        return self.hosted_redirect or (None if self.is_explicit else self.followed_redirect)
 
     def connection(self) -> Connection:
         return self._connection_to(self.redirect)

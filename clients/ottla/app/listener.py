@@ -175,10 +175,10 @@ class Listener:
 
         Otherwise return Any, so that the value decides the encoding.
         """
-        annotation = self.returned()
+        annotation = self.answer_annotation()
         return annotation if _is_annotated(annotation) else Any
 
-    def returned(self) -> Any:
+    def answer_annotation(self) -> Any:
         """Return the annotation of one answer, or Any if there is no annotation."""
         annotation = signatures.signature(self.function).return_annotation
         if self.to is None or annotation is inspect.Signature.empty:

@@ -45,7 +45,7 @@ _RELAPSE_SECONDS: Final = 300.0
 
 
 @dataclass(slots=True, eq=False)
-class Case:
+class FailureHistory:
     """The failure history of one record.
 
     The times cover only the failures that an outage may have caused.
@@ -71,28 +71,28 @@ class Breaker:
         """This many new records are tried without a delay, to get past a series of bad records."""
         self.unblocked = 0
         """How many records that blocked others were given up in this outage."""
-        self._first_cases: tuple[Case, ...] = ()
+        self._opening_histories: tuple[FailureHistory, ...] = ()
         """The records whose unknown errors began the outage."""
         self._probe_started_at: float | None = None
         self._backoff = Backoff(first_ms=100, max_ms=1000 * PROBE_SECONDS_MAX)
         self._stuck_at = math.inf
         self._succeeded_at = -math.inf
         """The latest start time of a call that succeeded."""
-        self._suspect: tuple[Hashable, Case] | None = None
+        self._suspect: tuple[Hashable, FailureHistory] | None = None
         """The latest record that began to fail, with its key."""
 
     def admits(self, now: float) -> bool:
         return not self.is_open or now >= self.probe_at
 
-    def is_at_fault(self, case: Case) -> bool | None:
+    def is_at_fault(self, history: FailureHistory) -> bool | None:
         """Return whether the record itself is to blame for its latest failure.
 
         The result is False if an outage has begun since then, True if a call has succeeded since
         then, and None if neither has happened.
         """
-        if self.opened_at >= case.failed_at:
+        if self.opened_at >= history.failed_at:
             return False
-        return True if self._succeeded_at > case.failed_at else None
+        return True if self._succeeded_at > history.failed_at else None
 
     def on_start(self, now: float) -> None:
         if self.is_open:
@@ -112,49 +112,55 @@ class Breaker:
             self.close(now)
 
     def on_failure(
-        self, case: Case, key: Hashable, started_at: float, now: float, *, is_outage_error: bool
+        self,
+        history: FailureHistory,
+        key: Hashable,
+        started_at: float,
+        now: float,
+        *,
+        is_outage_error: bool,
     ) -> bool:
         """Note an outage error or an unknown error of a record.
 
         Returns whether the failure counts as an attempt.
         """
-        is_new = case.first_failed_at == math.inf or is_outage_error > case.had_outage_error
+        is_new = history.first_failed_at == math.inf or is_outage_error > history.had_outage_error
         if is_new:
-            case.first_failed_at, case.had_outage_error = now, is_outage_error
-        case.failed_at = now
-        case.failures += 1
-        is_alone = self._succeeded_at > case.first_failed_at
+            history.first_failed_at, history.had_outage_error = now, is_outage_error
+        history.failed_at = now
+        history.failures += 1
+        is_alone = self._succeeded_at > history.first_failed_at
         is_late = started_at < self._closed_at and (not is_alone or started_at > self.opened_at)
         if not (self.is_open or is_alone or is_late):
-            other_key, other = self._suspect or (key, case)
+            other_key, other = self._suspect or (key, history)
             if other.first_failed_at < self._succeeded_at:
-                other_key, other = key, case
-            self._suspect = key, case
+                other_key, other = key, history
+            self._suspect = key, history
             if self._succeeded_at < self.opened_at and now < self._closed_at + _RELAPSE_SECONDS:
                 # otherwise an outage would turn every record of a quiet topic into a dead letter
                 self._open(now)
             elif is_outage_error or other_key != key:
                 other.counted = self.unblocked = 0
-                self._first_cases, self._stuck_at = (other, case), now + _STUCK_SECONDS[0]
+                self._opening_histories, self._stuck_at = (other, history), now + _STUCK_SECONDS[0]
                 self._open(now)
         elif started_at == self._probe_started_at and not (
             is_new and self.probes < self.quick_probes
         ):
             self.probe_at = now + self._backoff.next_seconds()
         if is_outage_error:
-            self._first_cases, self._stuck_at = (), now + _STUCK_SECONDS[-1]
+            self._opening_histories, self._stuck_at = (), now + _STUCK_SECONDS[-1]
         return not (self.is_open or is_late)
 
-    def expendable_since(self, case: Case | None, *, blocks_others: bool) -> float:
+    def expendable_since(self, history: FailureHistory | None, *, blocks_others: bool) -> float:
         """Return when a record's retry time began, or infinity if the record is not expendable.
 
-        `case` is None if the record has had no attempt.
+        `history` is None if the record has had no attempt.
         """
-        if case is not None and case in self._first_cases:
-            return case.first_failed_at
+        if history is not None and history in self._opening_histories:
+            return history.first_failed_at
         if not blocks_others:
             return math.inf
-        return self._stuck_at if case is None else max(self._stuck_at, case.first_failed_at)
+        return self._stuck_at if history is None else max(self._stuck_at, history.first_failed_at)
 
     def on_overdue(self, started_at: float, now: float) -> None:
         """Note that an expendable record failed after its retry time.
@@ -164,12 +170,14 @@ class Breaker:
         if started_at == self._probe_started_at:
             self.probe_at = now
 
-    def on_unblocked(self, case: Case, now: float) -> None:
+    def on_unblocked(self, history: FailureHistory, now: float) -> None:
         """Note that a record that blocked others is given up.
 
         The two records that began the outage count as one.
         """
-        self.unblocked = max(self.unblocked, 1) if case in self._first_cases else self.unblocked + 1
+        self.unblocked = (
+            max(self.unblocked, 1) if history in self._opening_histories else self.unblocked + 1
+        )
         self._stuck_at = now + _STUCK_SECONDS[min(self.unblocked, len(_STUCK_SECONDS) - 1)]
 
     def _open(self, now: float) -> None:
@@ -185,5 +193,6 @@ class Breaker:
 
 
 # These names are part of the API of 0.3.0.
+Case = FailureHistory
 Detector = Breaker
 PLAUSIBLE_KEYS = THRESHOLD_KEYS_MIN = 2

@@ -131,6 +131,7 @@ class Template:
         return Transaction(self)
 
     def _linked(self) -> tuple[Connection, Sender]:
+        """Return the connection settings and the sender, which the first call creates."""
         if any(listener.exactly_once for listener in self.listeners):
             propagation.install()
         keep_clocks_running()
@@ -157,8 +158,8 @@ class Template:
         with self._lock:
             link, self._link = self._link, None
             committer, self._committer = self._committer, None
-            if (redirect := redirects.current()) is not self._destination.followed:
-                self._destination.followed = redirect
+            if (redirect := redirects.current()) is not self._destination.followed_redirect:
+                self._destination.followed_redirect = redirect
                 self._destination.is_after_test = redirect is None
                 self._registry = self._destination.registry()
         if committer is not None:

@@ -111,6 +111,7 @@ class SocketNetwork:
         return SocketTransport(self._prepared(connected, host))
 
     def _prepared(self, connected: socket.socket, host: str) -> socket.socket:
+        """Switch off Nagle's algorithm, and wrap the socket in TLS if TLS is used."""
         try:
             # Each request is written at once. Waiting to merge writes (Nagle) would cost 40 ms per
             # request.

@@ -395,7 +395,7 @@ class Producer(ClientContext):
         self._options.on_retry(f"sending to {batch.subject}: {sentence(error)}; trying again")
 
     def _expire(self) -> None:
-        """Retry the requests whose response is overdue, and fail the batches that have timed out."""
+        """Retry the requests whose response is overdue, and fail the expired batches."""
         now_ms = self._cluster.now_ms()
         limit_ms = min(self._options.request_timeout_ms + _RESPONSE_MARGIN_MS, self._delivery_ms)
         for leader_id, flight in list(self._in_flight.items()):

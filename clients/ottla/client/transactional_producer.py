@@ -282,7 +282,7 @@ class TransactionalProducer(Producer):
         super()._dispatch(flushing=flushing)
 
     def _prepare(self, ready: list[Batch]) -> None:
-        if self._requests.is_implicit:
+        if self._requests.adds_partitions_implicitly:
             return
         new = {batch.key for batch in ready} - self._added
         if not new:
@@ -304,7 +304,7 @@ class TransactionalProducer(Producer):
         super()._send(leader_id, batches)
 
     def _produce_version(self, connection: Connection) -> int | None:
-        if self._requests.is_implicit:
+        if self._requests.adds_partitions_implicitly:
             return None
         return min(connection.version_of(ApiKey.PRODUCE), PRODUCE_VERSION_CLASSIC)
 

@@ -12,7 +12,7 @@ from confluent_kafka import KafkaException
 
 from ottla.app.calls import Caller
 from ottla.app.engine.member import BrokersMoved, DamagedBatch
-from ottla.app.engine.origin import Origin
+from ottla.app.engine.origin import StartPositions
 from ottla.app.engine.session import STUCK_SECONDS, Session
 from ottla.app.interfaces import Services
 from ottla.app.listener import Listener
@@ -65,7 +65,7 @@ class GroupRunner:
         self._caller = Caller(listener, services)
         # All sessions share the id, so that each session ends its predecessor's open transaction.
         self._transactional_id = f"{listener.group}-{uuid.uuid4().hex}"
-        self._origin = Origin(
+        self._start_positions = StartPositions(
             services.connection.consumer(listener.group), listener.topics, services.start_offsets
         )
         self._recurring: str | None = None
@@ -114,7 +114,7 @@ class GroupRunner:
         session = Session(self._listener, self._services, self._caller, self._transactional_id)
         self._session = session
         try:
-            await session.open(self._origin)
+            await session.open(self._start_positions)
         except Exception as error:
             session.on_failure(error)
         return session

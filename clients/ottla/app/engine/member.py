@@ -25,7 +25,7 @@ from ottla.app.connection import Connection
 from ottla.app.engine.bookmark import Bookmark
 from ottla.app.engine.fetch_watch import FetchWatch
 from ottla.app.engine.handover import HeldPartitions, bookmark_of, holder_name
-from ottla.app.engine.origin import Origin
+from ottla.app.engine.origin import StartPositions
 from ottla.app.engine.partition_queue import Partition
 from ottla.app.engine.topic_watch import TopicReplaced, TopicWatch
 from ottla.app.listener import Listener
@@ -119,7 +119,11 @@ class Member:
     """
 
     def __init__(
-        self, connection: Connection, listener: Listener, origin: Origin, owner: Owner
+        self,
+        connection: Connection,
+        listener: Listener,
+        start_positions: StartPositions,
+        owner: Owner,
     ) -> None:
         settings = connection.consumer(listener.group)
         self.closed: Future[None] = Future()
@@ -139,7 +143,8 @@ class Member:
         self.hold_seconds_max = float(settings.get("max.poll.interval.ms", 300_000)) / 1000
         if instance := settings.get("group.instance.id"):  # each listener is a separate member
             settings["group.instance.id"] = f"{instance}-{(*listener.topics, listener.name)[0]}"
-        if origin.is_latest:  # an offset that retention has deleted must not skip the whole log
+        # an offset that retention has deleted must not skip the whole log
+        if start_positions.is_latest:
             settings["auto.offset.reset"] = "earliest"
         strategy = settings.get("partition.assignment.strategy", "cooperative-sticky")
         self._is_classic = settings.get("group.protocol") != "consumer"
@@ -159,7 +164,7 @@ class Member:
         )
         self._connection = connection
         self._settings = settings
-        self._origin = origin
+        self._start_positions = start_positions
         self._has_patterns = bool(listener.patterns)
         self._topics: list[str] = []
         self._owner = owner
@@ -350,9 +355,9 @@ class Member:
 
     def _prepare(self) -> None:
         names = self._watch.names()
-        if not self._origin.is_fixed:
-            self._origin.note_ends(self._admin, self._consumer, names)
-            self._origin.is_fixed = True
+        if not self._start_positions.is_fixed:
+            self._start_positions.note_ends(self._admin, self._consumer, names)
+            self._start_positions.is_fixed = True
             self._watch.verify(names)
             missing = [name for name in names if name not in self._watch.ids]
             if missing and self._may_create:
@@ -538,12 +543,16 @@ class Member:
                 if entry.error.code() == KafkaError.UNKNOWN_TOPIC_OR_PART:
                     raise TopicReplaced(entry.topic)
                 raise KafkaException(entry.error)
-        if self._origin.is_latest and (new := [entry for entry in offsets if entry.offset < 0]):
+        if self._start_positions.is_latest and (
+            new := [entry for entry in offsets if entry.offset < 0]
+        ):
             for entry in new:
                 partition = (entry.topic, entry.partition)
-                entry.offset = self._origin.offset(partition, self._watch.ids.get(entry.topic))
+                entry.offset = self._start_positions.offset(
+                    partition, self._watch.ids.get(entry.topic)
+                )
             self._commit(new)  # otherwise the next owner would begin at a later end offset
-        if (starts := self._origin.start_offsets) is not None:
+        if (starts := self._start_positions.start_offsets) is not None:
             for entry in offsets:
                 entry.offset = starts.clamp(entry.topic, entry.partition, entry.offset)
         return offsets

@@ -26,7 +26,7 @@ from ottla.app.start_offsets import StartOffsets
 _REQUEST_SECONDS: Final = 5.0
 
 
-class Origin:
+class StartPositions:
     """The start positions of a listener. Its sessions share this object, one after the other."""
 
     def __init__(
@@ -93,3 +93,6 @@ class Origin:
         """
         is_same_topic = topic_id in (None, self._ids.get(partition[0]))
         return self._ends.get(partition, 0) if is_same_topic else 0
+
+
+Origin = StartPositions  # its name in earlier releases

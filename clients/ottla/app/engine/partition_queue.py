@@ -21,7 +21,7 @@ from heapq import heappop, heappush
 from typing import Any, Final, Generic, Protocol, TypeAlias, TypeVar
 
 from ottla.app.engine.bookmark import Bookmark, fits
-from ottla.app.outages import Case
+from ottla.app.outages import FailureHistory
 
 Partition: TypeAlias = tuple[str, int]
 OrderKey: TypeAlias = bytes | int
@@ -31,7 +31,7 @@ _ALWAYS_FITTING: Final = 256
 _EXAMINED_MIN: Final = 64
 
 
-class Stored(Protocol):
+class FetchedRecord(Protocol):
     """A record as confluent-kafka returns it. Its length is the size of its value."""
 
     def offset(self) -> Any: ...
@@ -39,7 +39,7 @@ class Stored(Protocol):
     def __len__(self) -> int: ...
 
 
-R = TypeVar("R", bound=Stored)
+R = TypeVar("R", bound=FetchedRecord)
 
 
 @dataclass(slots=True, eq=False)
@@ -51,7 +51,7 @@ class Run(Generic[R]):
     keys: set[OrderKey] = field(default_factory=set)
     attempt: int = 1
     started_at: float = 0.0
-    case: Case | None = None
+    history: FailureHistory | None = None
     """The failures of the run's only record."""
 
 
@@ -280,7 +280,7 @@ class PartitionQueue(Generic[R]):
             self._held_bytes = None
 
 
-def _order_key(record: Stored) -> OrderKey:
+def _order_key(record: FetchedRecord) -> OrderKey:
     """Return the key that orders a record.
 
     A record without a key uses its offset, so such records have no order among each other.
@@ -289,5 +289,8 @@ def _order_key(record: Stored) -> OrderKey:
     return record.offset() if key is None else key
 
 
-def _same_key(_: Stored) -> OrderKey:
+def _same_key(_: FetchedRecord) -> OrderKey:
     return b""
+
+
+Stored = FetchedRecord  # its name in earlier releases

@@ -19,7 +19,7 @@ from ottla.app.calls import Caller
 from ottla.app.engine.bookmark import Bookmark
 from ottla.app.engine.commit_buffer import CommitBuffer
 from ottla.app.engine.member import Member
-from ottla.app.engine.origin import Origin
+from ottla.app.engine.origin import StartPositions
 from ottla.app.engine.partition_queue import Partition
 from ottla.app.engine.scheduler import Scheduler
 from ottla.app.engine.workers import Workers
@@ -89,9 +89,9 @@ class Session:
             return None
         return self._writer.trouble or "the cluster does not acknowledge records or offsets"
 
-    async def open(self, origin: Origin) -> None:
+    async def open(self, start_positions: StartPositions) -> None:
         await self._buffer.open()
-        self._member = Member(self._services.connection, self._listener, origin, self)
+        self._member = Member(self._services.connection, self._listener, start_positions, self)
         self._spawn(self._buffer.run(self._member, self._workers.wake))
         self._spawn(self._member.watch_addresses())
         self._spawn(self._tick())

@@ -21,7 +21,7 @@ from typing import Final, Generic
 from ottla.app.admission import Admission
 from ottla.app.engine.partition_queue import R, Run
 from ottla.app.engine.scheduler import Scheduler
-from ottla.app.outages import Breaker, Case
+from ottla.app.outages import Breaker, FailureHistory
 
 _FETCH_SECONDS: Final = 0.5
 """How long a dead letter is deferred while there are no other records to compare with.
@@ -56,7 +56,7 @@ class Triage(Generic[R]):
         self._scheduler = scheduler
         self._handler_of = handler_of
         self._report = report
-        self._held: deque[tuple[Run[R], Case, BaseException, Breaker]] = deque()
+        self._held: deque[tuple[Run[R], FailureHistory, BaseException, Breaker]] = deque()
         self._waiting = [(deque[Run[R]](), deque[Run[R]]()) for _ in admission.breakers]
         """For each handler, the runs that have never failed, and those that have."""
         self._freed_key: Hashable = None
@@ -96,12 +96,12 @@ class Triage(Generic[R]):
 
         Call this method after `on_end`.
         """
-        case = run.case = run.case or Case()
+        history = run.history = run.history or FailureHistory()
         key = _key_of(run)
         handler = self._handler_of(run.records[0]) or 0
         outcome = self._admission.on_failure(
             handler,
-            case,
+            history,
             key,
             error,
             run.started_at,
@@ -111,7 +111,7 @@ class Triage(Generic[R]):
         if outcome is None and run.queue.has_parked_behind(run):
             self._freed_key = key
         if isinstance(outcome, Breaker):
-            self._held.append((run, case, error, outcome))
+            self._held.append((run, history, error, outcome))
         else:
             self._conclude(run, error, outcome, now)
         if not self._scheduler.owns(run):
@@ -175,7 +175,7 @@ class Triage(Generic[R]):
         for runs in reversed(self._waiting[handler]):
             for run in islice(runs, _SEARCHED_MAX):
                 blocks = self._blocks_probes(handler, run)
-                if self._admission.is_overdue(handler, run.case, now, blocks_others=blocks):
+                if self._admission.is_overdue(handler, run.history, now, blocks_others=blocks):
                     runs.remove(run)
                     return run
         return None
@@ -202,14 +202,14 @@ class Triage(Generic[R]):
             while not breaker.is_open and (runs := failed or untried):
                 self._scheduler.put_back(runs.popleft())
         while self._held:
-            _, case, _, breaker = self._held[0]
-            if breaker.is_at_fault(case) is None and now < case.failed_at + _HELD_SECONDS_MAX:
+            _, history, _, breaker = self._held[0]
+            if breaker.is_at_fault(history) is None and now < history.failed_at + _HELD_SECONDS_MAX:
                 break
             self._decide_oldest(now)
 
     def _decide_oldest(self, now: float) -> None:
-        run, case, error, breaker = self._held.popleft()
-        self._conclude(run, error, math.inf if breaker.is_at_fault(case) is False else None, now)
+        run, history, error, breaker = self._held.popleft()
+        self._conclude(run, error, math.inf if breaker.is_at_fault(history) is False else None, now)
 
     def _conclude(self, run: Run[R], error: BaseException, delay: float | None, now: float) -> None:
         self._report(run.records[0], error, delay)

@@ -22,17 +22,17 @@ from ottla.app.codecs import SchemaPending
 from ottla.app.failures import report_failure
 from ottla.app.interfaces import Services
 from ottla.app.listener import Listener
-from ottla.app.outages import PROBE_SECONDS_MAX, Breaker, Case
+from ottla.app.outages import PROBE_SECONDS_MAX, Breaker, FailureHistory
 from ottla.app.outputs import sources_of
 from ottla.app.queues.jobs import Job
 from ottla.app.queues.member import Member
-from ottla.app.queues.writes import Writes
+from ottla.app.queues.writes import QueueWriter
 from ottla.core.errors import OttlaError
 
 _WRITES_MAX: Final = 100
 """How many writes start in one step of the loop."""
 _UNCONFIRMED_MAX: Final = 50_000
-_CASES_MAX: Final = 50_000
+_HISTORIES_MAX: Final = 50_000
 ADMISSION_SECONDS: Final = 0.02
 """How often a waiting task checks whether calls may start, which other threads can change."""
 
@@ -41,14 +41,14 @@ class DeliveryLimitError(OttlaError):
     """The error in the dead letter of a record that no process could finish."""
 
 
-class Workplace:
+class QueueContext:
     """The state that all deliveries of a listener share."""
 
     def __init__(self, listener: Listener, services: Services) -> None:
         self.listener = listener
         self.services = services
         self.caller = Caller(listener, services)
-        self.writes = Writes(listener, services)
+        self.writer = QueueWriter(listener, services)
         self.workers = asyncio.Semaphore(listener.workers)
         self.threads = ThreadPoolExecutor(listener.workers, "ottla-worker")
         self.trial = asyncio.Lock()
@@ -58,34 +58,34 @@ class Workplace:
         self.admission = services.admission or Admission(listener, services.observers)
         self.calls = 0
         """The number of calls in progress."""
-        self._cases: OrderedDict[object, tuple[int, Case]] = OrderedDict()
+        self._histories: OrderedDict[object, tuple[int, FailureHistory]] = OrderedDict()
 
     def admits(self, now: float) -> bool:
         """Whether a call of any handler may start."""
         admission = self.admission
         return admission.admits(now) and any(breaker.admits(now) for breaker in admission.breakers)
 
-    def case_of(self, job: Job) -> Case:
+    def history_of(self, job: Job) -> FailureHistory:
         """Return the failure history of a record.
 
         Other processes may have made some of the record's attempts.
         """
         progress = job.progress
         key = job.original.topic(), progress.partition, progress.offset
-        attempt, case = self._cases.pop(key, (0, Case()))
+        attempt, history = self._histories.pop(key, (0, FailureHistory()))
         if attempt != progress.attempt:
-            case.counted = max(0, progress.attempt - 1 - progress.excused)
-        self._cases[key] = progress.attempt + 1, case
-        if len(self._cases) > _CASES_MAX:
-            self._cases.popitem(last=False)
-        return case
+            history.counted = max(0, progress.attempt - 1 - progress.excused)
+        self._histories[key] = progress.attempt + 1, history
+        if len(self._histories) > _HISTORIES_MAX:
+            self._histories.popitem(last=False)
+        return history
 
 
 class Delivery:
     """Handles the records of one poll. Use this object only on the event loop."""
 
-    def __init__(self, place: Workplace, member: Member, jobs: list[Job]) -> None:
-        self._place = place
+    def __init__(self, context: QueueContext, member: Member, jobs: list[Job]) -> None:
+        self._context = context
         self._member = member
         self._jobs = jobs
         self._limits = member.group.limits
@@ -106,7 +106,7 @@ class Delivery:
     def hanging(self) -> str | None:
         """Describe the oldest call if it has lasted too long. Any thread may call this method."""
         for work, job in self._works.copy().items():
-            return self._place.caller.hanging(work, job.original, time.monotonic())
+            return self._context.caller.hanging(work, job.original, time.monotonic())
         return None
 
     def close(self) -> None:
@@ -134,10 +134,10 @@ class Delivery:
     async def _sort_out(self) -> list[Job]:
         """Finish the jobs that need no call, and return the others."""
         skipped, failed, runnable = [], [], []
-        starts = self._place.services.start_offsets
+        starts = self._context.services.start_offsets
         for job in self._jobs:
-            if self._place.unconfirmed and job.identity in self._place.unconfirmed:
-                del self._place.unconfirmed[job.identity]
+            if self._context.unconfirmed and job.identity in self._context.unconfirmed:
+                del self._context.unconfirmed[job.identity]
                 skipped.append(job)
             elif starts is not None and job.is_before(starts):
                 skipped.append(job)
@@ -156,10 +156,10 @@ class Delivery:
         Before the last attempt, the other records are postponed, since a copy has a new delivery
         count.
         """
-        if self._place.trial.locked():
+        if self._context.trial.locked():
             await self._postpone(jobs)
             return
-        async with self._place.trial:
+        async with self._context.trial:
             is_last = any(job.delivery_count + 1 >= self._limits.spent_count for job in jobs)
             tried = 1 if is_last else _WRITES_MAX
             await self._postpone(jobs[tried:])
@@ -181,17 +181,19 @@ class Delivery:
 
     def _start(self, jobs: list[Job], tasks: asyncio.TaskGroup) -> None:
         """Start a call on the reserved worker, or postpone the record during an outage."""
-        place, now = self._place, time.monotonic()
-        handler = place.caller.handler_of(jobs[0].original) if place.admission.has_outage else None
-        if handler is not None and not (breaker := place.admission.breakers[handler]).admits(now):
-            place.workers.release()
+        context, now = self._context, time.monotonic()
+        handler = (
+            context.caller.handler_of(jobs[0].original) if context.admission.has_outage else None
+        )
+        if handler is not None and not (breaker := context.admission.breakers[handler]).admits(now):
+            context.workers.release()
             # With equal delays, the same record would be chosen for every probe.
             delay = min(1 + now - breaker.opened_at, PROBE_SECONDS_MAX) * random.uniform(0.5, 1)
             jobs[0].progress.due_timestamp_ms = int(1000 * (time.time() + delay))
             tasks.create_task(self._postpone(jobs))
             return
-        place.admission.on_start(handler, len(jobs), now)
-        place.calls += 1
+        context.admission.on_start(handler, len(jobs), now)
+        context.calls += 1
         call = tasks.create_task(self._call(jobs))
         call.add_done_callback(self._release_worker)
         tasks.create_task(self._conclude(jobs, call, now))
@@ -213,19 +215,19 @@ class Delivery:
         return not self._is_closing
 
     async def _reserve_worker(self, job: Job) -> bool:
-        place = self._place
+        context = self._context
         async with self._until(self._ready_at(job) + self._limits.start_seconds):
-            while not (self._is_closing or place.admission.is_halted):
-                await place.workers.acquire()
-                if place.admits(time.monotonic()):
+            while not (self._is_closing or context.admission.is_halted):
+                await context.workers.acquire()
+                if context.admits(time.monotonic()):
                     return True
-                place.workers.release()
+                context.workers.release()
                 await asyncio.sleep(ADMISSION_SECONDS)
         return False
 
     def _release_worker(self, _: object) -> None:
-        self._place.calls -= 1
-        self._place.workers.release()
+        self._context.calls -= 1
+        self._context.workers.release()
 
     @contextlib.asynccontextmanager
     async def _until(self, deadline: float) -> AsyncIterator[None]:
@@ -240,11 +242,11 @@ class Delivery:
 
     def _take_batch(self, waiting: deque[Job]) -> list[Job]:
         batch = [waiting.popleft()]
-        is_probe = self._place.admission.has_outage
+        is_probe = self._context.admission.has_outage
         while (
             waiting
             and not is_probe
-            and len(batch) < (self._place.listener.batch or 1)
+            and len(batch) < (self._context.listener.batch or 1)
             and waiting[0].shares_batch_with(batch[0])
             and _is_due(waiting[0])
         ):
@@ -252,26 +254,26 @@ class Delivery:
         return batch
 
     async def _call(self, jobs: list[Job]) -> Work:
-        place = self._place
+        context = self._context
         work = Work([job.original for job in jobs], jobs[0].progress.attempt)
         work.is_revoked = self._is_closing
         self._works[work] = jobs[0]
-        if place.caller.is_async:
-            await place.caller.call_async(work)
+        if context.caller.is_async:
+            await context.caller.call_async(work)
         else:
             await self._loop.run_in_executor(
-                place.threads, copy_context().run, place.caller.call_blocking, work
+                context.threads, copy_context().run, context.caller.call_blocking, work
             )
         del self._works[work]
         if isinstance(work.error, SystemExit):
-            place.admission.halt()
+            context.admission.halt()
         return work
 
     async def _conclude(self, jobs: list[Job], call: Awaitable[Work], started_at: float) -> None:
         work = await call
-        if work.error is None and not self._place.listener.dispatches:
+        if work.error is None and not self._context.listener.dispatches:
             work.succeeded.add(0)
-        self._place.admission.on_end(work.succeeded, started_at, time.monotonic())
+        self._context.admission.on_end(work.succeeded, started_at, time.monotonic())
         if work.error is None:
             await self._succeed(jobs, work)
         elif isinstance(work.error, SchemaPending | SystemExit):
@@ -284,59 +286,61 @@ class Delivery:
             await self._fail(jobs[0], work.error, started_at)
 
     async def _succeed(self, jobs: list[Job], work: Work) -> None:
-        place = self._place
-        for observer in place.services.observers:
-            observer.handled(place.listener, len(jobs), work.seconds)
+        context = self._context
+        for observer in context.services.observers:
+            observer.handled(context.listener, len(jobs), work.seconds)
         unrefused = {id(job.original): job for job in jobs}
         for start in range(0, len(work.outputs), _WRITES_MAX):
             outputs = work.outputs[start : start + _WRITES_MAX]
-            refusals = await asyncio.gather(*map(place.writes.answer, outputs))
+            refusals = await asyncio.gather(*map(context.writer.answer, outputs))
             for output, refusal in zip(outputs, refusals, strict=True):
                 if refusal is not None:
                     for key in unrefused.keys() & set(map(id, sources_of(output))):
-                        await place.writes.dead_letter(unrefused.pop(key), refusal)
+                        await context.writer.dead_letter(unrefused.pop(key), refusal)
         await self._accept(jobs)
 
     async def _fail(self, job: Job, error: BaseException, started_at: float) -> None:
-        place = self._place
-        case = place.case_of(job)
-        handler = place.caller.handler_of(job.original) or 0
-        delay = place.admission.on_failure(handler, case, case, error, started_at, time.monotonic())
+        context = self._context
+        history = context.history_of(job)
+        handler = context.caller.handler_of(job.original) or 0
+        delay = context.admission.on_failure(
+            handler, history, history, error, started_at, time.monotonic()
+        )
         if isinstance(delay, Breaker):
-            delay = None if await self._is_at_fault(case, delay) else math.inf
+            delay = None if await self._is_at_fault(history, delay) else math.inf
         if delay is None:
-            await place.writes.dead_letter(job, error)
+            await context.writer.dead_letter(job, error)
         else:
-            report_failure(place.listener, place.services, job.original, error, delay)
-            job.progress.excused = job.progress.attempt - case.counted
+            report_failure(context.listener, context.services, job.original, error, delay)
+            job.progress.excused = job.progress.attempt - history.counted
             job.progress.attempt += 1
             job.progress.is_alone = True
             due = time.time() + (0.0 if delay == math.inf else delay)
             job.progress.due_timestamp_ms = int(1000 * due) + 1
-            await place.writes.copy(job)
+            await context.writer.copy(job)
         await self._accept([job])
 
-    async def _is_at_fault(self, case: Case, breaker: Breaker) -> bool:
+    async def _is_at_fault(self, history: FailureHistory, breaker: Breaker) -> bool:
         """Return whether the record is to blame for the failure of its last attempt.
 
         This waits for other calls to show whether the downstream service works.
         """
         async with self._until(self._loop.time() + self._limits.start_seconds):
-            while breaker.is_at_fault(case) is None:
+            while breaker.is_at_fault(history) is None:
                 await asyncio.sleep(ADMISSION_SECONDS)
-                if not self._place.calls:
+                if not self._context.calls:
                     break
-        return breaker.is_at_fault(case) is not False
+        return breaker.is_at_fault(history) is not False
 
     async def _give_up(self, job: Job) -> None:
         error = job.fault or DeliveryLimitError(
             f"{job.delivery_count - 1} deliveries ended without a result: the process died, or "
             f"needed longer than the lock of {self._limits.lock_seconds:g} s"
         )
-        await self._place.writes.dead_letter(job, error)
+        await self._context.writer.dead_letter(job, error)
 
     async def _postpone(self, jobs: list[Job]) -> None:
-        await self._finish(jobs, self._place.writes.copy)
+        await self._finish(jobs, self._context.writer.copy)
 
     async def _finish(self, jobs: list[Job], write: Callable[[Job], Awaitable[None]]) -> None:
         for start in range(0, len(jobs), _WRITES_MAX):
@@ -349,7 +353,7 @@ class Delivery:
 
         Jobs that finish during one request to the broker share the next request.
         """
-        unconfirmed = self._place.unconfirmed
+        unconfirmed = self._context.unconfirmed
         self._finished += jobs
         async with self._accepting:
             finished, self._finished = self._finished, []
@@ -361,3 +365,6 @@ class Delivery:
 
 def _is_due(job: Job) -> bool:
     return job.progress.due_timestamp_ms <= 1000 * time.time()
+
+
+Workplace = QueueContext  # its name in earlier releases

@@ -17,7 +17,7 @@ from confluent_kafka import KafkaException
 
 from ottla.app.interfaces import Services
 from ottla.app.listener import Listener
-from ottla.app.queues.delivery import ADMISSION_SECONDS, Delivery, Workplace
+from ottla.app.queues.delivery import ADMISSION_SECONDS, Delivery, QueueContext
 from ottla.app.queues.member import Member
 from ottla.app.queues.preparation import prepare
 from ottla.app.stalls import NeedsRestart
@@ -55,7 +55,7 @@ class QueueRunner:
     def __init__(self, listener: Listener, services: Services) -> None:
         self._listener = listener
         self._connection = services.connection
-        self._place = Workplace(listener, services)
+        self._context = QueueContext(listener, services)
         self._tasks: list[asyncio.Task[None]] = []
         self._members: list[Member] = []
         self._deliveries: set[Delivery] = set()
@@ -96,9 +96,9 @@ class QueueRunner:
         finally:
             if cancelled := [task for task in self._tasks if task.cancel()]:
                 await asyncio.wait(cancelled, timeout=_CLOSE_SECONDS)
-            self._place.admission.end_outages(time.monotonic())
-            self._place.threads.shutdown(wait=False, cancel_futures=True)
-            await self._place.writes.close()
+            self._context.admission.end_outages(time.monotonic())
+            self._context.threads.shutdown(wait=False, cancel_futures=True)
+            await self._context.writer.close()
 
     def problem(self) -> str | None:
         if not self._tasks or any(task.done() for task in self._tasks):
@@ -106,7 +106,7 @@ class QueueRunner:
         problems = (
             *(delivery.hanging() for delivery in tuple(self._deliveries)),
             self._outage,
-            self._place.writes.trouble,
+            self._context.writer.trouble,
             _OVERDUE if self._is_overdue() else None,
             self._recent_failure(),
             *(member.stalls.problem() for member in self._members),
@@ -143,13 +143,13 @@ class QueueRunner:
             await asyncio.wait([member.close()], timeout=_CLOSE_SECONDS)
 
     async def _step(self, member: Member) -> None:
-        self._place.admission.end_outages(time.monotonic(), _EMPTY_SECONDS)
+        self._context.admission.end_outages(time.monotonic(), _EMPTY_SECONDS)
         # each member would receive the overdue record, and use up a delivery
         if self._is_overdue():
             await member.leave()
             await asyncio.sleep(_PAUSE_SECONDS)
         elif jobs := await member.poll():
-            delivery = Delivery(self._place, member, jobs)
+            delivery = Delivery(self._context, member, jobs)
             if self._is_stopping:
                 delivery.close()
             self._deliveries.add(delivery)
@@ -159,7 +159,7 @@ class QueueRunner:
                 self._deliveries.remove(delivery)
             if delivery.is_overdue:
                 logger.warning("listener %s: %s", self._listener.name, _OVERDUE)
-            async with self._place.workers:
+            async with self._context.workers:
                 pass  # without a free worker, more records would only be postponed
             await self._wait_for_admission(member)
 
@@ -169,9 +169,9 @@ class QueueRunner:
         Call this only after a delivery: only then does a member lock no records, so the wait uses
         up no deliveries.
         """
-        admission = self._place.admission
+        admission = self._context.admission
         leave_at = time.monotonic() + _SILENT_SECONDS_MAX
-        while not self._is_stopping and not self._place.admits(now := time.monotonic()):
+        while not self._is_stopping and not self._context.admits(now := time.monotonic()):
             admission.refresh(now)
             if now > leave_at:
                 leave_at = math.inf

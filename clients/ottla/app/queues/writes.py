@@ -31,7 +31,7 @@ _RECORD_FAULTS: Final = (
 )
 
 
-class Writes:
+class QueueWriter:
     """Writes the outputs of a queue.
 
     If a write fails and its record is not at fault, the write is repeated until its task is
@@ -103,3 +103,6 @@ class Writes:
             logger.warning("listener %s: %s; trying again", self._listener.name, error)
         self.trouble = str(error)
         await asyncio.sleep(_BACKOFF_SECONDS)
+
+
+Writes = QueueWriter  # its name in earlier releases

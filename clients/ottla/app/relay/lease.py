@@ -74,23 +74,23 @@ class Candidate:
             self._renew_at = now + _RENEWAL_SECONDS
         return self._seen.name if self._is_owner() else None
 
-    def hurry(self) -> None:
+    def force_renewal(self) -> None:
         """Make the next claim read the lease table."""
         self._renew_at = 0.0
 
-    def doubt(self) -> None:
+    def force_cluster_check(self) -> None:
         """Make the next claim also check the cluster's id.
 
         Another cluster may have taken over the address.
         """
         self._cluster_id = self._may_be_guest = None
-        self.hurry()
+        self.force_renewal()
 
     def release(self) -> None:
         if self._is_owner():
             self._tables.release(self._seen.owner)
             self._seen = Lease("", "", -1)
-        self.hurry()
+        self.force_renewal()
 
     def _is_owner(self) -> bool:
         return self._seen.owner in (self._as_owner, self._as_guest)

@@ -73,13 +73,14 @@ class Refused(OttlaError):
     def __init__(self, text: str, *, is_of_topic: bool = False) -> None:
         super().__init__(text)
         self.is_of_topic = is_of_topic
+        """Whether the error affects all events of the topic, and not only one event."""
 
 
 class _Producer(BatchProducer):
     on_wait: Callable[[], object] | None = None
 
-    def _check(self) -> None:
-        super()._check()
+    def _check_not_abandoned(self) -> None:
+        super()._check_not_abandoned()
         if self.on_wait is not None:
             self.on_wait()
 
@@ -116,9 +117,8 @@ class Publisher:
                 events = self._tables.find(map(int, named[1].split()))
                 if _receipt(events) == offset.metadata:
                     self._tables.delete(events)
-        if lagging := [
-            receipt for receipt in receipts if receipt.offset != _RECEIPT_OFFSET
-        ]:  # from 0.3.0
+        # Receipts of 0.3.0 have other offsets.
+        if lagging := [receipt for receipt in receipts if receipt.offset != _RECEIPT_OFFSET]:
             moved = [
                 TopicPartition(receipt.topic, 0, _RECEIPT_OFFSET, receipt.metadata)
                 for receipt in lagging

@@ -140,7 +140,7 @@ class Relay:
         if text != self._error and not self._abandoned.is_set():
             logger.warning("the relay of the outbox fails, and tries again: %s", text)
         self._error = text
-        self._candidate.doubt()
+        self._candidate.force_cluster_check()
         self._close_publisher()  # the next publisher reads from the receipts what was sent
         with contextlib.suppress(Exception):
             self._disconnect()
@@ -151,7 +151,7 @@ class Relay:
         Returns whether more events may be waiting.
         """
         if self._stopping.is_set():
-            self._candidate.hurry()
+            self._candidate.force_renewal()
         if (name := self._candidate.claim(LEASE_SECONDS)) != self._lease_name:
             self._close_publisher()
             self._lease_name, self._selection = name, Selection(self._tables)
@@ -183,7 +183,7 @@ class Relay:
         except Refused as error:
             if ready:
                 self._close_publisher()
-                self._candidate.doubt()
+                self._candidate.force_cluster_check()
             self._selection.on_refused(ready or events[:1], error, time.monotonic())
             return
         self._selection.on_sent(ready, time.monotonic())

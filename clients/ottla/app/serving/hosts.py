@@ -87,7 +87,7 @@ class TestHost(Host):
 class Hosted(Application, Protocol):
     """The private members of `App` that a host uses."""
 
-    _background: dict[str, Callable[[Services], Runner]]
+    _background_runners: dict[str, Callable[[Services], Runner]]
     _destination: Destination
     _hosts: list[Host]
     _pauses: Pauses

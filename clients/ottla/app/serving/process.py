@@ -63,7 +63,7 @@ def run_process(app: Hosted, stop_timeout: float, status: Address | None) -> Non
 
 
 def _check(app: Hosted, stop_timeout: float) -> None:
-    if not (app.listeners or app._background):
+    if not (app.listeners or app._background_runners):
         raise ConfigError(
             f"the app {app.name!r} has no listener; declare one with @app.listener, or import the "
             "module that does"

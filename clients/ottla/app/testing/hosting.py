@@ -97,7 +97,7 @@ def hosted(
         stack.enter_context(app._pauses.restoring())
         app._check_stopped("change its cluster")
         redirect = stack.enter_context(redirect_apps(cluster))
-        app._destination.hosted = redirect
+        app._destination.hosted_redirect = redirect
         stack.callback(_restore, app, bootstrap, config)
         app.connect(cluster.bootstrap, redirect.applied_to(test_config))
         if not real_delays:
@@ -160,7 +160,7 @@ def _without_waits(listener: Listener) -> Listener:
 
 
 def _restore(app: Hosted, bootstrap: str | None, config: dict[str, object]) -> None:
-    app._destination.hosted = None
+    app._destination.hosted_redirect = None
     with contextlib.suppress(OttlaError):  # the app did not stop, and `_running` reports that
         app.connect(bootstrap, config)
 

@@ -214,7 +214,7 @@ class Run:
 
     def _kind(self, topic: str) -> object:
         writers = [
-            [handler.returned() for handler in listener.handlers if handler.to == topic]
+            [handler.answer_annotation() for handler in listener.handlers if handler.to == topic]
             for listener in self._app.listeners
         ]
         readers = [

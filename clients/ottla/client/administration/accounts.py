@@ -80,9 +80,8 @@ def describe_cut_off(cluster: Cluster, name: str) -> CutOffEffect | None:
         return None
     return CutOffEffect(
         sum(effect.connections for effect in effects),
-        max(
-            (effect.sessions for effect in effects), default=0
-        ),  # every broker has a copy of a session
+        # every broker has a copy of a session
+        max((effect.sessions for effect in effects), default=0),
         tuple(sorted({user for effect in effects for user in effect.similar_users})),
     )
 

@@ -50,7 +50,7 @@ Response = TypeVar("Response", bound=Message)
 
 DEFAULT_PORT = 9092
 _METADATA_WITH_CURRENT_EPOCHS = 9
-LOYALTY_MS: Final = 2_000
+SWITCH_BROKER_AFTER_MS: Final = 2_000
 """How long an operation fails before the client requests metadata from another broker.
 
 An earlier switch could lead to a broker that has not applied the client's latest change yet.
@@ -384,7 +384,7 @@ class Cluster(ClientContext):
         request = _metadata_request([])
         with contextlib.suppress(OttlaError):
             control_view = self._control.request(
-                ApiKey.METADATA, request, MetadataResponse, LOYALTY_MS
+                ApiKey.METADATA, request, MetadataResponse, SWITCH_BROKER_AFTER_MS
             )
             self._adopt(self._compare(request, control_view, prefers_others=True)[0])
             self.stale = True
@@ -461,7 +461,7 @@ class Cluster(ClientContext):
         if timeout_ms is None:
             timeout_ms = self.options.timeout_ms
         deadline_ms = self.now_ms() + timeout_ms
-        switch_broker_at_ms = self.now_ms() + LOYALTY_MS
+        switch_broker_at_ms = self.now_ms() + SWITCH_BROKER_AFTER_MS
         backoff = Backoff(BACKOFF_MS_MIN, BACKOFF_MS_MAX)
         while True:
             try:
@@ -478,7 +478,7 @@ class Cluster(ClientContext):
             self.pause(backoff.next_ms())
             if self.now_ms() >= switch_broker_at_ms:
                 self._try_another_broker()
-                switch_broker_at_ms = self.now_ms() + LOYALTY_MS
+                switch_broker_at_ms = self.now_ms() + SWITCH_BROKER_AFTER_MS
 
     def may_retry(self, error: OttlaError) -> bool:
         """Return whether a retry may help."""
@@ -567,3 +567,4 @@ class Change:
 
 
 Answer = TypeVar("Answer", bound=Message)  # its name in 0.2.0
+LOYALTY_MS = SWITCH_BROKER_AFTER_MS  # its name in earlier releases

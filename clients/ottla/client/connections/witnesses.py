@@ -20,7 +20,7 @@ from ottla.protocol.messages.metadata_response import MetadataResponse
 Item = TypeVar("Item")
 Result = TypeVar("Result")
 
-HURRIED_CONNECT_MS: Final = 500
+SHORT_CONNECT_TIMEOUT_MS: Final = 500
 """The time-out for each step of a new connection, while another broker could serve instead."""
 SAMPLE_SIZE: Final = 2
 """How many other brokers a routine comparison of metadata asks.
@@ -40,7 +40,7 @@ _AVOIDED_MS: Final = 10_000
 """How long routine comparisons leave out a broker that has failed."""
 
 
-class Each(Protocol):
+class MapFunction(Protocol):
     """Calls a function with each item, perhaps in parallel."""
 
     def __call__(
@@ -52,17 +52,20 @@ class Witnesses:
     """The connections to the brokers whose metadata a client compares, and recent failures."""
 
     def __init__(
-        self, options: ClientOptions, connect: Callable[[Address, int], Connection], each: Each
+        self,
+        options: ClientOptions,
+        connect: Callable[[Address, int], Connection],
+        map_function: MapFunction,
     ) -> None:
         """Begin without connections. `connect` receives the time-out of each step in ms."""
         self._options = options
         self._connect = connect
-        self._each = each
+        self._map = map_function
         self._connections: dict[Address, Connection] = {}
         self._failed_ms: dict[Address, int] = {}
         """When each address last failed, in the order of the failures."""
         self._compared_ms: int | None = None
-        self.step_ms = HURRIED_CONNECT_MS
+        self.step_ms = SHORT_CONNECT_TIMEOUT_MS
         """The wait for each step of a new connection while another broker could serve instead.
 
         It is longer on a slow network.
@@ -80,9 +83,10 @@ class Witnesses:
 
     def note_connection(self, duration_ms: int) -> None:
         """Adapt `step_ms` to the time that a connection to some broker took to open."""
-        self.step_ms = max(HURRIED_CONNECT_MS, 2 * duration_ms)
+        self.step_ms = max(SHORT_CONNECT_TIMEOUT_MS, 2 * duration_ms)
 
     def note_failure(self, address: Address) -> None:
+        """Record that the broker at this address has failed, so that it is tried last."""
         self._failed_ms.pop(address, None)
         self._failed_ms[address] = self._options.clock.now_ms()
 
@@ -157,7 +161,7 @@ class Witnesses:
         """
         for address in self._connections.keys() - addresses:
             self._connections.pop(address).close()
-        views = self._each(addresses, lambda address: self._view(address, request))
+        views = self._map(addresses, lambda address: self._view(address, request))
         return {address: view for address, view in zip(addresses, views, strict=True) if view}
 
     def take(self, address: Address) -> Connection:
@@ -183,3 +187,7 @@ class Witnesses:
             return None
         self._failed_ms.pop(address, None)
         return view if view.brokers else None
+
+
+Each = MapFunction  # its name in earlier releases
+HURRIED_CONNECT_MS = SHORT_CONNECT_TIMEOUT_MS  # its name in earlier releases

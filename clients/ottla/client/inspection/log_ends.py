@@ -1,7 +1,7 @@
 """Reads what the lag of a group needs from the logs: their bounds, and their unread batches.
 
-Operators check the lag when something is broken. A partition that fails is therefore left out, and all
-others are reported.
+Operators check the lag when something is broken. A partition that fails is therefore left out, and
+all others are reported.
 """
 
 from __future__ import annotations
@@ -55,10 +55,10 @@ def bounds_of(
     missing = set(partitions)
     silent: set[int] = set()
 
-    def ask(asked: Mapping[int, list[TopicPartition]], leader_id: int) -> None:
+    def ask(by_leader: Mapping[int, list[TopicPartition]], leader_id: int) -> None:
         try:
-            starts = _list_offsets(cluster, leader_id, asked[leader_id], OffsetSpec.EARLIEST)
-            ends = _list_offsets(cluster, leader_id, asked[leader_id], OffsetSpec.LATEST)
+            starts = _list_offsets(cluster, leader_id, by_leader[leader_id], OffsetSpec.EARLIEST)
+            ends = _list_offsets(cluster, leader_id, by_leader[leader_id], OffsetSpec.LATEST)
         except ConnectionLostError:
             silent.add(leader_id)
         else:
@@ -71,10 +71,10 @@ def bounds_of(
             cluster.pause(pause_ms)
         cluster.retry("looking up leaders", partial(cluster.refresh, {t for t, _ in missing}))
         missing -= {key for key in missing if cluster.leader(*key) is None}
-        asked = {k: v for k, v in _by_leader(cluster, missing).items() if k not in silent}
-        if not asked:
+        by_leader = {k: v for k, v in _by_leader(cluster, missing).items() if k not in silent}
+        if not by_leader:
             break
-        cluster.for_brokers(asked, partial(ask, asked))
+        cluster.for_brokers(by_leader, partial(ask, by_leader))
         missing -= bounds.keys()
     return bounds, missing
 

@@ -64,7 +64,7 @@ class TransactionRequests:
 
     def __init__(self, cluster: Cluster, transactional_id: str, timeout_ms: int) -> None:
         """Prepare the requests. `timeout_ms` is how long a transaction may stay open."""
-        self.is_implicit = False
+        self.adds_partitions_implicitly = False
         """Whether Produce adds partitions to the transaction by itself (transaction.version 2).
 
         The value is known after `init`.
@@ -92,7 +92,7 @@ class TransactionRequests:
             response = self._link.ask(ApiKey.INIT_PRODUCER_ID, request, InitProducerIdResponse)
             self._link.check(response.error_code)
             features = self._link.connection().features
-            self.is_implicit = features.get(_FEATURE, 0) >= _FEATURE_IMPLICIT
+            self.adds_partitions_implicitly = features.get(_FEATURE, 0) >= _FEATURE_IMPLICIT
             return ProducerIdentity(response.producer_id, response.producer_epoch)
 
         return self._retry("getting a producer id for", attempt)
@@ -130,7 +130,7 @@ class TransactionRequests:
 
     def add_group(self, identity: ProducerIdentity, group_id: str) -> None:
         """Add a group to the transaction, if that needs a separate request."""
-        if self.is_implicit:
+        if self.adds_partitions_implicitly:
             return
 
         def attempt() -> None:
@@ -172,7 +172,7 @@ class TransactionRequests:
             topics=[TxnOffsetCommitRequestTopic(name, p) for name, p in topics.items()],
         )
         link = GroupCoordinatorLink(self._cluster, group.group_id)
-        version_max = None if self.is_implicit else _COMMIT_VERSION_CLASSIC
+        version_max = None if self.adds_partitions_implicitly else _COMMIT_VERSION_CLASSIC
 
         def attempt() -> None:
             response = link.ask(
@@ -196,7 +196,7 @@ class TransactionRequests:
         After a DeadlineError, the same call may be repeated: the coordinator recognises it.
         """
         request = EndTxnRequest(self._transactional_id, *identity, is_commit)
-        version_max = None if self.is_implicit else _END_VERSION_CLASSIC
+        version_max = None if self.adds_partitions_implicitly else _END_VERSION_CLASSIC
 
         def attempt() -> ProducerIdentity:
             response = self._link.ask(

@@ -109,8 +109,8 @@ def default_bootstrap(security: Security | None, *, only_shows: bool = False) ->
     if discovered.owns_first:
         return discovered.bootstrap
     warn_once(
-        f"nothing listens at {first}, and the cluster at {discovered.bootstrap} has no broker there; "
-        + _how_to_use(discovered, is_shown=only_shows)
+        f"nothing listens at {first}, and the cluster at {discovered.bootstrap} has no broker "
+        "there; " + _how_to_use(discovered, is_shown=only_shows)
     )
     return discovered.bootstrap if only_shows else first
 
