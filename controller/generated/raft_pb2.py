@@ -4,15 +4,18 @@
 # source: controller/generated/raft.proto
 # Protobuf Python Version: 6.31.1
 """Generated protocol buffer code."""
-
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import descriptor_pool as _descriptor_pool
 from google.protobuf import runtime_version as _runtime_version
 from google.protobuf import symbol_database as _symbol_database
 from google.protobuf.internal import builder as _builder
-
 _runtime_version.ValidateProtobufRuntimeVersion(
-    _runtime_version.Domain.PUBLIC, 6, 31, 1, "", "controller/generated/raft.proto"
+    _runtime_version.Domain.PUBLIC,
+    6,
+    31,
+    1,
+    '',
+    'controller/generated/raft.proto'
 )
 # @@protoc_insertion_point(imports)
 
@@ -22,51 +25,49 @@ _sym_db = _symbol_database.Default()
 from controller.generated import control_pb2 as controller_dot_generated_dot_control__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(
-    b'\n\x1f\x63ontroller/generated/raft.proto\x12\rottla.raft.v1\x1a"controller/generated/control.proto"A\n\rStatusRequest\x12\x30\n\x07join_at\x18\x01 \x01(\x0b\x32\x1f.ottla.control.v1.QuorumAddress"\xc9\x02\n\x0bVoterStatus\x12\x14\n\x0c\x64irectory_id\x18\x01 \x01(\x0c\x12\x10\n\x08is_empty\x18\x02 \x01(\x08\x12\x11\n\tvoter_ids\x18\x03 \x03(\x05\x12\x11\n\tobjection\x18\x04 \x01(\t\x12\x15\n\rhas_caught_up\x18\x05 \x01(\x08\x12\x11\n\tis_leader\x18\x06 \x01(\x08\x12\x15\n\rwaits_because\x18\x07 \x01(\t\x12\x12\n\nhas_joined\x18\x08 \x01(\x08\x12\x15\n\rdisk_problems\x18\x14 \x01(\t\x12\x1f\n\x12voter_directory_id\x18\t \x01(\x0cH\x00\x88\x01\x01\x12\x16\n\x0evoter_responds\x18\n \x01(\x08\x12\x1b\n\x13missing_mount_point\x18\x0b \x01(\t\x12\x13\n\x0bneeds_voter\x18\x0c \x01(\x08\x42\x15\n\x13_voter_directory_id"\xb3\x02\n\x05Hello\x12\x18\n\x10protocol_version\x18\x01 \x01(\r\x12\x12\n\ncluster_id\x18\x02 \x01(\t\x12\x11\n\tsender_id\x18\x03 \x01(\x05\x12\x13\n\x0breceiver_id\x18\x04 \x01(\x05\x12\x14\n\x0c\x64irectory_id\x18\x05 \x01(\x0c\x12\x13\n\x0bincarnation\x18\x06 \x01(\x04\x12\x12\n\nconnection\x18\x07 \x01(\x04\x12,\n\x08software\x18\x08 \x01(\x0b\x32\x1a.ottla.control.v1.Software\x12\x0f\n\x07process\x18\t \x01(\x04\x12\x31\n\x08internal\x18\n \x01(\x0b\x32\x1f.ottla.control.v1.QuorumAddress\x12\x0e\n\x06\x66older\x18\x0b \x01(\t\x12\x13\n\x0bmount_point\x18\x0c \x01(\t"K\n\x07Welcome\x12\x0f\n\x07node_id\x18\x01 \x01(\x05\x12\x14\n\x0c\x64irectory_id\x18\x02 \x01(\x0c\x12\x19\n\x11\x61\x63\x63\x65pts_fragments\x18\x03 \x01(\x08"0\n\x0f\x43ommittedVoters\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x0e\n\x06voters\x18\x02 \x01(\x0c"\t\n\x07Nothing"\x89\x01\n\x05\x42\x61tch\x12(\n\x08messages\x18\x01 \x03(\x0b\x32\x16.ottla.raft.v1.Message\x12\x19\n\x0ctimestamp_ms\x18\x02 \x01(\x03H\x00\x88\x01\x01\x12\x10\n\x08\x66ragment\x18\x03 \x01(\x0c\x12\x18\n\x10is_last_fragment\x18\x04 \x01(\x08\x42\x0f\n\r_timestamp_ms"\xa6\x03\n\x07Message\x12\x32\n\x0crequest_vote\x18\x01 \x01(\x0b\x32\x1a.ottla.raft.v1.RequestVoteH\x00\x12\x43\n\x15request_vote_response\x18\x02 \x01(\x0b\x32".ottla.raft.v1.RequestVoteResponseH\x00\x12\x36\n\x0e\x61ppend_entries\x18\x03 \x01(\x0b\x32\x1c.ottla.raft.v1.AppendEntriesH\x00\x12G\n\x17\x61ppend_entries_response\x18\x04 \x01(\x0b\x32$.ottla.raft.v1.AppendEntriesResponseH\x00\x12\x30\n\x0btimeout_now\x18\x05 \x01(\x0b\x32\x19.ottla.raft.v1.TimeoutNowH\x00\x12*\n\x08pre_vote\x18\x06 \x01(\x0b\x32\x16.ottla.raft.v1.PreVoteH\x00\x12;\n\x11pre_vote_response\x18\x07 \x01(\x0b\x32\x1e.ottla.raft.v1.PreVoteResponseH\x00\x42\x06\n\x04\x62ody"`\n\x0bRequestVote\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\x16\n\x0elast_log_index\x18\x02 \x01(\x04\x12\x15\n\rlast_log_term\x18\x03 \x01(\x04\x12\x14\n\x0c\x64irectory_id\x18\x04 \x01(\x0c"#\n\x13RequestVoteResponse\x12\x0c\n\x04term\x18\x01 \x01(\x04"5\n\x05\x45ntry\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x0c\n\x04term\x18\x02 \x01(\x04\x12\x0f\n\x07\x63ommand\x18\x03 \x01(\x0c"\xad\x01\n\rAppendEntries\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\x14\n\x0c\x63ommit_index\x18\x02 \x01(\x04\x12*\n\x06suffix\x18\x03 \x01(\x0b\x32\x18.ottla.raft.v1.LogSuffixH\x00\x12\x30\n\x08snapshot\x18\x04 \x01(\x0b\x32\x1c.ottla.raft.v1.SnapshotPieceH\x00\x12\x0f\n\x07sent_ms\x18\x05 \x01(\x04\x42\t\n\x07\x63ontent"a\n\tLogSuffix\x12\x16\n\x0eprevious_index\x18\x01 \x01(\x04\x12\x15\n\rprevious_term\x18\x02 \x01(\x04\x12%\n\x07\x65ntries\x18\x03 \x03(\x0b\x32\x14.ottla.raft.v1.Entry"\x1d\n\rSnapshotPiece\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c"\x88\x01\n\x15\x41ppendEntriesResponse\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\x12\n\nnext_index\x18\x02 \x01(\x04\x12\r\n\x05reset\x18\x03 \x01(\x08\x12\x0f\n\x07success\x18\x04 \x01(\x08\x12\x0f\n\x07sent_ms\x18\x05 \x01(\x04\x12\x1c\n\x14searching_broker_ids\x18\x06 \x03(\x05"\x1a\n\nTimeoutNow\x12\x0c\n\x04term\x18\x01 \x01(\x04"r\n\x07PreVote\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\x16\n\x0elast_log_index\x18\x02 \x01(\x04\x12\x15\n\rlast_log_term\x18\x03 \x01(\x04\x12\x14\n\x0c\x64irectory_id\x18\x04 \x01(\x0c\x12\x14\n\x0cvoters_index\x18\x05 \x01(\x04"n\n\x0fPreVoteResponse\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\x16\n\x0erequested_term\x18\x02 \x01(\x04\x12\x0f\n\x07granted\x18\x03 \x01(\x08\x12\x14\n\x0cvoters_index\x18\x04 \x01(\x04\x12\x0e\n\x06voters\x18\x05 \x01(\x0c\x32\x8a\x01\n\x04Raft\x12<\n\x08\x45xchange\x12\x14.ottla.raft.v1.Batch\x1a\x16.ottla.raft.v1.Nothing(\x01\x30\x01\x12\x44\n\x06Status\x12\x1c.ottla.raft.v1.StatusRequest\x1a\x1a.ottla.raft.v1.VoterStatus(\x01\x62\x06proto3'
-)
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1f\x63ontroller/generated/raft.proto\x12\rottla.raft.v1\x1a\"controller/generated/control.proto\"A\n\rStatusRequest\x12\x30\n\x07join_at\x18\x01 \x01(\x0b\x32\x1f.ottla.control.v1.QuorumAddress\"\xc9\x02\n\x0bVoterStatus\x12\x14\n\x0c\x64irectory_id\x18\x01 \x01(\x0c\x12\x10\n\x08is_empty\x18\x02 \x01(\x08\x12\x11\n\tvoter_ids\x18\x03 \x03(\x05\x12\x11\n\tobjection\x18\x04 \x01(\t\x12\x15\n\rhas_caught_up\x18\x05 \x01(\x08\x12\x11\n\tis_leader\x18\x06 \x01(\x08\x12\x15\n\rwaits_because\x18\x07 \x01(\t\x12\x12\n\nhas_joined\x18\x08 \x01(\x08\x12\x15\n\rdisk_problems\x18\x14 \x01(\t\x12\x1f\n\x12voter_directory_id\x18\t \x01(\x0cH\x00\x88\x01\x01\x12\x16\n\x0evoter_responds\x18\n \x01(\x08\x12\x1b\n\x13missing_mount_point\x18\x0b \x01(\t\x12\x13\n\x0bneeds_voter\x18\x0c \x01(\x08\x42\x15\n\x13_voter_directory_id\"\xb3\x02\n\x05Hello\x12\x18\n\x10protocol_version\x18\x01 \x01(\r\x12\x12\n\ncluster_id\x18\x02 \x01(\t\x12\x11\n\tsender_id\x18\x03 \x01(\x05\x12\x13\n\x0breceiver_id\x18\x04 \x01(\x05\x12\x14\n\x0c\x64irectory_id\x18\x05 \x01(\x0c\x12\x13\n\x0bincarnation\x18\x06 \x01(\x04\x12\x12\n\nconnection\x18\x07 \x01(\x04\x12,\n\x08software\x18\x08 \x01(\x0b\x32\x1a.ottla.control.v1.Software\x12\x0f\n\x07process\x18\t \x01(\x04\x12\x31\n\x08internal\x18\n \x01(\x0b\x32\x1f.ottla.control.v1.QuorumAddress\x12\x0e\n\x06\x66older\x18\x0b \x01(\t\x12\x13\n\x0bmount_point\x18\x0c \x01(\t\"K\n\x07Welcome\x12\x0f\n\x07node_id\x18\x01 \x01(\x05\x12\x14\n\x0c\x64irectory_id\x18\x02 \x01(\x0c\x12\x19\n\x11\x61\x63\x63\x65pts_fragments\x18\x03 \x01(\x08\"0\n\x0f\x43ommittedVoters\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x0e\n\x06voters\x18\x02 \x01(\x0c\"\t\n\x07Nothing\"\x89\x01\n\x05\x42\x61tch\x12(\n\x08messages\x18\x01 \x03(\x0b\x32\x16.ottla.raft.v1.Message\x12\x19\n\x0ctimestamp_ms\x18\x02 \x01(\x03H\x00\x88\x01\x01\x12\x10\n\x08\x66ragment\x18\x03 \x01(\x0c\x12\x18\n\x10is_last_fragment\x18\x04 \x01(\x08\x42\x0f\n\r_timestamp_ms\"\xa6\x03\n\x07Message\x12\x32\n\x0crequest_vote\x18\x01 \x01(\x0b\x32\x1a.ottla.raft.v1.RequestVoteH\x00\x12\x43\n\x15request_vote_response\x18\x02 \x01(\x0b\x32\".ottla.raft.v1.RequestVoteResponseH\x00\x12\x36\n\x0e\x61ppend_entries\x18\x03 \x01(\x0b\x32\x1c.ottla.raft.v1.AppendEntriesH\x00\x12G\n\x17\x61ppend_entries_response\x18\x04 \x01(\x0b\x32$.ottla.raft.v1.AppendEntriesResponseH\x00\x12\x30\n\x0btimeout_now\x18\x05 \x01(\x0b\x32\x19.ottla.raft.v1.TimeoutNowH\x00\x12*\n\x08pre_vote\x18\x06 \x01(\x0b\x32\x16.ottla.raft.v1.PreVoteH\x00\x12;\n\x11pre_vote_response\x18\x07 \x01(\x0b\x32\x1e.ottla.raft.v1.PreVoteResponseH\x00\x42\x06\n\x04\x62ody\"`\n\x0bRequestVote\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\x16\n\x0elast_log_index\x18\x02 \x01(\x04\x12\x15\n\rlast_log_term\x18\x03 \x01(\x04\x12\x14\n\x0c\x64irectory_id\x18\x04 \x01(\x0c\"#\n\x13RequestVoteResponse\x12\x0c\n\x04term\x18\x01 \x01(\x04\"5\n\x05\x45ntry\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x0c\n\x04term\x18\x02 \x01(\x04\x12\x0f\n\x07\x63ommand\x18\x03 \x01(\x0c\"\xad\x01\n\rAppendEntries\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\x14\n\x0c\x63ommit_index\x18\x02 \x01(\x04\x12*\n\x06suffix\x18\x03 \x01(\x0b\x32\x18.ottla.raft.v1.LogSuffixH\x00\x12\x30\n\x08snapshot\x18\x04 \x01(\x0b\x32\x1c.ottla.raft.v1.SnapshotPieceH\x00\x12\x0f\n\x07sent_ms\x18\x05 \x01(\x04\x42\t\n\x07\x63ontent\"a\n\tLogSuffix\x12\x16\n\x0eprevious_index\x18\x01 \x01(\x04\x12\x15\n\rprevious_term\x18\x02 \x01(\x04\x12%\n\x07\x65ntries\x18\x03 \x03(\x0b\x32\x14.ottla.raft.v1.Entry\"\x1d\n\rSnapshotPiece\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\"\x88\x01\n\x15\x41ppendEntriesResponse\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\x12\n\nnext_index\x18\x02 \x01(\x04\x12\r\n\x05reset\x18\x03 \x01(\x08\x12\x0f\n\x07success\x18\x04 \x01(\x08\x12\x0f\n\x07sent_ms\x18\x05 \x01(\x04\x12\x1c\n\x14searching_broker_ids\x18\x06 \x03(\x05\"\x1a\n\nTimeoutNow\x12\x0c\n\x04term\x18\x01 \x01(\x04\"r\n\x07PreVote\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\x16\n\x0elast_log_index\x18\x02 \x01(\x04\x12\x15\n\rlast_log_term\x18\x03 \x01(\x04\x12\x14\n\x0c\x64irectory_id\x18\x04 \x01(\x0c\x12\x14\n\x0cvoters_index\x18\x05 \x01(\x04\"n\n\x0fPreVoteResponse\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\x16\n\x0erequested_term\x18\x02 \x01(\x04\x12\x0f\n\x07granted\x18\x03 \x01(\x08\x12\x14\n\x0cvoters_index\x18\x04 \x01(\x04\x12\x0e\n\x06voters\x18\x05 \x01(\x0c\x32\x8a\x01\n\x04Raft\x12<\n\x08\x45xchange\x12\x14.ottla.raft.v1.Batch\x1a\x16.ottla.raft.v1.Nothing(\x01\x30\x01\x12\x44\n\x06Status\x12\x1c.ottla.raft.v1.StatusRequest\x1a\x1a.ottla.raft.v1.VoterStatus(\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
-_builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, "controller.generated.raft_pb2", _globals)
+_builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'controller.generated.raft_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
-    DESCRIPTOR._loaded_options = None
-    _globals["_STATUSREQUEST"]._serialized_start = 86
-    _globals["_STATUSREQUEST"]._serialized_end = 151
-    _globals["_VOTERSTATUS"]._serialized_start = 154
-    _globals["_VOTERSTATUS"]._serialized_end = 483
-    _globals["_HELLO"]._serialized_start = 486
-    _globals["_HELLO"]._serialized_end = 793
-    _globals["_WELCOME"]._serialized_start = 795
-    _globals["_WELCOME"]._serialized_end = 870
-    _globals["_COMMITTEDVOTERS"]._serialized_start = 872
-    _globals["_COMMITTEDVOTERS"]._serialized_end = 920
-    _globals["_NOTHING"]._serialized_start = 922
-    _globals["_NOTHING"]._serialized_end = 931
-    _globals["_BATCH"]._serialized_start = 934
-    _globals["_BATCH"]._serialized_end = 1071
-    _globals["_MESSAGE"]._serialized_start = 1074
-    _globals["_MESSAGE"]._serialized_end = 1496
-    _globals["_REQUESTVOTE"]._serialized_start = 1498
-    _globals["_REQUESTVOTE"]._serialized_end = 1594
-    _globals["_REQUESTVOTERESPONSE"]._serialized_start = 1596
-    _globals["_REQUESTVOTERESPONSE"]._serialized_end = 1631
-    _globals["_ENTRY"]._serialized_start = 1633
-    _globals["_ENTRY"]._serialized_end = 1686
-    _globals["_APPENDENTRIES"]._serialized_start = 1689
-    _globals["_APPENDENTRIES"]._serialized_end = 1862
-    _globals["_LOGSUFFIX"]._serialized_start = 1864
-    _globals["_LOGSUFFIX"]._serialized_end = 1961
-    _globals["_SNAPSHOTPIECE"]._serialized_start = 1963
-    _globals["_SNAPSHOTPIECE"]._serialized_end = 1992
-    _globals["_APPENDENTRIESRESPONSE"]._serialized_start = 1995
-    _globals["_APPENDENTRIESRESPONSE"]._serialized_end = 2131
-    _globals["_TIMEOUTNOW"]._serialized_start = 2133
-    _globals["_TIMEOUTNOW"]._serialized_end = 2159
-    _globals["_PREVOTE"]._serialized_start = 2161
-    _globals["_PREVOTE"]._serialized_end = 2275
-    _globals["_PREVOTERESPONSE"]._serialized_start = 2277
-    _globals["_PREVOTERESPONSE"]._serialized_end = 2387
-    _globals["_RAFT"]._serialized_start = 2390
-    _globals["_RAFT"]._serialized_end = 2528
+  DESCRIPTOR._loaded_options = None
+  _globals['_STATUSREQUEST']._serialized_start=86
+  _globals['_STATUSREQUEST']._serialized_end=151
+  _globals['_VOTERSTATUS']._serialized_start=154
+  _globals['_VOTERSTATUS']._serialized_end=483
+  _globals['_HELLO']._serialized_start=486
+  _globals['_HELLO']._serialized_end=793
+  _globals['_WELCOME']._serialized_start=795
+  _globals['_WELCOME']._serialized_end=870
+  _globals['_COMMITTEDVOTERS']._serialized_start=872
+  _globals['_COMMITTEDVOTERS']._serialized_end=920
+  _globals['_NOTHING']._serialized_start=922
+  _globals['_NOTHING']._serialized_end=931
+  _globals['_BATCH']._serialized_start=934
+  _globals['_BATCH']._serialized_end=1071
+  _globals['_MESSAGE']._serialized_start=1074
+  _globals['_MESSAGE']._serialized_end=1496
+  _globals['_REQUESTVOTE']._serialized_start=1498
+  _globals['_REQUESTVOTE']._serialized_end=1594
+  _globals['_REQUESTVOTERESPONSE']._serialized_start=1596
+  _globals['_REQUESTVOTERESPONSE']._serialized_end=1631
+  _globals['_ENTRY']._serialized_start=1633
+  _globals['_ENTRY']._serialized_end=1686
+  _globals['_APPENDENTRIES']._serialized_start=1689
+  _globals['_APPENDENTRIES']._serialized_end=1862
+  _globals['_LOGSUFFIX']._serialized_start=1864
+  _globals['_LOGSUFFIX']._serialized_end=1961
+  _globals['_SNAPSHOTPIECE']._serialized_start=1963
+  _globals['_SNAPSHOTPIECE']._serialized_end=1992
+  _globals['_APPENDENTRIESRESPONSE']._serialized_start=1995
+  _globals['_APPENDENTRIESRESPONSE']._serialized_end=2131
+  _globals['_TIMEOUTNOW']._serialized_start=2133
+  _globals['_TIMEOUTNOW']._serialized_end=2159
+  _globals['_PREVOTE']._serialized_start=2161
+  _globals['_PREVOTE']._serialized_end=2275
+  _globals['_PREVOTERESPONSE']._serialized_start=2277
+  _globals['_PREVOTERESPONSE']._serialized_end=2387
+  _globals['_RAFT']._serialized_start=2390
+  _globals['_RAFT']._serialized_end=2528
 # @@protoc_insertion_point(module_scope)
