@@ -160,7 +160,7 @@ def test_a_crash_at_each_operation_of_a_copy_leaves_a_prefix_from_which_it_resum
 
 def test_a_run_creates_objects_only_for_the_last_batches_of_a_producer():
     data = replicated(*(batch(producer_id=1, sequence=n) for n in range(100)), base_offset=0)
-    run = runs.read_run(data, len(data), gap=2_000, kept=5)
+    run = runs.read_run(data, len(data), gap=2_000, batches_kept=5)
     assert run.of_producers == [position for position, _ in iter_headers(data)][-5:]
     assert (run.count, len(run.marks), run.last.base_offset) == (100, 9, 99)
 
@@ -188,3 +188,16 @@ def test_a_run_that_does_not_continue_the_log_is_refused(data, code):
     with pytest.raises(ProtocolError) as raised:
         log.append_as_follower(data, is_checked=True)
     assert (raised.value.code, log.log_end_offset) == (code, 1)
+
+
+def test_a_run_that_ends_below_the_log_end_is_corrupt():
+    log = Disk().open()
+    log.append_as_follower(replicated(batch(), batch(), base_offset=0))
+    end_offset = log.log_end_offset
+    data = bytes(replicated(batch(), base_offset=end_offset)) + bytes(
+        replicated(batch(), base_offset=0)
+    )
+    with pytest.raises(ProtocolError) as raised:
+        log.append_as_follower(memoryview(data), is_checked=True)
+    assert raised.value.code is ErrorCode.CORRUPT_MESSAGE
+    assert log.log_end_offset == end_offset

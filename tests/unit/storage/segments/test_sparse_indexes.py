@@ -21,7 +21,7 @@ def grown(vfs: MemoryVfs, count: int = 4) -> SparseIndexes:
     indexes = made(vfs)
     indexes.begin()
     for number in range(1, count + 1):
-        indexes.append(100 + 10 * number, 1_000 * number, (5_000 + number, 100 + 10 * number))
+        indexes.append(100 + 10 * number, 1_000 * number, 5_000 + number, 100 + 10 * number)
     return indexes
 
 
@@ -50,7 +50,7 @@ def test_loaded_they_grow_on() -> None:
     grown(vfs).save((5_004, 140), is_done=False)
     indexes = made(vfs)
     indexes.resume_appends(*indexes.load())
-    indexes.append(150, 5_000, (6_000, 150))
+    indexes.append(150, 5_000, 6_000, 150)
     indexes.save(None, is_done=True)
     assert entries(vfs)[-2:] == [(140, 4_000), (150, 5_000)]
 
