@@ -1,8 +1,10 @@
 """Decides whether a translation is called equivalent, or only the closest command.
 
 It is equivalent if a test runs the real tool and Ottla's command, and finds the same effect. That
-holds for a tool, a command and the options that the tests use. The cases are in
-tests/support/client/equivalents.py, and a unit test keeps `PROVEN` equal to what they cover.
+holds for a tool, a command and the options that the tests use.
+
+The cases are in tests/support/client/equivalents.py. A unit test checks that they cover exactly
+`PROVEN`.
 """
 
 from __future__ import annotations

@@ -55,7 +55,9 @@ _LOGIN = Lacking(
     "~/.config/ottla/clusters.toml and use --cluster NAME"
 )
 _PROPERTY = "-X|--property|--consumer-property|--producer-property|--command-property"
+"""The options with which other tools set a client property."""
 _FORMATTER = "--property|--formatter-property|--reader-property"
+"""The options with which Kafka's console tools set a property of a formatter or reader."""
 
 COMMON: Final[Rules] = {
     "--bootstrap-server|--bootstrap-servers|--broker-list|--brokers .*": "--bootstrap {0}",
@@ -277,7 +279,7 @@ OPTIONS: Final[dict[str, Rules]] = {
     "status": {"-a|--all": ""},
 }
 """Rules for each of Ottla's commands, however it was reached. A rule for an option that the command
-has must match only values that the command refuses, or be a `Doubt`.
+has must match only values that the command refuses, or be marked as `Doubt`.
 """
 
 FOREIGN_ARGUMENTS: Final = {"consume": r"\^"}

@@ -58,7 +58,9 @@ useradd nor systemd assigns this number.
 _UNIT_FILE: Final = Path("/etc/systemd/system", UNIT)
 _DROP_IN: Final = Path(f"{_UNIT_FILE}.d", "10-program.conf")
 _STARTED: Final = CONFIG_FOLDER / "started"
+"""The file with a checksum of everything that the running node read at its start."""
 _FOLDERS: Final = CONFIG_FOLDER / "folders"
+"""The file that lists the data folders that were prepared for the node."""
 _LOCK: Final = Path("/run/ottla-deploy.lock")
 _START_SECONDS: Final = 60.0
 """How long the brokers may take to open their ports, unless the caller waits longer."""

@@ -123,6 +123,7 @@ def _first_reasons(route: str, settings: Settings, numbers: Sequence[int]) -> st
 
 
 def _reasons(route: str, host: str, port: int) -> str:
+    """Return why /health/`route` of one broker fails, or an empty text if it returns 200."""
     connection = http.client.HTTPConnection(host, port, timeout=RESPONSE_SECONDS_MAX)
     try:
         connection.request("GET", f"/health/{route}")

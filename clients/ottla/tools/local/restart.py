@@ -122,8 +122,8 @@ def _next(cluster: LocalCluster, remaining: Sequence[int], *, force: bool) -> in
             )
             raise OttlaError(
                 f"the cluster is not healthy: node {node_id} is not ready "
-                f"({'; '.join(unready[node_id])}); {_left(remaining)}. 'ottla doctor' says how to "
-                "fix it, --force restarts anyway"
+                f"({'; '.join(unready[node_id])}); {_left(remaining)}. "
+                "'ottla doctor' says how to fix it, --force restarts anyway"
             )
         time.sleep(_POLL_SECONDS)
     if len(remaining) == 1:
@@ -151,8 +151,8 @@ def _wait_ready(
         if waited_seconds > timeout_seconds:
             raise OttlaError(
                 f"node {node_id} is not ready {timeout_seconds:.0f} s after its start "
-                f"({'; '.join(reasons)}); {_left(remaining)}. 'ottla logs {node_id}' shows what it "
-                "does"
+                f"({'; '.join(reasons)}); {_left(remaining)}. "
+                f"'ottla logs {node_id}' shows what it does"
             )
         time.sleep(_POLL_SECONDS)
 

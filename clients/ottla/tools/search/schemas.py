@@ -193,6 +193,7 @@ class Schemas:
         return not self.is_full
 
     def _note(self, value: bytes | None, key: bytes | None = None, offset: int = 0) -> None:
+        """Apply one record of the registry's topic, unless the cache is full."""
         if self.is_full:
             return
         self.changes += 1

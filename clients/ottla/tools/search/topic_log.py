@@ -231,6 +231,7 @@ class TopicLog:
     def _look_up(
         self, indexes: Sequence[int], wanted: int, isolation: IsolationLevel | None = None
     ) -> dict[int, int | None]:
+        """Return each partition's offset for `wanted`, which is a timestamp or an `OffsetSpec`."""
         keys = {(self.topic, index): wanted for index in indexes}
         results = list_offsets(
             self._cluster, keys, self.isolation if isolation is None else isolation
